@@ -781,6 +781,7 @@ void RunningServer::on_ready() {
 void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
+  w.member->announce_stop();
   {
     MutexLock lock(w.serving);
     w.stopping = true;

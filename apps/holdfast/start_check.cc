@@ -260,7 +260,7 @@ class StartCheck {
     membership::InitialCluster others = settings_.initial_cluster;
     others.erase(settings_.name);
     std::promise<startup::NamedStatuses> answers;
-    startup::ask_by_name({io_.at(0), remote, settings_.request_timeout()}, others,
+    startup::ask_by_name({io_.at(0), &remote, settings_.request_timeout()}, others,
                          [&](startup::NamedStatuses statuses) { answers.set_value(std::move(statuses)); });
     const startup::NamedStatuses statuses = answers.get_future().get();
     io_.stop();

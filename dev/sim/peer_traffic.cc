@@ -118,8 +118,7 @@ void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
         const auto version = info.cluster()->version();
         answer(Versions{.server = std::string(membership::kEtcdVersion),
                         .cluster = version ? version->to_string() : "not_decided",
-                        .is_holdfast = true,
-                        .has_full_disk = info.has_low_disk()});
+                        .is_holdfast = true});
       },
       std::move(done));
 }

@@ -210,6 +210,13 @@ const MemberRecord* RaftCluster::find(MemberId id) const {
 
 bool RaftCluster::is_established() const { return members_.size() > provisional_.size() || !removed_.empty(); }
 
+std::vector<MemberRecord> RaftCluster::members_except(MemberId id) const {
+  std::vector<MemberRecord> others;
+  for (const auto& [other, member] : members())
+    if (other != id) others.push_back(member);
+  return others;
+}
+
 std::vector<MemberId> RaftCluster::voters() const {
   std::vector<MemberId> ids;
   for (const auto& [id, member] : members_)

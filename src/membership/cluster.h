@@ -128,8 +128,9 @@ class RaftCluster {
   bool is_established() const;
   const std::optional<Version>& version() const { return version_; }  // none: not decided yet
   const DowngradeInfo& downgrade() const { return downgrade_; }
-  std::vector<MemberId> voters() const;    // ascending
-  std::vector<MemberId> learners() const;  // ascending
+  std::vector<MemberId> voters() const;                         // ascending
+  std::vector<MemberRecord> members_except(MemberId id) const;  // sorted by ID
+  std::vector<MemberId> learners() const;                       // ascending
   // The voters and learners for raft, ascending, without provisional members (MEM-07).
   raft::ConfState conf_state() const;
 

@@ -36,6 +36,7 @@ class RemoteCalls final : public startup::RemoteCluster {
   void ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max = kAnswerBytesUsual);
 
  private:
+  void complete_old_status(const Request& request, startup::MemberStatus status, Done<startup::MemberStatus> done);
   net::IoThread& thread_;
   const TransportSettings& settings_;
 };

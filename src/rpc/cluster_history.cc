@@ -109,7 +109,7 @@ void ClusterHistory::sample(const startup::MemberStatus& self) {
   urls.reserve(self.members.size());
   for (const membership::MemberRecord& member : self.members)
     urls.push_back(self.connected.contains(member.id) ? member.peer_urls : std::vector<std::string>());
-  startup::StatusSurvey{parts_.executor, parts_.remote, kStatusTimeout}.ask(
+  startup::StatusSurvey{parts_.executor, &parts_.remote, kStatusTimeout}.ask(
       std::move(urls), [this, members = self.members, committed = parts_.member.committed(),
                         time = sampled_](startup::StatusSurvey::Answers answers) {
         for (size_t i = 0; i < members.size(); ++i) {

@@ -242,7 +242,7 @@ void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::
   std::vector<std::vector<std::string>> urls;
   urls.reserve(others.size());
   for (const server::Participant& each : others) urls.push_back(each.urls);
-  startup::StatusSurvey{thread, parts_.remote, kContactTimeout}.ask(
+  startup::StatusSurvey{thread, &parts_.remote, kContactTimeout}.ask(
       std::move(urls), [this, others, done = std::move(done)](const startup::StatusSurvey::Answers& answers) mutable {
         holdfastpb::PeersResponse response;
         response.set_status(startup::to_json(parts_.status()));
@@ -296,10 +296,9 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
   Contacts known = contacts();
   // Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
   Index newest = self.committed();
-  for (const auto& [id, answer] : known.answers)
-    if (answer) newest = std::max(newest, answer->applied);
-  known.answers[self.member_id()] = {
-      .server = std::string(membership::kEtcdVersion), .is_holdfast = true, .applied = self.applied()};
+  for (const auto& [id, status] : known.statuses)
+    if (status.ok()) newest = std::max(newest, status->applied);
+  known.statuses[self.member_id()] = parts_.status();
 
   const auto cluster = self.cluster();
   for (const auto& [id, member] : cluster->members()) {
@@ -309,16 +308,17 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
     for (const std::string& url : member.client_urls) to.add_client_urls(url);
     to.set_is_learner(member.is_learner);
     to.set_down_ms(static_cast<uint64_t>(parts_.history.time_down(id) / std::chrono::milliseconds(1)));
-    const auto found = known.answers.find(id);
-    if (found == known.answers.end()) continue;
-    const auto& answer = found->second;
-    to.set_contact(answer ? Shown::ANSWERS : Shown::SILENT);
-    if (!answer) continue;
-    to.set_version(answer->unlimited_server.empty() ? answer->server : answer->unlimited_server);
-    to.set_is_holdfast(answer->is_holdfast);
+    const auto found = known.statuses.find(id);
+    if (found == known.statuses.end()) continue;
+    const absl::StatusOr<startup::MemberStatus>& status = found->second;
+    const auto& etcd = known.etcd_versions[id];
+    to.set_is_holdfast(status.ok() && status->is_running() && status->id == id);
+    to.set_contact(to.is_holdfast() || etcd ? Shown::ANSWERS : Shown::SILENT);
+    if (etcd) to.set_version(etcd->server);
+    if (!to.is_holdfast()) continue;
+    to.set_version(status->server_version);
     const Index expected = id == self.member_id() ? newest : known.committed;
-    if (answer->is_holdfast && answer->applied < expected)
-      to.set_entries_behind(expected.value - answer->applied.value);
+    if (status->applied < expected) to.set_entries_behind(expected.value - status->applied.value);
   }
 }
 
@@ -326,20 +326,27 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
 MonitorService::Contacts MonitorService::contacts() {
   const MutexLock lock(mutex_);
   const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();
-  if (age >= kContactInterval && !std::exchange(asking_, true)) {
-    const consensus::MemberInfo& self = parts_.member;
-    const auto cluster = self.cluster();
-    std::vector<membership::MemberRecord> others;
-    for (const auto& [id, member] : cluster->members())
-      if (id != self.member_id()) others.push_back(member);
-    startup::VersionSurvey{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout, LogLevel::debug}.ask(
-        others, [this, committed = self.committed()](startup::MemberVersions answers) {
-          const MutexLock answered(mutex_);
-          contacts_ = {parts_.first_thread.now(), std::move(answers), committed};
-          asking_ = false;
-        });
+  if (age >= kContactInterval && !asking_) {
+    asking_ = true;
+    refresh_contacts();
   }
   return age < kContactAgeMax ? *contacts_ : Contacts();
+}
+
+void MonitorService::refresh_contacts() {
+  auto others = parts_.member.cluster()->members_except(parts_.member.member_id());
+  const startup::StatusSurvey survey{parts_.first_thread, &parts_.remote, kContactTimeout};
+  survey.ask_members(
+      others, [this, others, committed = parts_.member.committed()](startup::MemberStatuses statuses) mutable {
+        std::erase_if(others, [&](const auto& member) { return !startup::runs_etcd(statuses.at(member.id)); });
+        const startup::VersionSurvey versions{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout,
+                                              LogLevel::debug};
+        versions.ask(others, [this, committed, statuses = std::move(statuses)](startup::MemberVersions etcd_versions) {
+          const MutexLock lock(mutex_);
+          contacts_ = {parts_.first_thread.now(), statuses, std::move(etcd_versions), committed};
+          asking_ = false;
+        });
+      });
 }
 
 void MonitorService::top(grpc::UnaryCall& call) {

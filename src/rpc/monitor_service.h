@@ -65,8 +65,9 @@ class MonitorService {
   // The answers of the other members.
   struct Contacts {
     env::Instant time;
-    startup::MemberVersions answers;
-    Index committed;  // here, before they were asked
+    startup::MemberStatuses statuses;
+    startup::MemberVersions etcd_versions;  // of the etcd members, which have no status
+    Index committed;                        // here, before they were asked
   };
 
   void register_readers(grpc::GrpcServer& server);
@@ -77,6 +78,7 @@ class MonitorService {
   void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);
   Contacts contacts();
+  void refresh_contacts();
   void top(grpc::UnaryCall& call);
   void inspect(grpc::UnaryCallRef call);
   void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);

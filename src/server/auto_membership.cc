@@ -144,7 +144,7 @@ void AutoMembership::ask(bool is_current_leader) {
   for (const Participant& each : input.participants)
     urls.push_back(each.member == input.self.id && each.name == input.self.name ? std::vector<std::string>()
                                                                                 : each.urls);
-  const startup::StatusSurvey survey{parts_.executor, parts_.remote,
+  const startup::StatusSurvey survey{parts_.executor, &parts_.remote,
                                      std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
                                      parts_.config.advertise_peer_urls};
   survey.ask(std::move(urls),
@@ -260,7 +260,7 @@ void AutoMembership::take(const MembershipStep& step) {
   };
   if (step.action == MembershipStep::Action::hand_over) {
     mark<"server.unwanted_leader_hands_over">();
-    return parts_.transfer.hand_over_to(parts_.executor, step.member.id, done);
+    return parts_.transfer.transfer_to(parts_.executor, step.member.id, done);
   }
   consensus::CallContext context{.reply_on = &parts_.executor};
   context.only_as_leader = true;

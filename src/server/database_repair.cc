@@ -72,7 +72,8 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   next_advice_ = now + kAdviceInterval;
   // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
   if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_handed_over_)
-    parts_.hand_over([this](const absl::Status& status) { has_handed_over_ = status.ok(); });
+    parts_.step_down(startup::StepDownReason::corruption,
+                     [this](const absl::Status& status) { has_handed_over_ = status.ok(); });
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",
@@ -109,7 +110,7 @@ void DatabaseRepair::restart_if_a_member_can_help(absl::Status damage) {
       [this, damage = std::move(damage)](const absl::StatusOr<std::string>& bytes) {
         busy_ = !stopped() && startup::decode_repair_answer(bytes.value_or("")).has_value();
         if (!busy_) return;
-        parts_.hand_over([this, damage](const absl::Status&) {
+        parts_.step_down(startup::StepDownReason::shutdown, [this, damage](const absl::Status&) {
           busy_ = false;
           // A snapshot may have replaced the database meanwhile.
           const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member

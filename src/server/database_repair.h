@@ -24,8 +24,8 @@ class DatabaseRepair : public PeriodicJob {
     env::Executor& executor;
     env::Executor& bulk;
     const consensus::MemberView& member;
-    startup::RemoteCluster* remote;                       // null: no member answers
-    std::function<void(LeaderTransfer::Done)> hand_over;  // gives up leadership
+    startup::RemoteCluster* remote;  // null: no member answers
+    StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
   };

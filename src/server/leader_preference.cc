@@ -12,11 +12,9 @@ namespace {
 
 // In election timeouts.
 constexpr int kPatienceMin = 3, kPatienceMax = 300;
-// The leader accepts no writes until the new one has all entries.
-constexpr uint64_t kEntriesBehindMax = 1000;
 
 uint64_t priority_of(const absl::StatusOr<startup::MemberStatus>& status) {
-  if (absl::IsUnimplemented(status.status())) return startup::kDefaultLeaderPriority;
+  if (startup::runs_etcd(status)) return startup::kDefaultLeaderPriority;
   return status.ok() && status->is_running() ? status->leader_priority : 0;
 }
 
@@ -45,35 +43,18 @@ void LeaderPreference::run() {
   const startup::MemberStatus self = parts_.own_status();
   if (std::exchange(term_, self.term) != self.term) pause(options_.priority == 0 ? env::Duration() : patience_);
   if (!self.leader || parts_.executor.now() < next_attempt_) return;
-  if (options_.priority == 0 && self.leads()) hand_over(self);
+  const bool has_other_voters = std::ranges::count(self.members, false, &membership::MemberRecord::is_learner) > 1;
+  if (options_.priority == 0 && self.leads() && has_other_voters) step_down();
   if (self.leader_priority > startup::kDefaultLeaderPriority && !self.leads()) take_over(self);
 }
 
-void LeaderPreference::hand_over(const startup::MemberStatus& self) {
-  std::vector<MemberId> voters;
-  std::vector<std::vector<std::string>> urls;
-  for (const membership::MemberRecord& member : self.members) {
-    if (member.is_learner || !self.connected.contains(member.id)) continue;
-    voters.push_back(member.id);
-    urls.push_back(member.peer_urls);
-  }
+void LeaderPreference::step_down() {
   is_busy_ = true;
-  const startup::StatusSurvey survey{parts_.executor, parts_.remote, options_.election_timeout};
-  survey.ask(std::move(urls), [this, voters, applied = self.applied](const startup::StatusSurvey::Answers& answers) {
-    MemberId best;
-    uint64_t highest = 0;
-    for (size_t i = 0; i < answers.size(); ++i) {
-      const bool is_behind = answers[i].ok() && answers[i]->applied + kEntriesBehindMax < applied;
-      if (is_behind || priority_of(answers[i]) <= highest) continue;
-      best = voters[i];
-      highest = priority_of(answers[i]);
-    }
-    if (!best || stopped() || !parts_.own_status().leads()) return pause(options_.election_timeout);
-    mark<"server.priority_zero_hands_over">();
-    parts_.transfer.hand_over_to(parts_.executor, best, [this](const absl::Status& status) {
-      if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
-      pause(patience_);
-    });
+  parts_.step_down(startup::StepDownReason::zero_priority, [this](const absl::Status& status) {
+    if (is(status, EtcdError::unhealthy)) return pause(options_.election_timeout);  // no successor yet
+    mark<"server.priority_zero_steps_down">();
+    if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
+    pause(patience_);
   });
 }
 
@@ -90,13 +71,13 @@ void LeaderPreference::take_over(const startup::MemberStatus& self) {
   }
   if (leader == nullptr || !votes || connected <= voters / 2) return pause(patience_);
   is_busy_ = true;
-  const startup::StatusSurvey survey{parts_.executor, parts_.remote, options_.election_timeout};
+  const startup::StatusSurvey survey{parts_.executor, &parts_.remote, options_.election_timeout};
   survey.ask({leader->peer_urls}, [this, term = self.term](const startup::StatusSurvey::Answers& answers) {
     const absl::StatusOr<startup::MemberStatus>& leader = answers.front();
     const startup::MemberStatus self = parts_.own_status();
     const bool is_preferred =
-        leader.ok() ? self.applied + kEntriesBehindMax >= leader->applied && reaches_as_many(self, *leader)
-                    : absl::IsUnimplemented(leader.status());
+        leader.ok() ? self.applied + startup::kSuccessorLagMax >= leader->applied && reaches_as_many(self, *leader)
+                    : startup::runs_etcd(leader);
     if (!is_preferred || priority_of(leader) >= self.leader_priority || self.term != term || stopped())
       return pause(patience_);
     const env::Instant now = parts_.executor.now();

@@ -18,7 +18,7 @@ class LeaderPreference final : public PeriodicJob {
     env::Executor& executor;
     std::function<startup::MemberStatus()> own_status;
     startup::RemoteCluster& remote;
-    LeaderTransfer& transfer;
+    StepDown step_down;
     std::function<void()> ask_for_leadership;
     Logger& log;
   };
@@ -31,7 +31,7 @@ class LeaderPreference final : public PeriodicJob {
 
  private:
   void run() override;
-  void hand_over(const startup::MemberStatus& self);
+  void step_down();
   void take_over(const startup::MemberStatus& self);
   void pause(env::Duration time);
 

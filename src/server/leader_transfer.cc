@@ -20,7 +20,7 @@ struct LeaderTransfer::Transfer {
   env::Instant started;
   env::Instant deadline;
   MemberId to;
-  Patience patience;
+  Wait wait;
   env::Instant seen;  // when `to` was last connected
   Done done;
 };
@@ -28,7 +28,7 @@ struct LeaderTransfer::Transfer {
 void LeaderTransfer::move(const consensus::CallContext& context, MemberId to, Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  if (parts_.member.leader() != parts_.member.member_id()) return done(error(EtcdError::not_leader));
+  if (!leads()) return done(error(EtcdError::not_leader));
   if (const auto voters = parts_.member.cluster()->voters();
       parts_.auditor != nullptr && std::ranges::count(voters, to) > 0)
     parts_.auditor->on_allowed({.method = "/etcdserverpb.Maintenance/MoveLeader",
@@ -36,10 +36,10 @@ void LeaderTransfer::move(const consensus::CallContext& context, MemberId to, Do
                                 .client = context.client,
                                 .member = to});
   const env::Instant deadline = std::min(context.deadline, context.reply_on->now() + options_.request_timeout);
-  begin(*context.reply_on, deadline, to, Patience::till_deadline, std::move(done));
+  begin(*context.reply_on, deadline, to, Wait::until_deadline, std::move(done));
 }
 
-void LeaderTransfer::begin(env::Executor& executor, env::Instant deadline, MemberId to, Patience patience, Done done) {
+void LeaderTransfer::begin(env::Executor& executor, env::Instant deadline, MemberId to, Wait wait, Done done) {
   const auto cluster = parts_.member.cluster();
   const membership::MemberRecord* member = cluster->find(to);
   if (member == nullptr || member->is_learner) return done(error(EtcdError::bad_leader_transferee));
@@ -47,28 +47,47 @@ void LeaderTransfer::begin(env::Executor& executor, env::Instant deadline, Membe
   parts_.log.info("leadership transfer starting",
                   {{"local-member-id", self}, {"current-leader-member-id", self}, {"transferee-member-id", to}});
   parts_.raft.begin_transfer(to);
-  look({executor, executor.now(), deadline, to, patience, executor.now(), std::move(done)});
+  poll({executor, executor.now(), deadline, to, wait, executor.now(), std::move(done)});
 }
 
-void LeaderTransfer::look(Transfer transfer) {
+void LeaderTransfer::poll(Transfer transfer) {
   const env::Instant now = transfer.executor.now();
-  if (parts_.member.leader() == transfer.to) {
+  const MemberId leader = parts_.member.leader();
+  // For a member that steps down, any other leader will do.
+  if (leader == transfer.to ||
+      (transfer.wait == Wait::while_connected && leader && leader != parts_.member.member_id())) {
     parts_.log.info("leadership transfer finished", {{"local-member-id", parts_.member.member_id()},
                                                      {"old-leader-member-id", parts_.member.member_id()},
-                                                     {"new-leader-member-id", transfer.to},
+                                                     {"new-leader-member-id", leader},
                                                      {"took-seconds", env::in_seconds(now - transfer.started)}});
     return transfer.done(absl::OkStatus());
   }
   if (now >= transfer.deadline) return transfer.done(error(EtcdError::leader_transfer_timeout));
   if (parts_.peers.active_since(transfer.to) != env::Instant{}) transfer.seen = now;
-  if (transfer.patience == Patience::while_connected && now - transfer.seen >= kGoneMax)
+  if (transfer.wait == Wait::while_connected && now - transfer.seen >= kGoneMax)
     return transfer.done(error(EtcdError::unhealthy));
   env::Executor& executor = transfer.executor;
   executor.post_at(std::min(now + options_.heartbeat_interval, transfer.deadline),
-                   [this, transfer = std::move(transfer)]() mutable { look(std::move(transfer)); });
+                   [this, transfer = std::move(transfer)]() mutable { poll(std::move(transfer)); });
 }
 
-void LeaderTransfer::hand_over(env::Executor& executor, Done done) {
+// Returns them with the oldest connection first, which is etcd's choice.
+std::vector<membership::MemberRecord> LeaderTransfer::connected_voters() const {
+  std::multimap<env::Instant, membership::MemberRecord> by_age;
+  for (membership::MemberRecord& member : parts_.member.cluster()->members_except(parts_.member.member_id()))
+    if (const env::Instant since = parts_.peers.active_since(member.id); !member.is_learner && since != env::Instant{})
+      by_age.emplace(since, std::move(member));
+  std::vector<membership::MemberRecord> voters;
+  for (auto& [since, member] : by_age) voters.push_back(std::move(member));
+  return voters;
+}
+
+bool LeaderTransfer::has_failed(MemberId id) const {
+  const MutexLock lock(mutex_);
+  return last_failure_ == std::pair(parts_.member.term(), id);
+}
+
+void LeaderTransfer::step_down(env::Executor& executor, startup::StepDownReason reason, Done done) {
   const MemberId self = parts_.member.member_id();
   const MemberId leader = parts_.member.leader();
   if (leader != self) {
@@ -77,28 +96,38 @@ void LeaderTransfer::hand_over(env::Executor& executor, Done done) {
     return done(absl::OkStatus());
   }
   const auto cluster = parts_.member.cluster();
-  const std::vector<MemberId> voters = cluster->voters();
   if (cluster->find(self) == nullptr) return done(absl::OkStatus());  // this member was removed
-  if (voters.size() <= 1) {
+  if (cluster->voters().size() <= 1) {
     parts_.log.info("skipped leadership transfer for single voting member cluster",
                     {{"local-member-id", self}, {"current-leader-member-id", leader}});
     return done(absl::OkStatus());
   }
-  MemberId longest;
-  env::Instant oldest{};
-  for (MemberId voter : voters) {
-    const env::Instant active = voter == self ? env::Instant{} : parts_.peers.active_since(voter);
-    if (active == env::Instant{}) continue;
-    if (longest && active >= oldest) continue;
-    longest = voter;
-    oldest = active;
-  }
-  if (!longest) return done(error(EtcdError::unhealthy));
-  hand_over_to(executor, longest, std::move(done));
+  const std::vector<membership::MemberRecord> voters = connected_voters();
+  if (voters.empty()) return done(error(EtcdError::unhealthy));
+  const bool is_urgent = reason == startup::StepDownReason::shutdown || reason == startup::StepDownReason::slow_disk;
+  const startup::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
+  survey.ask_members(voters, [this, &executor, reason, voters, applied = parts_.member.applied(),
+                              done = std::move(done)](const startup::MemberStatuses& statuses) mutable {
+    if (!leads()) return done(absl::OkStatus());
+    std::vector<startup::SuccessorCandidate> candidates;
+    candidates.reserve(voters.size());
+    for (const membership::MemberRecord& voter : voters)
+      candidates.push_back({voter.id, statuses.at(voter.id), has_failed(voter.id)});
+    const MemberId to = startup::choose_successor(reason, applied, candidates);
+    if (!to) return done(error(EtcdError::unhealthy));
+    transfer_to(executor, to, std::move(done));
+  });
 }
 
-void LeaderTransfer::hand_over_to(env::Executor& executor, MemberId to, Done done) {
-  begin(executor, executor.now() + options_.request_timeout, to, Patience::while_connected, std::move(done));
+void LeaderTransfer::transfer_to(env::Executor& executor, MemberId to, Done done) {
+  auto note_failure = [this, to, term = parts_.member.term(), done = std::move(done)](absl::Status status) mutable {
+    if (!status.ok()) {
+      const MutexLock lock(mutex_);
+      last_failure_ = {term, to};
+    }
+    done(std::move(status));
+  };
+  begin(executor, executor.now() + options_.request_timeout, to, Wait::while_connected, std::move(note_failure));
 }
 
 }  // namespace holdfast::server

@@ -1,15 +1,19 @@
-// Transfers leadership to another member, on request or when this member stops (etcd server.go MoveLeader,
-// TryTransferLeadershipOnShutdown; MNT-09, OPS-11). Raft doesn't report the end of a transfer, so the current leader is
-// checked once per heartbeat interval. Has no state, so several threads may call at once.
+// LeaderTransfer moves leadership to another member, for MoveLeader or because this member wants to step down (MNT-09,
+// OPS-11). Raft doesn't report the end of a transfer, so it polls the leader once per heartbeat interval. Thread-safe.
 #pragma once
+
+#include <functional>
 
 #include "api/auditor.h"
 #include "auth/permissions.h"
 #include "base/log.h"
+#include "base/mutex.h"
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
+#include "startup/remote_cluster.h"
+#include "startup/successor.h"
 
 namespace holdfast::server {
 
@@ -20,11 +24,13 @@ class LeaderTransfer {
     const consensus::MemberInfo& member;
     const auth::Permissions& permissions;
     const consensus::Peers& peers;
+    startup::RemoteCluster* remote;  // null: no member responds
     Logger& log;
     api::Auditor* auditor = nullptr;  // null: none
   };
   struct Options {
     env::Duration heartbeat_interval;
+    env::Duration election_timeout;
     env::Duration request_timeout;
   };
   LeaderTransfer(Parts parts, Options options) : parts_(parts), options_(options) {}
@@ -34,22 +40,29 @@ class LeaderTransfer {
   // Transfers leadership to `to`. Errors: not_leader, bad_leader_transferee, those of auth::Permissions, and
   // leader_transfer_timeout at the caller's deadline or after ReqTimeout, whichever is earlier.
   void move(const consensus::CallContext& context, MemberId to, Done done);
-  // Transfers leadership to the voter that has been connected for longest. Returns OK if no transfer is needed, because
-  // this member isn't the leader, was removed from the cluster or is the only voter. Errors: `unhealthy` if no voter is
-  // connected or the chosen one disconnects, leader_transfer_timeout after ReqTimeout. etcd always waits for
-  // ReqTimeout, 7 s, for example when a whole cluster is stopped.
-  void hand_over(env::Executor& executor, Done done);
-  // The same for a voter that the caller has chosen. This member must lead.
-  void hand_over_to(env::Executor& executor, MemberId to, Done done);
+  // Transfers leadership to the voter that startup::choose_successor() picks. Returns OK without a transfer if this
+  // member isn't the leader, was removed, or is the only voter. Errors: `unhealthy` if there is no suitable successor or
+  // it disconnects, and leader_transfer_timeout after the request timeout.
+  void step_down(env::Executor& executor, startup::StepDownReason reason, Done done);
+  // The same for a caller that has the statuses, and has called choose_successor() itself.
+  void transfer_to(env::Executor& executor, MemberId to, Done done);
 
  private:
   struct Transfer;
-  enum class Patience : uint8_t { till_deadline, while_connected };
-  void begin(env::Executor& executor, env::Instant deadline, MemberId to, Patience patience, Done done);
-  void look(Transfer transfer);
+  enum class Wait : uint8_t { until_deadline, while_connected };
+  bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
+  std::vector<membership::MemberRecord> connected_voters() const;
+  bool has_failed(MemberId id) const;
+  void begin(env::Executor& executor, env::Instant deadline, MemberId to, Wait wait, Done done);
+  void poll(Transfer transfer);
 
   const Parts parts_;
   const Options options_;
+  mutable Mutex mutex_;
+  std::pair<Term, MemberId> last_failure_ ABSL_GUARDED_BY(mutex_);
 };
+
+// LeaderTransfer::step_down(), bound to the executor of the job that calls it.
+using StepDown = std::function<void(startup::StepDownReason, LeaderTransfer::Done)>;
 
 }  // namespace holdfast::server

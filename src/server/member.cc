@@ -90,19 +90,23 @@ void Member::start(Events events, LeaseExpiry expiry) {
 
 void Member::resume_lease_expiry() { parts_->jobs->lease_expirer().resume(); }
 
+void Member::announce_stop() { parts_->jobs->announce_stop(); }
+
 void Member::hand_over(Task done) {
   Parts& p = *parts_;
-  p.jobs->announce_stop();
+  announce_stop();
   env::Executor& timers = p.dependencies.executors.timers;
   timers.post([&p, &timers, done = std::move(done)]() mutable {
     if (p.hand_over_timed_out) return done();
-    p.services->transfer.hand_over(timers, [&p, done = std::move(done)](const absl::Status& status) mutable {
-      p.hand_over_timed_out = is(status, EtcdError::leader_transfer_timeout);
-      if (!status.ok())
-        p.dependencies.environment.log.warn(
-            "leadership transfer failed", {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
-      done();
-    });
+    p.services->transfer.step_down(
+        timers, startup::StepDownReason::shutdown, [&p, done = std::move(done)](const absl::Status& status) mutable {
+          p.hand_over_timed_out = is(status, EtcdError::leader_transfer_timeout);
+          if (!status.ok())
+            p.dependencies.environment.log.warn(
+                "leadership transfer failed",
+                {{"local-member-id", p.dependencies.log.member}, {"error", message(status)}});
+          done();
+        });
   });
 }
 

@@ -80,6 +80,8 @@ class Member final : public consensus::PeerListener {
   void start(Events events, LeaseExpiry expiry = LeaseExpiry::running);
   // Any thread; only before stop(). The leases then get their time as under a new leader (LEA-13).
   void resume_lease_expiry();
+  // Any thread. From now on, status() tells a leader not to choose this member as its successor.
+  void announce_stop();
   // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
   // timed out before. `done` runs on the timers' executor.
   void hand_over(Task done);

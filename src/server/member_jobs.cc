@@ -146,6 +146,12 @@ std::function<void()> MemberJobs::leadership_request() const {
   };
 }
 
+StepDown MemberJobs::step_down_on(env::Executor& executor) const {
+  return [&transfer = services_.transfer, &executor](startup::StepDownReason reason, LeaderTransfer::Done done) {
+    transfer.step_down(executor, reason, std::move(done));
+  };
+}
+
 startup::MemberStatus MemberJobs::status() const {
   const consensus::MemberView& view = shared_.view;
   startup::MemberStatus status{.id = view.member_id(),
@@ -153,8 +159,12 @@ startup::MemberStatus MemberJobs::status() const {
                                .cluster = view.cluster_id(),
                                .leader = view.leader(),
                                .applied = view.applied(),
+                               .server_version = std::string(membership::kEtcdVersion),
                                .lacks_entries = shared_.raft_state.lacks_entries(),
-                               .has_slow_disk = view.has_slow_disk()};
+                               .has_slow_disk = view.has_slow_disk(),
+                               .has_full_disk = view.has_low_disk(),
+                               .has_corruption = !view.backend()->damage().empty(),
+                               .is_stopping = is_stopping_};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the founders
   for (const auto& [id, member] : cluster->members()) {
@@ -164,8 +174,8 @@ startup::MemberStatus MemberJobs::status() const {
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
-  const bool is_unfit = is_stopping_ || status.lacks_entries || status.has_slow_disk || view.has_low_disk() ||
-                        !view.backend()->damage().empty();
+  const bool is_unfit = status.is_stopping || status.lacks_entries || status.has_slow_disk || status.has_full_disk ||
+                        status.has_corruption;
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
   const MutexLock lock(mutex_);
@@ -209,7 +219,7 @@ void MemberJobs::listen(Member::Events events) {
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
   if (config.leader_priority != startup::kDefaultLeaderPriority && remote_ != nullptr)
     add(std::make_unique<LeaderPreference>(
-        LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_, services_.transfer,
+        LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_, step_down_on(executors.timers),
                                 leadership_request(), environment.log},
         LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
@@ -235,43 +245,7 @@ void MemberJobs::listen(Member::Events events) {
                            [this] { return shared_.view.store()->current_revision(); },
                            [this] { return shared_.raft_state.is_leader(); }, environment.log},
       config.auto_compaction));
-  if (config.space_check_interval > env::Duration::zero())
-    add(std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                            [this](MemberId to, LeaderTransfer::Done done) {
-                              services_.transfer.hand_over_to(dependencies_.executors.timers, to, std::move(done));
-                            },
-                            environment.files, environment.process,
-                            ask_member_versions(shared_.view, {executors.timers, remote_, environment.log,
-                                                               config.election_timeout(), LogLevel::debug}),
-                            [this](bool low, bool stops_puts) { shared_.view.set_low_disk(low, stops_puts); },
-                            environment.metrics, environment.log},
-        SpaceMonitor::Options{config.space_check_interval,
-                              config.quota_backend_bytes,
-                              config.quota_like_etcd,
-                              {config.snap_dir(), config.wal_path()}}));
-  if (config.maintains_database)
-    add(std::make_unique<DatabaseRepair>(DatabaseRepair::Parts{executors.timers, executors.bulk, shared_.view, remote_,
-                                                               [this](LeaderTransfer::Done done) {
-                                                                 services_.transfer.hand_over(
-                                                                     dependencies_.executors.timers, std::move(done));
-                                                               },
-                                                               environment.metrics, environment.log},
-                                         startup::advice_without_peers(config)));
-  if (executors.apply_cpu_time)
-    add(std::make_unique<StallMonitor>(
-        StallMonitor::Parts{executors.raft,
-                            shared_.view,
-                            executors.apply_cpu_time,
-                            ask_member_versions(shared_.view, {executors.raft, remote_, environment.log,
-                                                               config.election_timeout() / 2, LogLevel::debug}),
-                            [this](MemberId to, LeaderTransfer::Done done) {
-                              services_.transfer.hand_over_to(dependencies_.executors.raft, to, std::move(done));
-                            },
-                            [this](bool slow) { shared_.view.set_slow_disk(slow); },
-                            environment.log,
-                            {&executors.log, &executors.backend}},
-        StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
+  add_disk_monitors();
   add(std::make_unique<LeaseCheckpointer>(LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, environment.log}));
   add(std::make_unique<PeriodicTask>(
@@ -288,6 +262,40 @@ void MemberJobs::listen(Member::Events events) {
       Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
                       static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
                       [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); }}));
+}
+
+void MemberJobs::add_disk_monitors() {
+  const auto& [config, environment, executors, peers, log] = dependencies_;
+  consensus::MemberView& view = shared_.view;
+  const startup::StatusSurvey survey{executors.timers, remote_, config.election_timeout()};
+  const auto get_statuses = [&view, survey](UniqueFunction<void(startup::MemberStatuses)> done) {
+    survey.ask_members(view.cluster()->members_except(view.member_id()), std::move(done));
+  };
+  if (config.space_check_interval > env::Duration::zero())
+    add(std::make_unique<SpaceMonitor>(
+        SpaceMonitor::Parts{executors.timers, services_.proposer, view, step_down_on(executors.timers),
+                            environment.files, environment.process, get_statuses,
+                            [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
+                            environment.metrics, environment.log},
+        SpaceMonitor::Options{config.space_check_interval,
+                              config.quota_backend_bytes,
+                              config.quota_like_etcd,
+                              {config.snap_dir(), config.wal_path()}}));
+  if (config.maintains_database)
+    add(std::make_unique<DatabaseRepair>(
+        DatabaseRepair::Parts{executors.timers, executors.bulk, view, remote_, step_down_on(executors.timers),
+                              environment.metrics, environment.log},
+        startup::advice_without_peers(config)));
+  if (executors.apply_cpu_time)
+    add(std::make_unique<StallMonitor>(
+        StallMonitor::Parts{executors.raft,
+                            view,
+                            executors.apply_cpu_time,
+                            step_down_on(executors.raft),
+                            [&view](bool slow) { view.set_slow_disk(slow); },
+                            environment.log,
+                            {&executors.log, &executors.backend}},
+        StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
 }
 
 std::vector<consensus::LogNeed> MemberJobs::log_needs() const {

@@ -50,6 +50,8 @@ class MemberJobs {
   std::vector<consensus::LogNeed> log_needs() const;
   AskMemberVersions ask_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
+  StepDown step_down_on(env::Executor& executor) const;
+  void add_disk_monitors();
   template <class C>
   C& add(std::unique_ptr<C> job);
 

@@ -7,6 +7,7 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
+#include "startup/successor.h"
 #include "startup/wanted_members.h"
 
 namespace holdfast::server {
@@ -74,7 +75,7 @@ class Planner {
     if (each.member == self_.id) return true;
     // One that has moved follows its leader over the connections that it opens itself.
     if (!self_.connected.contains(each.member) && !moved_.contains(each.member)) return false;
-    if (absl::IsUnimplemented(each.status.status())) return true;  // etcd
+    if (startup::runs_etcd(each.status)) return true;
     return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
   }
   std::nullopt_t blocked(const Participant& each, std::string_view why) {
@@ -84,8 +85,7 @@ class Planner {
 
   // Returns why the machine can't be added, or an empty text.
   std::string objection_to(const Participant& each) const {
-    if (absl::IsUnimplemented(each.status.status()))
-      return "isn't a member, and its URL is a client port or that of etcd";
+    if (startup::runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
     const startup::MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
@@ -191,17 +191,13 @@ class Planner {
 
   // A leader never removes itself: a voter that missed the commit might need its vote.
   Step hand_over(const Participant& leader) {
-    const Participant* best = nullptr;
-    const auto rank = [](const Participant& each) {
-      return each.status.ok() ? std::pair(each.status->is_auto, each.status->leader_priority)
-                              : std::pair(false, uint64_t{0});
-    };
+    std::vector<startup::SuccessorCandidate> candidates;
     for (const Participant& each : input_.participants)
-      if (each.is_wanted && votes(each) && is_healthy(each) && (best == nullptr || rank(each) > rank(*best)))
-        best = &each;
-    if (best == nullptr || !rank(*best).first)
+      if (each.is_wanted && votes(each) && is_healthy(each)) candidates.push_back({each.member, each.status});
+    const MemberId successor = startup::choose_successor(startup::StepDownReason::removal, self_.applied, candidates);
+    if (!successor)
       return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");
-    return MembershipStep{Action::hand_over, *record(best->member), fmt::format("{} isn't wanted", leader.name)};
+    return MembershipStep{Action::hand_over, *record(successor), fmt::format("{} isn't wanted", leader.name)};
   }
 
   Step removal() {

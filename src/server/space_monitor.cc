@@ -50,37 +50,38 @@ void SpaceMonitor::run() {
     if (alarm && has_room_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
-    parts_.ask_versions([this](const startup::MemberVersions& versions) {
+    parts_.get_statuses([this](const startup::MemberStatuses& statuses) {
       busy_ = false;
-      if (!stopped() && disk_was_full_) decide_about_full_disk(versions);
+      if (!stopped() && disk_was_full_) decide_about_full_disk(statuses);
     });
   }
 }
 
 // Each member publishes its own state before it asks, so two of them can't both count on the other.
-void SpaceMonitor::decide_about_full_disk(const startup::MemberVersions& versions) {
+void SpaceMonitor::decide_about_full_disk(const startup::MemberStatuses& statuses) {
   const std::vector<MemberId> voters = parts_.member.cluster()->voters();
-  std::vector<MemberId> of_holdfast, of_etcd;  // with space, as far as they say
-  size_t silent = 0;
-  for (const auto& [id, version] : versions)
-    if (id != parts_.member.member_id() && std::ranges::count(voters, id) != 0) {
-      silent += !version;
-      if (version && !version->has_full_disk) (version->is_holdfast ? of_holdfast : of_etcd).push_back(id);
-    }
-  const size_t with_space = of_holdfast.size() + of_etcd.size();
+  size_t holdfast_with_space = 0, etcd = 0, silent = 0;
+  for (const auto& [id, status] : statuses) {
+    if (std::ranges::count(voters, id) == 0) continue;
+    if (startup::runs_etcd(status))
+      ++etcd;
+    else if (!status.ok() || !status->is_running() || status->id != id)
+      ++silent;
+    else if (!status->has_full_disk)
+      ++holdfast_with_space;
+  }
+  const size_t with_space = holdfast_with_space + etcd;
   // One late answer must not stop the whole cluster.
   const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
   if (!std::exchange(has_missed_answers_, depends_on_silent) && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
   // If this member leads again, the others may have no space either, but run etcd and not say so.
-  const bool doubts_etcd =
-      leads() && gave_up_leadership_ && of_holdfast.size() <= voters.size() / 2 && !of_etcd.empty();
+  const bool doubts_etcd = leads() && gave_up_leadership_ && holdfast_with_space <= voters.size() / 2 && etcd > 0;
   stops_puts_ = with_space <= voters.size() / 2 || doubts_etcd;
   if (stops_puts_) return raise();
   if (parts_.member.waits_for_space())
     parts_.process.die("no space left on device; the other members continue without this one");
-  const std::vector<MemberId>& successors = of_holdfast.empty() ? of_etcd : of_holdfast;
-  if (leads()) give_up_leadership(successors[hand_overs_++ % successors.size()]);
+  if (leads()) step_down();
 }
 
 void SpaceMonitor::raise() {
@@ -89,9 +90,9 @@ void SpaceMonitor::raise() {
               [this](const absl::Status&) { busy_ = false; });  // after an error, the next check tries again
 }
 
-void SpaceMonitor::give_up_leadership(MemberId to) {
+void SpaceMonitor::step_down() {
   busy_ = true;
-  parts_.hand_over_to(to, [this](const absl::Status& status) {
+  parts_.step_down(startup::StepDownReason::full_disk, [this](const absl::Status& status) {
     busy_ = false;
     gave_up_leadership_ = gave_up_leadership_ || status.ok();
   });
@@ -156,16 +157,16 @@ bool SpaceMonitor::has_alarm() const {
 void SpaceMonitor::clear_alarm_without_etcd() {
   if (parts_.executor.now() < ask_again_) return;
   busy_ = true;
-  parts_.ask_versions([this](const startup::MemberVersions& versions) {
+  parts_.get_statuses([this](const startup::MemberStatuses& statuses) {
     busy_ = false;
     if (stopped()) return;
     // A member that doesn't answer stays what it was.
-    for (const auto& [id, version] : versions)
-      if (version && version->is_holdfast)
+    for (const auto& [id, status] : statuses)
+      if (status.ok())
         etcd_members_.erase(id);
-      else if (version)
+      else if (startup::runs_etcd(status))
         etcd_members_.insert(id);
-    std::erase_if(etcd_members_, [&](MemberId id) { return !versions.contains(id); });
+    std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
     if (etcd_members_.empty()) return clear_alarm();
     ask_again_ = parts_.executor.now() + kAskInterval;
   });

@@ -23,7 +23,6 @@
 #include "env/process.h"
 #include "server/leader_transfer.h"
 #include "server/periodic_job.h"
-#include "server/version_monitor.h"
 
 namespace holdfast::server {
 
@@ -33,10 +32,11 @@ class SpaceMonitor : public PeriodicJob {
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    std::function<void(MemberId, LeaderTransfer::Done)> hand_over_to;  // gives up leadership
+    StepDown step_down;
     env::FileSystem& files;
     env::Process& process;
-    AskMemberVersions ask_versions;
+    // Gets the status of all other members. The callback runs on the executor.
+    std::function<void(UniqueFunction<void(startup::MemberStatuses)>)> get_statuses;
     // For the other members, and for this one's clients: their puts would use up the reserve as soon as the alarm is
     // disarmed.
     std::function<void(bool has_low_disk, bool stops_puts)> publish;
@@ -57,9 +57,9 @@ class SpaceMonitor : public PeriodicJob {
   bool has_room_again(double used) const;
   void warn_about_quota(double used);
   bool is_disk_full();
-  void decide_about_full_disk(const startup::MemberVersions& versions);
+  void decide_about_full_disk(const startup::MemberStatuses& statuses);
   void raise();
-  void give_up_leadership(MemberId to);
+  void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
   void clear_alarm_without_etcd();
@@ -75,7 +75,6 @@ class SpaceMonitor : public PeriodicJob {
   bool stops_puts_ = false;
   bool gave_up_leadership_ = false;  // since the disk is full
   bool has_missed_answers_ = false;  // at the last decision
-  size_t hand_overs_ = 0;            // selects the successor
   env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
   env::Instant ask_again_;           // when to look for members of etcd again

@@ -1,6 +1,7 @@
 #include "server/stall_monitor.h"
 
 #include "base/errors.h"
+#include "base/mark.h"
 #include "base/text.h"
 #include "consensus/published_raft_state.h"
 #include "membership/cluster.h"
@@ -11,21 +12,6 @@ namespace {
 
 // In multiples of Options::patience: how long a disk counts as slow, and the pause after a transfer.
 constexpr int kPatiencesRemembered = 5;
-
-// Returns the voter with fast disks that has applied most, or 0.
-MemberId healthiest(const consensus::MemberInfo& self, const startup::MemberVersions& members) {
-  MemberId best;
-  Index most;
-  for (const MemberId voter : self.cluster()->voters()) {
-    const auto found = members.find(voter);
-    if (voter == self.member_id() || found == members.end()) continue;
-    const auto& answer = found->second;
-    if (!answer || answer->has_slow_disk || (best && answer->applied <= most)) continue;
-    best = voter;
-    most = answer->applied;
-  }
-  return best;
-}
 
 }  // namespace
 
@@ -61,35 +47,32 @@ void StallMonitor::run() {
   // A member without peers can't hand over, so it needn't wake as often.
   if (parts_.member.cluster()->members().size() == 1) run_in_about(consensus::kLoneTickIntervals * options_.interval);
   const env::Duration disk_wait = probe_disks();
+  const bool is_apply_stalled = is_stalled();
   // Half the leader's patience, so that a follower on the same slow storage knows it by the time it is asked.
-  if (disk_wait >= options_.patience / 2) slow_until_ = now + kPatiencesRemembered * options_.patience;
+  if (is_apply_stalled || disk_wait >= options_.patience / 2)
+    slow_until_ = now + kPatiencesRemembered * options_.patience;
   parts_.publish_slow_disk(now < slow_until_);
 
-  if (!is_stalled() && disk_wait < options_.patience) return;
+  if (!is_apply_stalled && disk_wait < options_.patience) return;
   if (!leads() || parts_.member.cluster()->voters().size() <= 1 || trying_ || now < next_try_) return;
-  trying_ = true;
-  parts_.ask_members([this](const startup::MemberVersions& members) { hand_over(members); });
+  step_down();
 }
 
-void StallMonitor::hand_over(const startup::MemberVersions& members) {
-  const MemberId to = healthiest(parts_.member, members);
-  const bool wanted = leads() && !stopped();
-  if (wanted)
-    parts_.log.warn(to ? "entries aren't saved or applied, likely because a disk hangs; handing leadership over"
-                       : "entries aren't saved or applied, likely because a disk hangs; no other member is healthier",
-                    {{"local-member-id", parts_.member.member_id()},
-                     {"applied-index", applied_},
-                     {"committed-index", parts_.member.committed()},
-                     {"waited", go_duration(options_.patience)}});
-  if (!wanted || !to) {
+void StallMonitor::step_down() {
+  mark<"server.stalled_leader_steps_down">();
+  parts_.log.warn("entries aren't saved or applied, likely because a disk hangs; looking for a healthier leader",
+                  {{"local-member-id", parts_.member.member_id()},
+                   {"applied-index", applied_},
+                   {"committed-index", parts_.member.committed()},
+                   {"waited", go_duration(options_.patience)}});
+  trying_ = true;
+  parts_.step_down(startup::StepDownReason::slow_disk, [this](const absl::Status& status) {
+    const bool lacks_successor = is(status, EtcdError::unhealthy);
+    if (!status.ok())
+      parts_.log.warn("leadership transfer failed",
+                      {{"error", lacks_successor ? "no other member is healthier" : message(status)}});
     trying_ = false;
-    next_try_ = parts_.executor.now() + options_.patience;
-    return;
-  }
-  parts_.hand_over(to, [this](const absl::Status& status) {
-    if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
-    trying_ = false;
-    next_try_ = parts_.executor.now() + kPatiencesRemembered * options_.patience;
+    next_try_ = parts_.executor.now() + (lacks_successor ? 1 : kPatiencesRemembered) * options_.patience;
   });
 }
 

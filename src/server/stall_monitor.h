@@ -1,9 +1,6 @@
-// StallMonitor hands leadership over if this member leads while a disk hangs, or while committed entries aren't
-// applied. Clients would wait for this leader, while another member could serve them. A long entry is no reason: the
-// apply thread is busy then, and it would be as busy on any other member.
-//
-// An election costs clients too. So each member watches its own disks, the leader chooses only a member whose disks
-// were fast recently, and it pauses after each try. Members of etcd don't tell, and are the last choice.
+// StallMonitor detects a disk that hangs, and committed entries that aren't being applied. It reports that in the
+// member's status, and a leader steps down, because another member could serve its clients. A slow entry doesn't count
+// as a stall: the apply thread is busy then, as it would be on any other member.
 #pragma once
 
 #include <atomic>
@@ -15,7 +12,6 @@
 #include "env/executor.h"
 #include "server/leader_transfer.h"
 #include "server/periodic_job.h"
-#include "server/version_monitor.h"
 
 namespace holdfast::server {
 
@@ -25,8 +21,7 @@ class StallMonitor : public PeriodicJob {
     env::Executor& executor;  // runs all callbacks
     const consensus::MemberInfo& member;
     std::function<env::Duration()> apply_cpu_time;  // CPU time that the apply thread has used
-    AskMemberVersions ask_members;
-    std::function<void(MemberId to, LeaderTransfer::Done)> hand_over;
+    StepDown step_down;
     std::function<void(bool)> publish_slow_disk;  // for MemberInfo::has_slow_disk()
     Logger& log;
     std::vector<env::Executor*> disk_writers = {};  // a disk hangs if one of them runs no tasks
@@ -47,7 +42,7 @@ class StallMonitor : public PeriodicJob {
   bool is_stalled();
   // Returns how long the disk writers have left the current probe unanswered.
   env::Duration probe_disks();
-  void hand_over(const startup::MemberVersions& members);
+  void step_down();
 
   const Parts parts_;
   const Options options_;

@@ -22,13 +22,10 @@ AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, start
                                       std::string max_cluster_version) {
   return [&member, survey, limit = std::move(max_cluster_version)](UniqueFunction<void(startup::MemberVersions)> done) {
     const auto cluster = member.cluster();
-    std::vector<membership::MemberRecord> others;
-    for (const auto& [id, other] : cluster->members())
-      if (id != member.member_id()) others.push_back(other);
     const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
     const startup::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
                                                true};
-    survey.ask(others,
+    survey.ask(cluster->members_except(member.member_id()),
                [self = member.member_id(), own, done = std::move(done)](startup::MemberVersions versions) mutable {
                  versions[self] = own;
                  done(std::move(versions));

@@ -203,7 +203,7 @@ void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
     membership::InitialCluster asked = status().wanted;
     asked.erase(config_.name);
     ask_by_name(
-        {parts_.executor, parts_.remote, config_.request_timeout()}, std::move(asked),
+        {parts_.executor, &parts_.remote, config_.request_timeout()}, std::move(asked),
         [this, done = std::move(done)](const NamedStatuses& others) mutable {
           for (const auto& [name, other] : others)
             if (const std::string objection = objection_to(status(), name, other); !objection.empty())
@@ -261,7 +261,7 @@ void AutoFinder::ask() {
   }
   asked.erase(config_.name);
   if (asked.empty() && absl::IsDataLoss(unusable_) && !config_.read_members_file) return done_(unusable_);
-  ask_by_name({parts_.executor, parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
+  ask_by_name({parts_.executor, &parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
               [this](const NamedStatuses& others) { conclude(others); });
 }
 

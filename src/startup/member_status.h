@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/status/statusor.h"
 #include "base/types.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
@@ -56,13 +57,20 @@ struct MemberStatus {
   std::vector<membership::MemberRecord> members = {};
   std::set<MemberId> removed = {};
   std::set<MemberId> connected = {};
+  std::string server_version = {};   // of the etcd API, regardless of --max-cluster-version
   std::string cluster_version = {};  // empty: not decided
   bool is_downgrading = false;
   uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
   bool lacks_entries = false;                         // see consensus::GuardedNode
   bool has_slow_disk = false;                         // see server::StallMonitor
+  bool has_full_disk = false;                         // or nearly full; see server::SpaceMonitor
+  bool has_corruption = false;                        // in its database, not repaired yet
+  bool is_stopping = false;
   MemberLoad load = {};
 };
+
+// True if the response to a status request shows an etcd member, which doesn't have that endpoint.
+inline bool runs_etcd(const absl::StatusOr<MemberStatus>& status) { return absl::IsUnimplemented(status.status()); }
 
 // Stands for --initial-cluster-token, which some operators keep secret.
 std::string token_digest(std::string_view token);

@@ -6,23 +6,26 @@
 
 namespace holdfast::startup {
 
+void StatusSurvey::ask_members(std::vector<membership::MemberRecord> members,
+                               UniqueFunction<void(MemberStatuses)> done) const {
+  const auto request_status = [remote = remote, own = own_urls](const RemoteCluster::Request& request,
+                                                                RemoteCluster::Done<MemberStatus> respond) {
+    if (remote == nullptr) return respond(absl::UnavailableError("this member has no peer network"));
+    remote->get_status(request, own, std::move(respond));
+  };
+  MemberSurvey<MemberStatus>{executor, timeout, request_status, nullptr}.ask(std::move(members), std::move(done));
+}
+
 void StatusSurvey::ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const {
-  using Survey = MemberSurvey<MemberStatus>;
   std::vector<membership::MemberRecord> numbered;
   numbered.reserve(machines.size());
   for (std::vector<std::string>& urls : machines)
     numbered.push_back({.id = MemberId(numbered.size()), .peer_urls = std::move(urls)});
-  const auto question = [remote = &remote, own = own_urls](const RemoteCluster::Request& request,
-                                                           RemoteCluster::Done<MemberStatus> answer) {
-    remote->get_status(request, own, std::move(answer));
-  };
-  Survey{executor, timeout, question, nullptr}.ask(std::move(numbered),
-                                                   [done = std::move(done)](Survey::Answers answers) mutable {
-                                                     Answers ordered;
-                                                     for (auto& [number, answer] : answers)
-                                                       ordered.push_back(std::move(answer));
-                                                     done(std::move(ordered));
-                                                   });
+  ask_members(std::move(numbered), [done = std::move(done)](MemberStatuses statuses) mutable {
+    Answers ordered;
+    for (auto& [number, status] : statuses) ordered.push_back(std::move(status));
+    done(std::move(ordered));
+  });
 }
 
 void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,

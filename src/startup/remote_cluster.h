@@ -51,11 +51,7 @@ class RemoteCluster {
   struct Versions {
     std::string server;
     std::string cluster;
-    bool is_holdfast = false;           // otherwise etcd
-    Index applied = Index(0);           // etcd doesn't tell
-    bool has_slow_disk = false;         // nor this
-    std::string unlimited_server = {};  // nor this: `server` without --max-cluster-version
-    bool has_full_disk = false;         // nor this
+    bool is_holdfast = false;  // otherwise etcd
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 
@@ -126,17 +122,21 @@ struct MemberSurvey {
     const MemberSurvey& survey = pending->survey;
     const RemoteCluster::Request request{member.peer_urls[next], survey.timeout, &survey.executor};
     survey.question(request, [pending, member = std::move(member), next](absl::StatusOr<T> answer) mutable {
-      if (answer.ok()) return pending->answer(member.id, std::move(answer));
+      // Unimplemented is a response too, and another URL of the same member would give the same one.
+      if (answer.ok() || absl::IsUnimplemented(answer.status())) return pending->answer(member.id, std::move(answer));
       if (pending->survey.failed) pending->survey.failed(member.id, member.peer_urls[next], answer.status());
       ask_next(pending, std::move(member), next + 1, answer.status());
     });
   }
 };
 
+// The response of each member, or why there is none.
+using MemberStatuses = std::map<MemberId, absl::StatusOr<MemberStatus>>;
+
 // StatusSurvey asks several machines for their status in parallel, whether or not they are members.
 struct StatusSurvey {
   env::Executor& executor;
-  RemoteCluster& remote;
+  RemoteCluster* remote;                   // null: every request fails
   env::Duration timeout;                   // for each URL
   std::vector<std::string> own_urls = {};  // see RemoteCluster::get_status()
 
@@ -144,6 +144,8 @@ struct StatusSurvey {
   // executor, never inside the call.
   using Answers = std::vector<absl::StatusOr<MemberStatus>>;
   void ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const;
+  // The same for members of the cluster.
+  void ask_members(std::vector<membership::MemberRecord> members, UniqueFunction<void(MemberStatuses)> done) const;
 };
 
 // nullopt for a member that didn't answer.

@@ -69,6 +69,20 @@ TEST_F(RemoteCallsTest, MembersWithTheClustersId) {
   EXPECT_TRUE(absl::IsUnavailable(members().status()));
 }
 
+TEST_F(RemoteCallsTest, StatusOfTheFirstReleaseIsCompletedFromItsVersionHeaders) {
+  const auto status = [&] {
+    return wait<startup::MemberStatus>([&](auto done) { remote.get_status(request(), {}, std::move(done)); }).value();
+  };
+  server.answers["/version"].fields = {{"X-Holdfast-Full-Disk", "true"}, {"X-Holdfast-Server-Version", "3.7.4"}};
+  server.answers["/holdfast/status"].body = R"({"state":"running","id":7})";
+  EXPECT_EQ(status(), (startup::MemberStatus{.id = MemberId(7), .server_version = "3.7.4", .has_full_disk = true}));
+  const startup::MemberStatus current{
+      .id = MemberId(7), .server_version = "3.7.5", .has_corruption = true, .is_stopping = true};
+  server.answers["/holdfast/status"].body = to_json(current);
+  EXPECT_EQ(status(), current);
+  EXPECT_EQ(server.requests, 3);
+}
+
 // RAFT-29
 TEST_F(RemoteCallsTest, RedirectsAreNotFollowed) {
   server.answers["/members"] = {307, {{"Location", "/elsewhere"}}, ""};

@@ -76,7 +76,8 @@ struct ClusterWorld {
         applied(apply, raft_state),
         membership({conf_changes, w.reader, w.member, w.access, raft, applied, peers, &remote, clock, w.metrics, w.log},
                    options),
-        transfer({raft, w.member, w.access, peers, w.log}, {std::chrono::milliseconds(100), options.request_timeout}),
+        transfer({raft, w.member, w.access, peers, &remote, w.log},
+                 {std::chrono::milliseconds(100), options.election_timeout, options.request_timeout}),
         downgrades({w.proposer, w.reader, w.member, w.access, w.log}) {}
 
   ClusterServices services() { return {membership, transfer, downgrades}; }

@@ -23,7 +23,7 @@ struct LeaderTransferTest : ::testing::Test {
     return [this](absl::Status status) { answer = std::move(status); };
   }
   void move(MemberId to) { cluster.transfer.move(w.context(), to, note()); }
-  void hand_over() { cluster.transfer.hand_over(w.world.owner, note()); }
+  void hand_over() { cluster.transfer.step_down(w.world.owner, startup::StepDownReason::shutdown, note()); }
 
   V3World w;
   ClusterWorld cluster;
@@ -84,6 +84,25 @@ TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
   w.world.run_ready();
   ASSERT_TRUE(answer && answer->ok());
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree}));
+}
+
+TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
+  cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
+  cluster.remote.statuses = {{"http://2", startup::MemberStatus{.id = kTwo}},
+                             {"http://3", startup::MemberStatus{.id = kThree, .has_slow_disk = true}}};
+  hand_over();
+  w.world.run_ready();
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));
+}
+
+TEST_F(LeaderTransferTest, TriesAnotherVoterAfterAFailure) {
+  cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
+  cluster.raft.transfers_succeed = false;
+  for (int i = 0; i < 2; ++i) {
+    hand_over();
+    w.world.pass(seconds(8));
+  }
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo}));
 }
 
 // OPS-11

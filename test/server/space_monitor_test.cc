@@ -38,16 +38,15 @@ class SpaceMonitorTest : public testing::Test {
   void start(bool like_etcd = false) {
     monitor_ = std::make_unique<SpaceMonitor>(
         SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member,
-                            [this](MemberId to, LeaderTransfer::Done done) {
-                              successors_.push_back(to);
+                            [this](startup::StepDownReason reason, LeaderTransfer::Done done) {
+                              step_downs_.push_back(reason);
                               done(absl::OkStatus());
                             },
                             disk_, w_.world.process,
-                            [this](UniqueFunction<void(startup::MemberVersions)> done) {
+                            [this](UniqueFunction<void(startup::MemberStatuses)> done) {
                               w_.world.background.post([this, done = std::move(done)]() mutable {
-                                startup::MemberVersions all = others_;
-                                all[MemberId(0xabc)] = {"3.7.4", "3.7.0", true};
-                                all[MemberId(0xfff)] = {"3.7.4", "3.7.0", !etcd_};
+                                startup::MemberStatuses all = others_;
+                                all[MemberId(0xfff)] = status_of(0xfff, !etcd_, false);
                                 done(all);
                               });
                             },
@@ -56,11 +55,15 @@ class SpaceMonitorTest : public testing::Test {
     monitor_->start();
     w_.world.pass(seconds(1));
   }
+  static absl::StatusOr<startup::MemberStatus> status_of(uint64_t id, bool is_holdfast, bool has_full_disk) {
+    if (!is_holdfast) return absl::UnimplementedError("etcd");
+    return startup::MemberStatus{.id = MemberId(id), .has_full_disk = has_full_disk};
+  }
   void raise() { w_.member.alarms_now.push_back({MemberId(0xabc), apply::AlarmType::nospace}); }
   void add_voter(uint64_t id, bool is_holdfast, bool has_full_disk) {
     membership::RecordChanges records;
     w_.member.cluster_now->add({.id = MemberId(id), .peer_urls = {fmt::format("http://v{}", id)}}, records);
-    others_[MemberId(id)] = {.is_holdfast = is_holdfast, .has_full_disk = has_full_disk};
+    others_[MemberId(id)] = status_of(id, is_holdfast, has_full_disk);
   }
   bool has_alarm() const { return !w_.member.alarms_now.empty(); }
 
@@ -68,8 +71,8 @@ class SpaceMonitorTest : public testing::Test {
   Disk disk_;
   bool etcd_ = false;  // the other member is one of etcd
   bool stops_puts_ = false;
-  startup::MemberVersions others_;
-  std::vector<MemberId> successors_;  // this member leads again at once
+  startup::MemberStatuses others_;
+  std::vector<startup::StepDownReason> step_downs_;  // this member leads again at once
   std::unique_ptr<SpaceMonitor> monitor_;
 };
 
@@ -130,8 +133,8 @@ TEST_F(SpaceMonitorTest, HandsOverAgainWhileOthersWithSpaceAreAMajority) {
   start();
   w_.world.pass(seconds(5));
   EXPECT_FALSE(has_alarm());
-  EXPECT_GT(successors_.size(), 2u);
-  EXPECT_THAT(successors_, testing::Not(testing::Contains(MemberId(1))));
+  EXPECT_GT(step_downs_.size(), 2u);
+  EXPECT_THAT(step_downs_, testing::Each(startup::StepDownReason::full_disk));
   others_[MemberId(2)]->has_full_disk = true;
   w_.world.pass(seconds(2));
   EXPECT_TRUE(has_alarm());
@@ -142,7 +145,7 @@ TEST_F(SpaceMonitorTest, RaisesTheAlarmIfLeadershipComesBackFromEtcd) {
   w_.member.full = true;
   start();
   w_.world.pass(seconds(3));
-  EXPECT_EQ(successors_.size(), 1u);
+  EXPECT_EQ(step_downs_.size(), 1u);
   EXPECT_TRUE(has_alarm());
 }
 

@@ -22,10 +22,9 @@ class StallMonitorTest : public testing::Test {
     return {w_.world.background,
             w_.member,
             [this] { return cpu_time_(); },
-            [this](auto done) { done(others_); },
-            [this](MemberId to, LeaderTransfer::Done done) {
+            [this](startup::StepDownReason reason, LeaderTransfer::Done done) {
               ++transfers_;
-              successor_ = to;
+              EXPECT_EQ(reason, startup::StepDownReason::slow_disk);
               done(absl::OkStatus());
             },
             [this](bool slow) { slow_disk_ = slow; },
@@ -34,9 +33,7 @@ class StallMonitorTest : public testing::Test {
 
   V3World w_;  // has applied 11 of 12 entries
   std::function<env::Duration()> cpu_time_ = [] { return env::Duration{}; };
-  startup::MemberVersions others_ = {{MemberId(2), startup::RemoteCluster::Versions()}};
   int transfers_ = 0;
-  MemberId successor_;
   bool slow_disk_ = false;
   StallMonitor monitor_{parts(), {milliseconds(100), seconds(2)}};
 };
@@ -55,20 +52,6 @@ TEST_F(StallMonitorTest, PausesBetweenTries) {
   EXPECT_EQ(transfers_, 1);
   w_.world.pass(seconds(5));
   EXPECT_EQ(transfers_, 2);
-}
-
-TEST_F(StallMonitorTest, ChoosesOnlyAHealthierVoter) {
-  membership::RecordChanges records;
-  for (const uint64_t id : {3, 4, 5})
-    w_.member.cluster_now->add({.id = MemberId(id), .peer_urls = {"http://q" + std::to_string(id)}}, records);
-  others_ = {{MemberId(2), {{.applied = Index(12), .has_slow_disk = true}}}, {MemberId(3), std::nullopt}};
-  monitor_.start();
-  w_.world.pass(seconds(10));
-  EXPECT_EQ(transfers_, 0);
-  others_[MemberId(4)] = {.applied = Index(3)};
-  others_[MemberId(5)] = {.applied = Index(11)};
-  w_.world.pass(seconds(5));
-  EXPECT_EQ(successor_, MemberId(5));
 }
 
 TEST_F(StallMonitorTest, AFollowerRemembersItsSlowDisk) {
