@@ -66,10 +66,10 @@ absl::Status Consensus::open() {
     raft->connect(*writer_, *apply, *catch_up, *reads);
   }
   raft->publish_status_to([this](raft::Status status) { shared_.view.set_raft_status(std::move(status)); });
-  timeouts_ = std::make_unique<ProposalTimeouts>(
-      *raft, shared_.waits, shared_.raft_state, dependencies_.peers,
-      ProposalTimeouts::Options{dependencies_.config.election_timeout(), dependencies_.log.member,
-                                [this] { return state_.machine->cluster()->voters(); }});
+  timeouts_ = std::make_unique<RequestTimeouts>(
+      *raft, *reads, shared_.waits, shared_.raft_state, dependencies_.peers,
+      RequestTimeouts::Options{dependencies_.config.election_timeout(), dependencies_.log.member,
+                               [this] { return state_.machine->cluster()->voters(); }});
   exit_election = std::make_unique<ElectionAfterLeaderExit>(
       ElectionAfterLeaderExit::Parts{*raft, dependencies_.environment.log, dependencies_.log.member},
       ElectionAfterLeaderExit::Options{dependencies_.config.election_ticks, dependencies_.config.pre_vote});
@@ -139,7 +139,7 @@ void Consensus::open_apply() {
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
   apply->add_listener(*snapshots_);
-  applied = std::make_unique<AppliedWaits>(executors.apply, shared_.raft_state);
+  applied = std::make_unique<AppliedWaits>(executors.timers, shared_.raft_state);
   apply->add_listener(*applied);
   snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{
       executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log});

@@ -92,7 +92,7 @@ class Consensus {
   std::unique_ptr<LogWriter> writer_;
   std::unique_ptr<SnapshotSaver> snapshots_;
   std::unique_ptr<SnapshotInstaller> snapshot_installer_;
-  std::unique_ptr<ProposalTimeouts> timeouts_;
+  std::unique_ptr<RequestTimeouts> timeouts_;
 };
 
 }  // namespace holdfast::consensus

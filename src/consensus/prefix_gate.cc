@@ -128,8 +128,11 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
       admit(proposal, admitted);
   }
   while (!queue_.empty() && has_room()) {
-    Waiting next = queue_.pop_by_cost(
-        [this](const Waiting& each) { return parts_.waits.contains(each.proposal.id) ? each.turns : 0; });
+    Waiting next = queue_.pop_by_cost([this](const Waiting& each) {
+      parts_.waits.drop_if_abandoned(each.proposal.id);
+      return parts_.waits.contains(each.proposal.id) ? each.turns : 0;
+    });
+    parts_.waits.drop_if_abandoned(next.proposal.id);
     if (next.account != nullptr)
       retry_undecided(*next.account, admitted);
     else if (parts_.waits.contains(next.proposal.id))

@@ -85,15 +85,16 @@ class Leadership {
   // Calls `done` on `reply_on`, with true if this member is still the leader. Doesn't check is_leader(): while the
   // ticks run on time, it calls `done(true)` at once, inside the call.
   template <class Done>
-  void ensure(env::Executor& reply_on, Done done) const {
+  void ensure(env::Executor& reply_on, Done done, const limits::Requester& client = limits::kOwnRequest) const {
     if (ticks_on_time(reply_on.now())) return done(true);
-    reader_.wait_read({.reply_on = &reply_on}, [this, done = std::move(done)](const absl::Status& status) mutable {
-      const bool leads = status.ok() && raft_state_.lead() == self_;
-      if (!leads)
-        log_.warn("Failed to check current member's leadership",
-                  {{"error", status.ok() ? std::string("it isn't the leader") : std::string(message(status))}});
-      done(leads);
-    });
+    reader_.wait_read(
+        {.reply_on = &reply_on, .client = &client}, [this, done = std::move(done)](const absl::Status& status) mutable {
+          const bool leads = status.ok() && raft_state_.lead() == self_;
+          if (!leads)
+            log_.warn("Failed to check current member's leadership",
+                      {{"error", status.ok() ? std::string("it isn't the leader") : std::string(message(status))}});
+          done(leads);
+        });
   }
 
  private:

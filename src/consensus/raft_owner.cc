@@ -209,7 +209,7 @@ std::vector<Proposal> RaftOwner::take_early_changes() {
     (waits ? early : others).push_back(std::move(p));
   }
   proposals_ = std::move(others);
-  std::erase_if(early, [this](const Proposal& p) { return !waits_.contains(p.id); });
+  drop_abandoned(early);
   return early;
 }
 
@@ -327,19 +327,22 @@ void RaftOwner::refuse_writes_beyond_log_room() {
   });
 }
 
+void RaftOwner::drop_abandoned(std::vector<Proposal>& proposals) {
+  for (const Proposal& p : proposals) waits_.drop_if_abandoned(p.id);
+  std::erase_if(proposals, [this](const Proposal& p) { return !waits_.contains(p.id); });
+}
+
 // Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until
-// their clients have stopped waiting; etcd keeps them in a channel. The queue is bounded by the deadlines in the wait
-// table and by the limit on concurrent requests.
+// their clients have stopped waiting; etcd keeps them in a channel. The memory budget of clients bounds the queue.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty() && (gate_ == nullptr || !gate_->is_holding())) return;
   const bool must_wait = !node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone;
+  if (must_wait || were_waiting_) drop_abandoned(proposals_);
+  were_waiting_ = must_wait;
   if (gate_ != nullptr) must_wait ? gate_->release(proposals_) : gate_->filter(proposals_, executor_.now());
   refuse_writes_beyond_log_room();
-  if (must_wait) {
-    std::erase_if(proposals_, [this](const Proposal& p) { return !waits_.contains(p.id); });
-    return;
-  }
+  if (must_wait) return;
   std::vector<Proposal> early = take_early_changes();
   if (proposals_.empty()) {
     proposals_ = std::move(early);
@@ -363,6 +366,7 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
     for (Submitted& each : submitted_) std::erase_if(each.proposals, [id](const Proposal& p) { return p.id == id; });
   for (; !submitted_.empty() && submitted_.front().term < applied_term; submitted_.pop_front())
     for (Proposal& p : submitted_.front().proposals) {
+      waits_.drop_if_abandoned(p.id);
       if (p.only_as_leader) {
         waits_.fail(p.id, error(EtcdError::not_leader));
       } else if (waits_.contains(p.id)) {

@@ -113,6 +113,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void take_arrived();
   absl::StatusOr<Match> match_of(MemberId id) const;
   std::vector<Proposal> take_early_changes();
+  void drop_abandoned(std::vector<Proposal>& proposals);
   void submit_proposals();
   void drop_proposals_of_a_leader();
   void refuse_writes_beyond_log_room();
@@ -148,6 +149,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
   std::optional<uint64_t> log_room_;            // see Options::scarce_log_room
+  bool were_waiting_ = false;                   // proposals_ had to wait for a leader
   bool ready_scheduled_ = false;
   bool started_ = false;
   bool stopped_ = false;

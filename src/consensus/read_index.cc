@@ -154,6 +154,21 @@ void ReadIndex::on_applied() {
   }
 }
 
+void ReadIndex::drop_abandoned() {
+  const env::Instant now = executor_.now();
+  std::vector<Reader> expired, cancelled;
+  const auto sweep = [&](std::vector<Reader>& readers) {
+    for (Reader& reader : std::exchange(readers, {}))
+      (reader.deadline <= now ? expired : reader.client->gone() ? cancelled : readers).push_back(std::move(reader));
+  };
+  sweep(next_);
+  for (Round& round : rounds_) sweep(round.readers);
+  for (Confirmed& confirmed : confirmed_) sweep(confirmed.readers);
+  std::erase_if(confirmed_, [](const Confirmed& each) { return each.readers.empty(); });
+  if (!expired.empty()) answer(expired, error(EtcdError::timeout));
+  if (!cancelled.empty()) answer(cancelled, error(EtcdError::canceled));
+}
+
 void ReadIndex::on_leader_change() {
   // RD-04: the round fails even if its answer is already on the way, because that answer may come from the old leader.
   // Later rounds begin again: without overlap, their readers would still be waiting.
@@ -193,27 +208,19 @@ namespace {
 constexpr env::Duration kTimeout = std::chrono::seconds(1);
 }  // namespace
 
-AppliedWaits::~AppliedWaits() { apply_.cancel(timer_); }
+AppliedWaits::~AppliedWaits() { timers_.cancel(timer_); }
 
 void AppliedWaits::wait(env::Executor& reply_on, Done done) {
-  Waiter waiter{raft_state_.committed(), apply_.now() + kTimeout, &reply_on, std::move(done)};
-  apply_.post([this, waiter = std::move(waiter)]() mutable { add(std::move(waiter)); });
-}
-
-void AppliedWaits::add(Waiter waiter) {
+  const MutexLock lock(mutex_);
+  Waiter waiter{raft_state_.committed(), timers_.now() + kTimeout, &reply_on, std::move(done)};
   if (stopped_) return answer(std::move(waiter), error(EtcdError::stopped));
   if (waiter.index <= raft_state_.applied()) return answer(std::move(waiter), absl::OkStatus());
-  // Waits can arrive out of order, because several threads call wait(). Raising the new wait's index and deadline keeps
-  // the queue sorted.
-  if (!waiters_.empty()) {
-    waiter.index = std::max(waiter.index, waiters_.back().index);
-    waiter.deadline = std::max(waiter.deadline, waiters_.back().deadline);
-  }
   waiters_.push_back(std::move(waiter));
-  if (timer_ == 0) timer_ = apply_.post_at(waiters_.front().deadline, [this] { expire(); });
+  if (timer_ == 0) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
 }
 
 void AppliedWaits::on_applied(Index index, Term) {
+  const MutexLock lock(mutex_);
   while (!waiters_.empty() && waiters_.front().index <= index) {
     answer(std::move(waiters_.front()), absl::OkStatus());
     waiters_.pop_front();
@@ -221,17 +228,19 @@ void AppliedWaits::on_applied(Index index, Term) {
 }
 
 void AppliedWaits::expire() {
+  const MutexLock lock(mutex_);
   timer_ = 0;
-  while (!waiters_.empty() && waiters_.front().deadline <= apply_.now()) {
+  while (!waiters_.empty() && waiters_.front().deadline <= timers_.now()) {
     answer(std::move(waiters_.front()), error(EtcdError::timeout_wait_applied_index));
     waiters_.pop_front();
   }
-  if (!waiters_.empty()) timer_ = apply_.post_at(waiters_.front().deadline, [this] { expire(); });
+  if (!waiters_.empty()) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
 }
 
 void AppliedWaits::stop() {
+  const MutexLock lock(mutex_);
   stopped_ = true;
-  apply_.cancel(std::exchange(timer_, 0));
+  timers_.cancel(std::exchange(timer_, 0));
   for (Waiter& waiter : waiters_) answer(std::move(waiter), error(EtcdError::stopped));
   waiters_.clear();
 }

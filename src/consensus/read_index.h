@@ -49,6 +49,8 @@ class ReadIndex {
   struct Reader {
     env::Executor* reply_on;
     ReadDone done;
+    env::Instant deadline = kNoDeadline;
+    const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
   };
   // Any thread.
   void add(Reader reader);
@@ -57,6 +59,9 @@ class ReadIndex {
   void on_leader_change();
   void on_first_commit_in_term();
   void on_applied();
+  // Fails the readers whose deadline has passed or whose client has gone.
+  void drop_abandoned();
+  bool is_idle() const { return rounds_.empty() && confirmed_.empty(); }
   // Fails all current and future readers with `status`.
   void close(const absl::Status& status);
 
@@ -104,7 +109,9 @@ class ReadIndex {
 // wait fails after one second, as in etcd.
 class AppliedWaits : public ApplyListener {
  public:
-  AppliedWaits(env::Executor& apply, const PublishedRaftState& raft_state) : apply_(apply), raft_state_(raft_state) {}
+  // `timers` runs the timeouts, so it must not be blocked while apply is.
+  AppliedWaits(env::Executor& timers, const PublishedRaftState& raft_state)
+      : timers_(timers), raft_state_(raft_state) {}
   ~AppliedWaits() override;
 
   // Thread-safe. Calls `done` on `reply_on`, never inside the call. Errors: timeout_wait_applied_index, stopped.
@@ -113,7 +120,7 @@ class AppliedWaits : public ApplyListener {
 
   void on_applied(Index index, Term term) override;
   void on_installed(Index index) override { on_applied(index, Term()); }
-  // Must be called on the apply executor. Fails all waits, and all later ones, with `stopped`.
+  // Fails all waits, and all later ones, with `stopped`.
   void stop();
 
  private:
@@ -123,15 +130,15 @@ class AppliedWaits : public ApplyListener {
     env::Executor* reply_on;
     Done done;
   };
-  void add(Waiter waiter);
   void expire();
   static void answer(Waiter waiter, absl::Status status);
 
-  env::Executor& apply_;
+  env::Executor& timers_;
   const PublishedRaftState& raft_state_;
-  std::deque<Waiter> waiters_;  // in ascending order of index and of deadline
-  env::TimerId timer_ = 0;
-  bool stopped_ = false;
+  Mutex mutex_;
+  std::deque<Waiter> waiters_ ABSL_GUARDED_BY(mutex_);  // in ascending order of index and of deadline
+  env::TimerId timer_ ABSL_GUARDED_BY(mutex_) = 0;
+  bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::consensus

@@ -59,7 +59,7 @@ class LinearizableReader {
  public:
   virtual ~LinearizableReader() = default;
   // Returns OK when this member has applied everything that was committed before the call (RD-01..06); otherwise
-  // timeout*, leader_changed or stopped. Ignores context.deadline.
+  // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout or canceled at the next sweep.
   virtual void wait_read(const CallContext& context, ReadDone done) = 0;
   // Returns true if a linearizable read may begin now, without wait_read(). That is so in a cluster of one member.
   virtual bool can_read_now() const { return false; }

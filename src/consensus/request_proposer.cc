@@ -7,6 +7,15 @@
 
 namespace holdfast::consensus {
 
+namespace {
+
+// A client's call ends by itself at its deadline. Its waiter stays, so that an entry in Raft's log stays charged.
+env::Instant waiter_deadline(const CallContext& context, env::Instant timeout) {
+  return context.client == &limits::kOwnRequest ? std::min(context.deadline, timeout) : timeout;
+}
+
+}  // namespace
+
 RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                                  const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,
                                  Options options)
@@ -33,8 +42,9 @@ template <class Announce>
                                                                      std::string_view request, ProposalDone& done,
                                                                      Announce announce) {
   const env::Instant now = clock_.now();
-  WaitTable::Waiter waiter{context.reply_on, now, std::min(context.deadline, now + options_.request_timeout), command,
-                           std::move(done)};
+  WaitTable::Waiter waiter{
+      context.reply_on, now,           waiter_deadline(context, now + options_.request_timeout), command,
+      std::move(done),  context.client};
   if (too_far_behind(command, now)) {
     mark<"consensus.apply_too_far_behind">();
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
@@ -77,7 +87,7 @@ void TimedProposer::propose(const CallContext& context, api::Command command, st
 }
 
 void RequestProposer::wait_read(const CallContext& context, ReadDone done) {
-  reads_.add({context.reply_on, std::move(done)});
+  reads_.add({context.reply_on, std::move(done), context.deadline, context.client});
 }
 
 bool RequestProposer::can_read_now() const { return raft_state_.has_applied_all_answered(); }
@@ -87,8 +97,8 @@ void RequestProposer::propose_conf_change(const CallContext& context, raft::Conf
   change.id = ids_.next();
   metrics_.on_proposed();
   if (options_.auditor != nullptr) options_.auditor->on_proposed(change.id, context);
-  waits_.add(change.id, {context.reply_on, now, std::min(context.deadline, now + options_.request_timeout),
-                         api::Command::conf_change, std::move(done)});
+  waits_.add(change.id, {context.reply_on, now, waiter_deadline(context, now + options_.request_timeout),
+                         api::Command::conf_change, std::move(done), context.client});
   raft_.post_conf_change(change, context.only_as_leader);
 }
 
@@ -99,31 +109,33 @@ constexpr env::Duration kCheckInterval = std::chrono::milliseconds(50);
 constexpr env::Duration kIdleCheckInterval = std::chrono::milliseconds(500);
 }  // namespace
 
-ProposalTimeouts::ProposalTimeouts(RaftOwner& raft, WaitTable& waits, const PublishedRaftState& raft_state,
-                                   const Peers& peers, Options options)
-    : raft_(raft), waits_(waits), raft_state_(raft_state), peers_(peers), options_(std::move(options)) {}
+RequestTimeouts::RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits,
+                                 const PublishedRaftState& raft_state, const Peers& peers, Options options)
+    : raft_(raft), reads_(reads), waits_(waits), raft_state_(raft_state), peers_(peers), options_(std::move(options)) {}
 
-ProposalTimeouts::~ProposalTimeouts() { raft_.executor().cancel(timer_); }
+RequestTimeouts::~RequestTimeouts() { raft_.executor().cancel(timer_); }
 
-void ProposalTimeouts::start() {
-  timer_ = raft_.executor().post_periodic(waits_.size() > 0 ? kCheckInterval : kIdleCheckInterval, [this] { check(); });
+void RequestTimeouts::start() {
+  timer_ = raft_.executor().post_periodic(waits_.size() > 0 || !reads_.is_idle() ? kCheckInterval : kIdleCheckInterval,
+                                          [this] { check(); });
 }
 
-void ProposalTimeouts::stop() {
+void RequestTimeouts::stop() {
   stopped_ = true;
   raft_.executor().cancel(std::exchange(timer_, 0));
 }
 
-void ProposalTimeouts::check() {
+void RequestTimeouts::check() {
   if (stopped_) return;
   for (WaitTable::Waiter& waiter : waits_.take_due(raft_.executor().now())) {
     const env::Instant started = waiter.started;
     waits_.give_up(std::move(waiter), classify(started));
   }
+  reads_.drop_abandoned();
   start();
 }
 
-absl::Status ProposalTimeouts::classify(env::Instant started) const {
+absl::Status RequestTimeouts::classify(env::Instant started) const {
   const env::Instant elected = raft_.leader_elected_at();
   if (started > elected - 2 * options_.election_timeout && started < elected)
     return error(EtcdError::timeout_due_to_leader_fail);
@@ -137,7 +149,7 @@ absl::Status ProposalTimeouts::classify(env::Instant started) const {
   return error(EtcdError::timeout);
 }
 
-bool ProposalTimeouts::connected_to_quorum_since(env::Instant since) const {
+bool RequestTimeouts::connected_to_quorum_since(env::Instant since) const {
   const std::vector<MemberId> voters = options_.voters();
   size_t connected = 0;
   for (MemberId voter : voters) {

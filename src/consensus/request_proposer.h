@@ -2,7 +2,7 @@
 // implements the interfaces of request_path.h. For a write, it executes the steps up to the proposal (etcd
 // processInternalRaftRequestOnce), up to the hand-over to the raft owner. Thread-safe.
 //
-// ProposalTimeouts fails proposals whose deadline has passed. It runs on the raft executor. TimedProposer proposes like
+// RequestTimeouts fails proposals whose deadline has passed, and sweeps abandoned reads. It runs on the raft executor. TimedProposer proposes like
 // RequestProposer, and also announces each proposal to a ProposalTimer for tracing.
 #pragma once
 
@@ -79,9 +79,9 @@ class TimedProposer final : public Proposer {
   ProposalTimer& timer_;
 };
 
-// ProposalTimeouts fails proposals whose deadline has passed, with the timeout error that fits raft's state (etcd
+// RequestTimeouts fails proposals whose deadline has passed, with the timeout error that fits raft's state (etcd
 // parseProposeCtxErr; PUT-07, PUT-09, PUT-10). Runs on the raft executor.
-class ProposalTimeouts {
+class RequestTimeouts {
  public:
   struct Options {
     env::Duration election_timeout;
@@ -89,9 +89,9 @@ class ProposalTimeouts {
     // Returns the cluster's current voters.
     std::function<std::vector<MemberId>()> voters;
   };
-  ProposalTimeouts(RaftOwner& raft, WaitTable& waits, const PublishedRaftState& raft_state, const Peers& peers,
-                   Options options);
-  ~ProposalTimeouts();
+  RequestTimeouts(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, const PublishedRaftState& raft_state,
+                  const Peers& peers, Options options);
+  ~RequestTimeouts();
 
   void start();
   void stop();
@@ -103,6 +103,7 @@ class ProposalTimeouts {
   bool connected_to_quorum_since(env::Instant since) const;
 
   RaftOwner& raft_;
+  ReadIndex& reads_;
   WaitTable& waits_;
   const PublishedRaftState& raft_state_;
   const Peers& peers_;

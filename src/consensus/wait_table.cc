@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/errors.h"
 
 namespace holdfast::consensus {
 
@@ -92,6 +93,18 @@ void WaitTable::add(uint64_t id, Waiter waiter) {
 bool WaitTable::contains(uint64_t id) const {
   MutexLock lock(mutex_);
   return waiters_.contains(id);
+}
+
+void WaitTable::drop_if_abandoned(uint64_t id) {
+  Waiter waiter;
+  {
+    MutexLock lock(mutex_);
+    const auto it = waiters_.find(id);
+    if (it == waiters_.end() || !it->second.client->gone()) return;
+    waiter = std::move(it->second);
+    waiters_.erase(it);
+  }
+  give_up(std::move(waiter), error(EtcdError::canceled));
 }
 
 bool WaitTable::trigger(uint64_t id, std::unique_ptr<apply::Result> result) {

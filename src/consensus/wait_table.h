@@ -113,6 +113,7 @@ class WaitTable {
     env::Instant deadline;
     api::Command command;
     ProposalDone done;
+    const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
   };
 
   struct Answer {
@@ -126,6 +127,8 @@ class WaitTable {
   // status.
   void add(uint64_t id, Waiter waiter);
   bool contains(uint64_t id) const;
+  // Fails the waiter with `canceled` if its client has gone. Only for a proposal that isn't in Raft's log.
+  void drop_if_abandoned(uint64_t id);
   // Passes the result to the waiter. Returns false if there is none.
   bool trigger(uint64_t id, std::unique_ptr<apply::Result> result);
   bool fail(uint64_t id, absl::Status status);

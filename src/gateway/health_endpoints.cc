@@ -26,6 +26,19 @@ struct HealthEndpoints::Run {
   std::string output;  // a line for each check
 };
 
+namespace {
+
+// `done` must keep the exchange alive.
+void read_for(server::V3Server& v3, const http::HttpExchange& exchange, env::Instant deadline,
+              api::Consistency consistency, auto done) {
+  if (consistency == api::Consistency::linearizable && !exchange.peer().may_start_request(exchange.request_bytes()))
+    return done(error(EtcdError::too_many_requests));
+  v3.health_read({.reply_on = &exchange.executor(), .deadline = deadline, .client = &exchange}, consistency,
+                 std::move(done));
+}
+
+}  // namespace
+
 HealthEndpoints::HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options)
     : v3_(v3),
       metrics_(metrics),
@@ -100,16 +113,12 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
     log_.warn("serving /health false; no leader");
     return finish_health(reply, "RAFT NO LEADER");
   }
-  net::IoThread& thread = reply.exchange().executor();
-  api::CallContext context;
-  context.reply_on = &thread;
-  context.deadline = thread.now() + options_.request_timeout;
-  v3_.health_read(context, serializable ? Consistency::local : Consistency::linearizable,
-                  [this, reply](absl::Status status) {
-                    if (status.ok()) return finish_health(reply, "");
-                    log_.warn("serving /health false; Range fails", {{"error", message(status)}});
-                    finish_health(reply, fmt::format("RANGE ERROR:{}", message(status)));
-                  });
+  read_for(v3_, reply.exchange(), reply.exchange().executor().now() + options_.request_timeout,
+           serializable ? Consistency::local : Consistency::linearizable, [this, reply](absl::Status status) {
+             if (status.ok()) return finish_health(reply, "");
+             log_.warn("serving /health false; Range fails", {{"error", message(status)}});
+             finish_health(reply, fmt::format("RANGE ERROR:{}", message(status)));
+           });
 }
 
 std::string answer_health(const http::HttpReply& reply, std::string_view reason) {
@@ -175,8 +184,7 @@ void HealthEndpoints::step(std::shared_ptr<Run> run) {
 }
 
 void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone done) {
-  api::CallContext context;
-  context.reply_on = &run.reply.exchange().executor();  // HTTP-06: no timeout
+  constexpr env::Instant kDeadline = api::kNoDeadline;  // HTTP-06
   switch (check) {
     case Check::data_corruption: {
       const std::vector<apply::Alarm> alarms = v3_.member().alarms();
@@ -185,9 +193,9 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
       return done(corrupt ? absl::UnknownError("alarm activated: CORRUPT") : absl::OkStatus());
     }
     case Check::serializable_read:
-      return v3_.health_read(context, Consistency::local, std::move(done));
+      return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::local, std::move(done));
     case Check::linearizable_read:
-      return v3_.health_read(context, Consistency::linearizable, std::move(done));
+      return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::linearizable, std::move(done));
     case Check::non_learner:
       return done(v3_.member().is_restricted_learner() ? absl::UnknownError("not supported for learner")
                                                        : absl::OkStatus());

@@ -95,6 +95,9 @@ class CallLife {
   void cancel(const absl::Status& reason, EndCall end_call) {
     Call& call = *this->call();
     const bool held = call.try_retain();  // another thread may just have dropped the last handle
+    // The session of a server stream passes its one request on. Other sessions free their memory now.
+    const size_t streamed = method_->kind == MethodKind::server_stream ? session_bytes() : 0;
+    if (held) call.abandoned_ = call.peer().charge_abandoned_request(call.request_bytes() + streamed);
     call.cancel_reason_ = reason;
     call.cancelled_.store(true, std::memory_order_release);
     Task hook = std::exchange(call.cancel_hook_, {});

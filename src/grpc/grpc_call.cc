@@ -97,6 +97,7 @@ void Call::reset_call() {
   deadline_.reset();
   cancel_reason_ = absl::OkStatus();
   cancel_hook_ = Task();
+  abandoned_.reset();
   fields_.clear();
   headers_.clear();
   trailers_.clear();

@@ -131,6 +131,7 @@ class Call : public limits::Requester {
   limits::StopReason stop_reason() const final;
   limits::ClientId client_id() const final { return peer_->id; }
   std::string_view address() const final { return peer_->address; }
+  size_t request_bytes() const override { return fields_.text.size(); }
 
   // Why the call was cancelled: CANCELLED "context canceled" or DEADLINE_EXCEEDED "context deadline exceeded"; OK if it
   // wasn't.
@@ -183,6 +184,7 @@ class Call : public limits::Requester {
   env::Instant started_at_;
   absl::Status cancel_reason_;
   Task cancel_hook_;
+  std::unique_ptr<limits::AbandonedCharge> abandoned_;  // from the cancellation on
   HeaderFields fields_;
   std::vector<ExtraField> headers_;
   std::vector<ExtraField> trailers_;

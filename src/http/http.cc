@@ -19,6 +19,12 @@ std::optional<std::string_view> find_field(const HttpFields& fields, std::string
   return std::nullopt;
 }
 
+size_t HttpExchange::request_bytes() const {
+  size_t bytes = request_.target.size() + request_.body.size();
+  for (const auto& [name, value] : request_.fields) bytes += 2 * sizeof(std::string) + name.size() + value.size();
+  return bytes;
+}
+
 void HttpExchange::on_cancel(Task hook) {
   if (cancelled()) {
     thread_->post(std::move(hook));
@@ -119,6 +125,7 @@ void HttpStream::cancel_exchange() {
   Task hook = std::exchange(exchange->cancel_hook_, {});
   forget_exchange();
   if (!held) return;
+  exchange->abandoned_ = exchange->peer().charge_abandoned_request(exchange->request_bytes());
   if (hook) hook();
   exchange->release();
 }

@@ -63,6 +63,7 @@ class HttpExchange final : public limits::Requester {
   }
   limits::ClientId client_id() const override { return peer_->id; }
   std::string_view address() const override { return peer_->address; }
+  size_t request_bytes() const override;
   // `hook` runs once if the client disconnects before the answer is complete.
   void on_cancel(Task hook);
 
@@ -112,6 +113,7 @@ class HttpExchange final : public limits::Requester {
   std::shared_ptr<const net::PeerInfo> peer_;  // shared by the connection's exchanges
   net::IoThread* thread_ = nullptr;
   Task cancel_hook_;
+  std::unique_ptr<limits::AbandonedCharge> abandoned_;  // from the cancellation on
   Task drained_hook_;
   size_t outbox_bytes_ = 0;
   size_t held_bytes_ = 0;

@@ -71,7 +71,9 @@ inline constexpr LimitRow kLimitTable[] = {
      "quarters on, they send large requests in turns. They lose the connections that hold over 256 KiB and move "
      "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
      "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "
-     "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread.",
+     "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread. "
+     "Cancelled requests count until they are freed. While they hold a quarter of the limit, the hosts that sent them "
+     "get \"too many requests\".",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
+
 namespace holdfast::limits {
 namespace {
 
@@ -11,6 +13,8 @@ constexpr int kPassesMax = 8;
 constexpr size_t kProgressBytesMin = 64 * 1024;
 // One that may be waiting for the server gets this many intervals.
 constexpr int kWaitingIntervalsMax = 10;
+// About what a queued request occupies besides its message.
+constexpr size_t kRequestOverheadBytes = 2048;
 
 }  // namespace
 
@@ -19,6 +23,8 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
       held_metric_(metrics.gauge("holdfast_connections_memory_bytes",
                                  "Memory that connections make the process hold: unprocessed input and unread output.",
                                  {{"port", ports}})),
+      abandoned_metric_(metrics.gauge("holdfast_abandoned_requests_memory_bytes",
+                                      "Memory of cancelled requests that are still queued.", {{"port", ports}})),
       closed_metric_(metrics.counter("holdfast_connections_closed_for_memory_total",
                                      "Number of connections that were closed because of a memory limit.",
                                      {{"port", ports}})) {}
@@ -49,6 +55,37 @@ void MemoryBudget::add(Host& host, int64_t bytes) {
   const int64_t before = host.held.fetch_add(bytes, std::memory_order_relaxed);
   if (before == 0) holding_hosts_.fetch_add(1, std::memory_order_relaxed);
   if (before + bytes == 0) holding_hosts_.fetch_sub(1, std::memory_order_relaxed);
+}
+
+// Hosts with less than an equal share continue until the whole budget is used.
+bool MemoryBudget::admits_above_limit(HostId host, size_t size_class) {
+  const MutexLock lock(mutex_);
+  const std::map<HostId, int64_t>& hosts = abandoned_by_host_[size_class];
+  const auto own = hosts.find(host);
+  const bool is_within_share = own == hosts.end() || own->second < abandoned_bytes_max() / std::ssize(hosts);
+  if (is_within_share && abandoned_[size_class] <= static_cast<int64_t>(limits_.total.value)) return true;
+  limits_.total.count_action();
+  return false;
+}
+
+void MemoryBudget::add_abandoned(HostId host, size_t size_class, int64_t bytes) {
+  add(bytes);
+  abandoned_metric_.add(static_cast<double>(bytes));
+  const MutexLock lock(mutex_);
+  abandoned_[size_class] += bytes;
+  int64_t& of_host = abandoned_by_host_[size_class][host];
+  of_host += bytes;
+  CHECK(of_host >= 0 && of_host <= abandoned_[size_class]);
+  if (of_host == 0) abandoned_by_host_[size_class].erase(host);
+}
+
+// The message counts twice, because a queue usually has a copy: the Raft entry, or the parsed request.
+AbandonedCharge::AbandonedCharge(MemoryBudget& budget, HostId host, size_t request_bytes)
+    : budget_(budget),
+      host_(host),
+      size_class_(MemoryBudget::size_class_of(request_bytes)),
+      bytes_(static_cast<int64_t>(kRequestOverheadBytes + 2 * request_bytes)) {
+  budget_.add_abandoned(host_, size_class_, bytes_);
 }
 
 SharedCharge::SharedCharge(MemoryShare& share, std::string_view bytes) : share_(&share), bytes_(bytes) {

@@ -3,6 +3,7 @@
 // streams send, so that they count only once. kLimitTable says what happens at the limits.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <chrono>
 #include <cstddef>
@@ -44,6 +45,14 @@ class MemoryBudget {
   // Returns how many connections were closed for memory since the last call.
   uint64_t take_closed() { return closed_.exchange(0); }
 
+  // False if `host` must not start a request of this size, because abandoned requests hold too much memory
+  // (docs/decisions/0114). Large and small requests are counted separately, so large ones never lock small ones out.
+  bool admits(HostId host, size_t request_bytes) {
+    const size_t size_class = size_class_of(request_bytes);
+    return abandoned_[size_class].load(std::memory_order_relaxed) <= abandoned_bytes_max() ||
+           admits_above_limit(host, size_class);
+  }
+
   // Memory that belongs to no connection. The budget must outlive it.
   class Reservation {
    public:
@@ -60,6 +69,7 @@ class MemoryBudget {
   };
 
  private:
+  friend class AbandonedCharge;
   friend class MemoryShare;
   struct Host {
     std::atomic<int64_t> held{0};  // shared bytes count for each connection
@@ -67,6 +77,10 @@ class MemoryBudget {
   };
   using Hosts = std::map<HostId, Host>;
 
+  static size_t size_class_of(size_t request_bytes) { return request_bytes > 16 * 1024 ? 1 : 0; }
+  int64_t abandoned_bytes_max() const { return static_cast<int64_t>(limits_.total.value / 4); }
+  bool admits_above_limit(HostId host, size_t size_class);
+  void add_abandoned(HostId host, size_t size_class, int64_t bytes);
   void add(int64_t bytes);
   void add(Host& host, int64_t bytes);
 
@@ -79,11 +93,29 @@ class MemoryBudget {
   std::atomic<int> passes_{0};            // see MemoryShare::try_take_pass()
   std::atomic<uint64_t> passes_used_{0};  // returned because requests have finished
   std::atomic<uint64_t> closed_{0};
+  std::array<std::atomic<int64_t>, 2> abandoned_{};  // by size class; part of held_
   env::Gauge& held_metric_;
+  env::Gauge& abandoned_metric_;
   env::Counter& closed_metric_;
   Mutex mutex_;
+  std::array<std::map<HostId, int64_t>, 2> abandoned_by_host_ ABSL_GUARDED_BY(mutex_);
   Hosts hosts_ ABSL_GUARDED_BY(mutex_);                                      // except for Host::held
   std::unordered_map<const char*, size_t> sharers_ ABSL_GUARDED_BY(mutex_);  // connections, by the bytes' address
+};
+
+// Keeps a request charged after its client has cancelled it, until no queue holds it any more. May be destroyed on any
+// thread. The budget must outlive it.
+class AbandonedCharge {
+ public:
+  AbandonedCharge(MemoryBudget& budget, HostId host, size_t request_bytes);
+  AbandonedCharge(const AbandonedCharge&) = delete;
+  ~AbandonedCharge() { budget_.add_abandoned(host_, size_class_, -bytes_); }
+
+ private:
+  MemoryBudget& budget_;
+  const HostId host_;
+  const size_t size_class_;
+  const int64_t bytes_;
 };
 
 class MemoryShare;

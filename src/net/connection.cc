@@ -93,6 +93,7 @@ Connection::Connection(Parts parts, StreamSocket socket)
   // The descriptor alone would be reused at once, while calls of the closed connection still wait in queues.
   const uint64_t port = remote ? remote->port() : 0;
   peer->id = {limits::HostId(remote_address_), port << 32 | static_cast<uint32_t>(socket_)};
+  peer->memory = parts.memory;
   peer_ = std::move(peer);
   failed_ = !thread_.sockets().add(socket_, *this, peer_->id.host);
   thread_.count_connection(1);

@@ -156,24 +156,13 @@ void PeerEndpoints::serve_version(const http::HttpExchangeRef& exchange) {
 void PeerEndpoints::serve_downgrade_enabled(http::HttpExchangeRef exchange) {
   if (!http::HttpReply(exchange, {}).require_method("GET")) return;
   env::Executor& thread = exchange->executor();
-  consensus::CallContext context;
-  context.reply_on = &thread;
-  // Answers after the read or after the timeout, whichever comes first.
-  struct Question {
-    env::TimerId timer = 0;
-    bool answered = false;
-  };
-  auto question = std::make_shared<Question>();  // shared by the two callbacks
-  const auto fail = [this, exchange](std::string_view why) {
-    reply_error(*exchange, self(), 500, fmt::format("failed linearized read: {}", why));
-  };
-  question->timer = thread.post_after(kDowngradeAnswerMax, [question, fail] {
-    if (!std::exchange(question->answered, true)) fail("context deadline exceeded");
-  });
-  parts_->reader.wait_read(context, [this, exchange, question, fail, &thread](const absl::Status& status) {
-    if (std::exchange(question->answered, true)) return;
-    thread.cancel(question->timer);
-    if (!status.ok()) return fail(message(status));
+  if (!exchange->peer().may_start_request(exchange->request_bytes()))
+    return reply_error(*exchange, self(), 429, text(EtcdError::too_many_requests));
+  const consensus::CallContext context{
+      .reply_on = &thread, .deadline = thread.now() + kDowngradeAnswerMax, .client = exchange.get()};
+  parts_->reader.wait_read(context, [this, exchange](const absl::Status& status) {
+    const std::string_view why = is(status, EtcdError::timeout) ? "context deadline exceeded" : message(status);
+    if (!status.ok()) return reply_error(*exchange, self(), 500, fmt::format("failed linearized read: {}", why));
     const bool enabled = parts_->member.cluster()->downgrade().enabled;
     exchange->respond(200, {{"Content-Type", "text/plain"}, cluster_field(self())}, enabled ? "true" : "false");
   });

@@ -68,6 +68,15 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
       unary_(metrics, "unary"),
       stream_(metrics, "stream") {}
 
+namespace {
+
+// Status and Watch enter no queue. The inner calls of Lock and Election belong to a call that was admitted.
+bool is_never_throttled(const grpc::Call& call) {
+  return call.method().name == "Status" || call.method().name == "Watch" || !call.peer().on_behalf_of.empty();
+}
+
+}  // namespace
+
 bool CallGate::requires_leader(const grpc::Call& call) { return call.metadata("hasleader") == "true"; }
 
 absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions) {
@@ -77,6 +86,9 @@ absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, Clien
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
   versions.count(version);
   if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
+  // The request of a server stream hasn't arrived yet, so it counts as large.
+  const size_t bytes = call.method().kind == grpc::MethodKind::server_stream ? SIZE_MAX : call.request_bytes();
+  if (!call.peer().may_start_request(bytes) && !is_never_throttled(call)) return error(EtcdError::too_many_requests);
   return absl::OkStatus();
 }
 

@@ -75,8 +75,8 @@ class CallGate {
   CallGate(const consensus::MemberInfo& member, env::Metrics& metrics, const server::Authenticator* authenticator,
            CommonName common_name);
 
-  // Returns an error if the call must be rejected: on a learner, with an invalid client version, or without a leader if
-  // the client requires one. Also counts the client's version.
+  // Returns an error if the call must be rejected: on a learner, with an invalid client version, without a leader if
+  // the client requires one, or while its host has abandoned too many requests. Also counts the client's version.
   absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
   absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
   // Returns the context for the method, or invalid_auth_token.

@@ -55,12 +55,20 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
     self_ = shared_from_this();
     handle(request);
     if (!self_) return;
+    // These release something, so they finish even without their client.
+    if (std::is_same_v<Request, v3lockpb::UnlockRequest> || std::is_same_v<Request, epb::ResignRequest>) return;
     call_->on_cancel([weak = weak_from_this()] {
-      if (const auto self = weak.lock(); self && self->candidate_) self->candidate_->withdraw(absl::CancelledError());
+      if (const auto self = weak.lock()) self->cancel();
     });
   }
 
  private:
+  void cancel() {
+    if (candidate_) return candidate_->withdraw(absl::CancelledError());
+    steps_.cancel();
+    fail(absl::CancelledError());
+  }
+
   void handle(const v3lockpb::LockRequest& request) {
     compete({.goal = Candidate::Goal::lock, .name = request.name(), .lease = request.lease()}, [this] {
       v3lockpb::LockResponse response;

@@ -112,7 +112,7 @@ void CostlyWrites::propose_put(const api::CallContext& context, const api::PutVi
   same.set_ignore_lease(put.ignore_lease);
   const uint64_t copies = count_copies(*txn);
   check_caller(std::make_shared<Write>(Write{context, api::Command::put, std::string(put.bytes), std::move(txn), copies,
-                                             limits::kOwnRequest, std::move(done)}));
+                                             *context.client, std::move(done)}));
 }
 
 void CostlyWrites::propose_txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> txn,
@@ -202,7 +202,7 @@ void CostlyWrites::wait_for_turn(const WritePtr& write) {
   if (copies_.try_start(write->copies)) return propose(*write);
   Task start = [this, write, deadline] {
     write->context.reply_on->post([this, write, deadline] {
-      if (write->context.reply_on->now() < deadline) return propose(*write);
+      if (write->context.reply_on->now() < deadline && !write->context.client->gone()) return propose(*write);
       copies_.finish(write->copies);
       fail(write->done, error(EtcdError::timeout));
     });

@@ -14,6 +14,7 @@
 #include "base/task.h"
 #include "consensus/member_info.h"
 #include "env/executor.h"
+#include "limits/requester.h"
 #include "membership/cluster.h"
 
 namespace holdfast::server {
@@ -23,7 +24,8 @@ struct LeaderCall {
   using Done = UniqueFunction<void(absl::StatusOr<T>)>;
 
   const consensus::MemberInfo& member;
-  env::Executor& executor;  // runs everything
+  const limits::Requester& client;  // must exist until `done` runs
+  env::Executor& executor;          // runs everything
   env::Instant deadline;
   env::Duration election_timeout;
   // Called before each request. An error ends the call. May be empty.
@@ -37,7 +39,7 @@ struct LeaderCall {
   // yet, it returns false, and is called again after a pause.
   std::function<bool(Done& done)> serve_here;
 
-  // Errors besides those of the leader: no_leader and timeout. `done` may run inside the call.
+  // Errors besides those of the leader: no_leader, timeout and canceled. `done` may run inside the call.
   void run(Done done) && {
     next(std::make_shared<Running>(Running{std::move(*this), std::move(done)}));  // shared by the consecutive steps
   }
@@ -52,6 +54,7 @@ struct LeaderCall {
 
   // The pause before the leader's URLs are tried again; etcd has none.
   static constexpr env::Duration kPause = std::chrono::milliseconds(50);
+  static constexpr env::Duration kLeaderPollMax = std::chrono::seconds(1);
 
   static void next(const RunningRef& running) {
     const LeaderCall& call = running->call;
@@ -62,7 +65,8 @@ struct LeaderCall {
     const auto cluster = call.member.cluster();
     const membership::MemberRecord* leader = cluster->find(call.member.leader());
     if (now >= call.deadline) return running->done(error(leader ? EtcdError::timeout : EtcdError::no_leader));
-    if (!leader) return again_after(std::min(call.election_timeout, call.deadline - now));
+    if (call.client.gone()) return running->done(error(EtcdError::canceled));
+    if (!leader) return again_after(std::min({call.election_timeout, kLeaderPollMax, call.deadline - now}));
     if (leader->peer_urls.empty()) return running->done(error(EtcdError::no_leader));
     if (leader->id == call.member.member_id()) {
       if (!call.serve_here(running->done)) again_after(kPause);

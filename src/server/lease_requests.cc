@@ -50,10 +50,13 @@ std::optional<absl::StatusOr<int64_t>> LeaseRequests::renew_at_once(const consen
 void LeaseRequests::renew(const consensus::CallContext& context, LeaseId id, RenewDone done) {
   auto renewal = std::make_unique<Renewal>(Renewal{context, id, std::move(done)});
   if (!parts_.leadership.is_leader()) return forward(std::move(renewal));
-  parts_.leadership.ensure(*context.reply_on, [this, renewal = std::move(renewal)](bool leads) mutable {
-    if (!leads) return renewal->done(error(EtcdError::not_primary_lessor));
-    renew_as_leader(std::move(renewal));
-  });
+  parts_.leadership.ensure(
+      *context.reply_on,
+      [this, renewal = std::move(renewal)](bool leads) mutable {
+        if (!leads) return renewal->done(error(EtcdError::not_primary_lessor));
+        renew_as_leader(std::move(renewal));
+      },
+      *context.client);
 }
 
 void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDone done) {
@@ -152,6 +155,7 @@ void LeaseRequests::forward(RenewalRef renewal) {
   const std::shared_ptr<const Renewal> request = std::move(renewal);  // shared by the functions below
   LeaderCall<int64_t>{
       .member = parts_.member,
+      .client = *request->context.client,
       .executor = executor,
       .deadline = deadline,
       .election_timeout = options_.election_timeout,
@@ -243,6 +247,7 @@ void LeaseRequests::forward(LookupRef lookup) {
   const std::shared_ptr<const Lookup> request = std::move(lookup);  // shared by the functions below
   LeaderCall<LeaseInfo>{
       .member = parts_.member,
+      .client = *request->context.client,
       .executor = executor,
       .deadline = deadline,
       .election_timeout = options_.election_timeout,

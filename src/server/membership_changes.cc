@@ -259,6 +259,7 @@ void MembershipChanges::ask_leader(consensus::CallContext context, MemberId id, 
   const env::Instant deadline = context.deadline;
   LeaderCall<Members>{
       .member = parts_.member,
+      .client = *context.client,
       .executor = executor,
       .deadline = deadline,
       .election_timeout = options_.election_timeout,

@@ -77,7 +77,8 @@ void V3Server::refuse_for_room(const api::CallContext& context, consensus::Propo
   raise.set_memberid(self.value);
   raise.set_action(pb::AlarmRequest::ACTIVATE);
   raise.set_alarm(pb::NOSPACE);
-  parts_.proposer.propose({context.reply_on, context.deadline}, api::Command::alarm, apply::serialize_small(raise),
+  parts_.proposer.propose({.reply_on = context.reply_on, .deadline = context.deadline, .client = context.client},
+                          api::Command::alarm, apply::serialize_small(raise),
                           [done = std::move(done)](std::unique_ptr<apply::Result>) mutable {
                             // Return no_space even if the alarm couldn't be raised.
                             fail(done, error(EtcdError::no_space));

@@ -3,6 +3,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "gtest/gtest.h"
+#include "test/limits/fake_requester.h"
 #include "test/manual_executor.h"
 
 namespace holdfast::consensus {
@@ -57,6 +58,32 @@ TEST_F(ReadIndexTest, WaitingReadersShareARoundAndLateReadersUseTheNext) {
   reads_.on_read_states({state(raft_.ids[1], 10)});
   executor_.run();
   EXPECT_EQ(second, 1);
+}
+
+TEST_F(ReadIndexTest, AbandonedReadersLeaveEveryStage) {
+  limits::FakeRequester client;
+  int patient = 0, cancelled = 0, expired = 0;
+  const auto add_three = [&] {
+    read(&patient);
+    reads_.add({.reply_on = &executor_,
+                .done = [&](absl::Status s) { cancelled += is(s, EtcdError::canceled); },
+                .client = &client});
+    reads_.add({&executor_, [&](absl::Status s) { expired += is(s, EtcdError::timeout); }, clock_.now()});
+    executor_.run();
+  };
+  add_three();
+  reads_.on_read_states({state(raft_.ids[0], 6)});  // confirmed, but not applied
+  add_three();                                      // in a round
+  add_three();                                      // waiting for the next round
+  client.leave();
+  reads_.drop_abandoned();
+  executor_.run();
+  EXPECT_EQ(std::tuple(patient, cancelled, expired), std::tuple(0, 3, 3));
+  raft_state_.set_applied(Index(6));
+  reads_.on_applied();
+  for (const size_t round : {1, 2}) reads_.on_read_states({state(raft_.ids.at(round), 6)});
+  executor_.run();
+  EXPECT_EQ(patient, 3);
 }
 
 // RD-06, PUT-19
