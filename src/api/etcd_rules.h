@@ -1,6 +1,6 @@
 // The table in this file says since which release etcd has had each rule of apply that has changed since 3.5.0
 // (docs/behaviour/versions.md, docs/decisions/0091). Members diverge unless they apply the same rules. So apply follows
-// the oldest release in the cluster, and server::MixedClusterGuard refuses the requests on which releases disagree.
+// the oldest release in the cluster, and server::MixedClusterCheck refuses the requests on which releases disagree.
 //
 // A command or field that etcd adds needs a rule here too; test/api/etcd_rules_test.cc notices new fields.
 #pragma once

@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
+#include "server/admission.h"
 #include "server/v3_server_parts.h"
 
 namespace holdfast::server {
@@ -123,16 +124,18 @@ void CostlyWrites::propose_txn(const api::CallContext& context, std::unique_ptr<
 }
 
 void CostlyWrites::check_caller(const WritePtr& write) {
-  if (!is_refused_by_alarm(*write->txn) && permission_for(*write).ok()) return check_cost(write);
-  // This member may not have applied the permission, or the end of the alarm, yet.
-  parts_.reader.wait_read(write->context, [this, write](absl::Status status) {
-    if (status.ok()) status = is_refused_by_alarm(*write->txn) ? error(EtcdError::no_space) : permission_for(*write);
-    if (!status.ok()) return fail(write->done, std::move(status));
-    check_cost(write);
-  });
+  const absl::Status first = check_alarm_and_permission(*write);
+  if (first.ok()) return check_cost(write);
+  recheck(
+      parts_.reader, write->context, first, [this, write] { return check_alarm_and_permission(*write); },
+      [this, write](absl::Status status) {
+        if (!status.ok()) return fail(write->done, std::move(status));
+        check_cost(write);
+      });
 }
 
-absl::Status CostlyWrites::permission_for(const Write& write) const {
+absl::Status CostlyWrites::check_alarm_and_permission(const Write& write) const {
+  if (is_refused_by_alarm(*write.txn)) return error(EtcdError::no_space);
   return api::check_txn_keys(parts_.permissions, write.context.caller, *write.txn);
 }
 

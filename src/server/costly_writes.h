@@ -60,7 +60,7 @@ class CostlyWrites {
   absl::Status read_needed_values(const etcdserverpb::TxnRequest& txn, limits::StopToken& stop) const;
   bool has_sound_values_in_memory(const etcdserverpb::TxnRequest& txn) const;
   void check_caller(const WritePtr& write);
-  absl::Status permission_for(const Write& write) const;
+  absl::Status check_alarm_and_permission(const Write& write) const;
   void check_cost(const WritePtr& write);
   uint64_t weigh_values(const Write& write, mvcc::Store& store) const;
   absl::Status measure(const Write& write) const;

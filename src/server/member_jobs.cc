@@ -130,7 +130,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))),
       prefix_quotas_(add(std::make_unique<PrefixQuotas>(PrefixQuotas::Parts{
           dependencies.executors.rules != nullptr ? *dependencies.executors.rules : dependencies.executors.bulk,
-          dependencies.config, shared.view, *consensus.raft, shared.waits, services.client_proposer,
+          dependencies.config, shared.view, *consensus.raft, shared.waits, services.auth_precheck,
           dependencies.environment.log}))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
   auto_membership_ = &add(std::make_unique<AutoMembership>(AutoMembership::Parts{

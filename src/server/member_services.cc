@@ -35,9 +35,11 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
       timed_proposer(consensus.proposal_timer
                          ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
                          : nullptr),
-      guarded_proposer({timed_proposer ? *timed_proposer : proposer, proposer, shared.view, state.machine->releases(),
-                        state.machine->alarms(), state.machine->leases(), state.auth}),
-      client_proposer({guarded_proposer, proposer, shared.view, state.machine->alarms(), state.auth}),
+      auth_precheck(state.auth, state.machine->alarms()),
+      mixed_cluster(
+          {shared.view, state.machine->releases(), state.machine->alarms(), state.machine->leases(), state.auth}),
+      client_proposer(
+          {timed_proposer ? *timed_proposer : proposer, proposer, shared.view, auth_precheck, mixed_cluster}),
       passwords(password_workers(dependencies.executors), dependencies.environment.secrets,
                 bcrypt_cost(dependencies.config, dependencies.environment.log),
                 {dependencies.config.limits.login_memory, dependencies.config.limits.hashed_password_cost}),

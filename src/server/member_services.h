@@ -10,12 +10,13 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/replicated_state.h"
 #include "consensus/request_proposer.h"
+#include "server/admission.h"
+#include "server/auth_precheck.h"
 #include "server/authenticator.h"
 #include "server/lease_requests.h"
 #include "server/member.h"
 #include "server/membership_changes.h"
 #include "server/mixed_cluster.h"
-#include "server/stranger_guard.h"
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
 
@@ -29,8 +30,9 @@ struct MemberServices {
   NoLeaderLessor no_leader_lessor;
   consensus::RequestProposer proposer;
   std::unique_ptr<consensus::Proposer> timed_proposer;  // null without MemberConfig::time_proposals
-  MixedClusterGuard guarded_proposer;
-  StrangerGuard client_proposer;  // for the requests of clients
+  AuthPrecheck auth_precheck;
+  MixedClusterCheck mixed_cluster;
+  Admission client_proposer;  // for the requests of clients
   auth::Passwords passwords;
   Authenticator authenticator;
   LongReads readers;

@@ -45,28 +45,7 @@ bool is_sorted_differently(const auth::Role& role, const std::string& new_key) {
 
 }  // namespace
 
-void MixedClusterGuard::propose_put(const api::CallContext& context, const api::PutView& request,
-                                    consensus::ProposalDone done) {
-  if (is_needed()) return propose(context, Command::put, request.bytes, std::move(done));
-  parts_.proposer.propose_put(context, request, std::move(done));
-}
-
-void MixedClusterGuard::propose(const api::CallContext& context, Command command, std::string_view request,
-                                consensus::ProposalDone done) {
-  const Verdict first = is_needed() ? check(context.caller, command, request) : Verdict();
-  if (first.status.ok() && !first.needs_current_state)
-    return parts_.proposer.propose(context, command, request, std::move(done));
-  parts_.reader.wait_read(context, [this, context, command, request = std::string(request),
-                                    done = std::move(done)](absl::Status status) mutable {
-    if (status.ok()) status = check(context.caller, command, request).status;
-    if (status.ok()) return parts_.proposer.propose(context, command, request, std::move(done));
-    auto result = std::make_unique<apply::Result>();
-    result->status = std::move(status);
-    done(std::move(result));
-  });
-}
-
-MixedClusterGuard::Verdict MixedClusterGuard::check(const auth::Caller& caller, Command command,
+MixedClusterCheck::Verdict MixedClusterCheck::check(const auth::Caller& caller, Command command,
                                                     std::string_view request) const {
   if (!api::has(parts_.releases.oldest(), command)) return {refusal(api::name(command))};
   if (may_lack(Rule::all_alarms_hold)) {
@@ -85,7 +64,7 @@ MixedClusterGuard::Verdict MixedClusterGuard::check(const auth::Caller& caller, 
 }
 
 // VD-37 to VD-40.
-MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& caller, std::string_view request) const {
+MixedClusterCheck::Verdict MixedClusterCheck::check_txn(const auth::Caller& caller, std::string_view request) const {
   const auto txn = parse_as<pb::TxnRequest>(request);
   if (parts_.alarms.has_nospace() && api::cost(txn) > 0) return {error(EtcdError::no_space)};
   Verdict verdict{api::check_txn(parts_.auth, parts_.leases.key_finder(), caller, txn)};
@@ -107,7 +86,7 @@ MixedClusterGuard::Verdict MixedClusterGuard::check_txn(const auth::Caller& call
 }
 
 // VD-43.
-absl::Status MixedClusterGuard::check_permission(const auth::Caller& caller, Command command,
+absl::Status MixedClusterCheck::check_permission(const auth::Caller& caller, Command command,
                                                  std::string_view request) const {
   if (!may_lack(Rule::permissions_hold_during_alarms)) return absl::OkStatus();
   if (command == Command::delete_range)
@@ -119,7 +98,7 @@ absl::Status MixedClusterGuard::check_permission(const auth::Caller& caller, Com
 }
 
 // VD-42, VD-44, VD-49.
-absl::Status MixedClusterGuard::check_fields(Command command, std::string_view request) const {
+absl::Status MixedClusterCheck::check_fields(Command command, std::string_view request) const {
   if (command == Command::alarm && may_lack(Rule::all_alarms_hold)) {
     const auto alarm = parse_as<pb::AlarmRequest>(request);
     if (alarm.action() == pb::AlarmRequest::ACTIVATE && !pb::AlarmType_IsValid(alarm.alarm()))
@@ -147,7 +126,7 @@ absl::Status MixedClusterGuard::check_fields(Command command, std::string_view r
   return absl::OkStatus();
 }
 
-absl::Status MixedClusterGuard::refusal(std::string_view what) const {
+absl::Status MixedClusterCheck::refusal(std::string_view what) const {
   if (parts_.releases.oldest() == api::kOwnRelease)
     return failed_precondition(fmt::format("etcdserver: the cluster's version is 3.{}, whose members can't handle {}",
                                            parts_.releases.oldest_possible().minor, what));

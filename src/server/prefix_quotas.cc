@@ -79,7 +79,7 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   for (const limits::PrefixRule& rule : state_.rules->all())
     state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;
   next_measurement_ = {};
-  parts_.guard.set_checks_permissions(!state_.rules->all().empty());
+  parts_.auth_precheck.set_checks_permissions(!state_.rules->all().empty());
   std::unique_ptr<consensus::PrefixGate> gate;
   if (!state_.rules->all().empty())
     gate = std::make_unique<consensus::PrefixGate>(

@@ -11,8 +11,8 @@
 #include "consensus/member_info.h"
 #include "consensus/raft_owner.h"
 #include "limits/prefix_rules.h"
+#include "server/auth_precheck.h"
 #include "server/periodic_job.h"
-#include "server/stranger_guard.h"
 #include "startup/member_config.h"
 
 namespace holdfast::server {
@@ -25,7 +25,7 @@ class PrefixQuotas final : public PeriodicJob {
     const consensus::MemberInfo& member;
     consensus::RaftOwner& raft;
     consensus::WaitTable& waits;
-    StrangerGuard& guard;
+    AuthPrecheck& auth_precheck;
     Logger& log;
   };
   // Puts the configuration's first rules in force. Without a file, the job never runs.

@@ -5,7 +5,7 @@
 #include "apply/serialize.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
-#include "server/stranger_guard.h"
+#include "server/admission.h"
 #include "server/v3_server_parts.h"
 
 namespace holdfast::server {
@@ -46,16 +46,14 @@ template <class Request>
 void V3Server::propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                               api::Done done) {
   // Apply checks this again. Here it keeps strangers from using the CPU for bcrypt.
-  const absl::Status refusal = parts_.permissions.require_admin(context.caller);
-  if (refusal.ok()) return hash_and_propose(context, command, std::move(request), std::move(done));
-  if (context.client->request_bytes() > kWaitingStrangerBytesMax) return done(refusal);
-  // This member may not know yet that the caller has got the right.
-  parts_.reader.wait_read(context, [this, context, command, request = std::move(request),
-                                    done = std::move(done)](absl::Status status) mutable {
-    if (status.ok()) status = parts_.permissions.require_admin(context.caller);
-    if (!status.ok()) return done(std::move(status));
-    hash_and_propose(context, command, std::move(request), std::move(done));
-  });
+  const auto check = [this, caller = context.caller] { return parts_.permissions.require_admin(caller); };
+  const absl::Status first = check();
+  if (first.ok()) return hash_and_propose(context, command, std::move(request), std::move(done));
+  recheck(parts_.reader, context, first, check,
+          [this, context, command, request = std::move(request), done = std::move(done)](absl::Status status) mutable {
+            if (!status.ok()) return done(std::move(status));
+            hash_and_propose(context, command, std::move(request), std::move(done));
+          });
 }
 
 template <class Request>

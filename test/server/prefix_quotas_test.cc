@@ -2,7 +2,6 @@
 #include "server/prefix_quotas.h"
 
 #include "rpc.pb.h"
-#include "server/stranger_guard.h"
 #include "test/server/member_world.h"
 
 namespace holdfast::server {
@@ -154,31 +153,6 @@ TEST_F(Prefixes, AnUndecidedWriteDoesNotHoldBackThoseThatFitAgain) {
   std::string order = in_order();
   std::erase(order, '.');
   EXPECT_EQ(order, "acb");
-}
-
-TEST(StrangerGuard, KeepsHalfOfItsWaitingRoomForUsers) {
-  V3World w;
-  auth::AuthStore auth;
-  ASSERT_TRUE(auth.add_user("root", "", true).ok() && auth.grant_role("root", "root").ok() &&
-              auth.add_user("ann", "", true).ok() && auth.enable().ok());
-  const apply::AlarmStore alarms(w.metrics);
-  StrangerGuard guard({w.proposer, w.reader, w.member, alarms, auth});
-  guard.set_checks_permissions(true);
-  pb::PutRequest request;
-  request.set_key("k");
-  request.set_value(std::string(kWaitingStrangerBytesMax - 7, 'v'));
-  const std::string bytes = request.SerializeAsString();
-  int refused = 0;
-  for (int round = 0; round < 2; ++round) {
-    for (const auth::Caller& caller : {auth::Caller(), auth::Caller{"ann", auth.revision()}}) {
-      for (int i = 0; i < 1000; ++i)
-        guard.propose({.reply_on = &w.world.owner, .caller = caller}, api::Command::put, bytes,
-                      [&](auto result) { refused += !result->status.ok(); });
-      EXPECT_NEAR(w.reader.reads.exchange(0), 512, 1) << "32 MiB";
-    }
-    w.world.run_ready();
-  }
-  EXPECT_EQ(refused, 4000);
 }
 
 TEST_F(Prefixes, WritesThatNobodyAwaitsTakeNoTurn) {

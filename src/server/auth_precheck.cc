@@ -1,0 +1,32 @@
+#include "server/auth_precheck.h"
+
+#include "api/checks.h"
+#include "api/go_protobuf.h"
+#include "apply/commands.h"
+#include "base/errors.h"
+#include "rpc.pb.h"
+
+namespace holdfast::server {
+
+absl::Status AuthPrecheck::check_caller(const auth::Caller& caller, api::Command command,
+                                        std::string_view request) const {
+  // The only alarm that gets here is the member's own, when a request finds the quota exceeded.
+  if (!auth_.enabled() || command == api::Command::alarm) return absl::OkStatus();
+  if (is_unauthenticated(caller)) return error(EtcdError::user_empty);
+  if (!checks_permissions_) return absl::OkStatus();
+  if (command == api::Command::put) return auth_.may_put(caller, api::parse_put(request).value_or(api::PutView()).key);
+  if (command == api::Command::delete_range)
+    return api::check_delete(auth_, caller, api::parse_as<etcdserverpb::DeleteRangeRequest>(request));
+  if (command != api::Command::txn) return absl::OkStatus();
+  return api::check_txn_keys(auth_, caller, api::parse_as<etcdserverpb::TxnRequest>(request));
+}
+
+absl::Status AuthPrecheck::check(const auth::Caller& caller, api::Command command, std::string_view request) const {
+  absl::Status status = check_caller(caller, command, request);
+  if (status.ok() || command == api::Command::auth_status) return status;
+  const apply::Handler& handler = apply::handler_of(command);
+  if (handler.refused_if_corrupt && alarms_.has_corrupt()) return error(EtcdError::corrupt);
+  return handler.refused_if_full && alarms_.has_nospace() ? error(EtcdError::no_space) : status;
+}
+
+}  // namespace holdfast::server

@@ -1,0 +1,40 @@
+// AuthPrecheck rejects unauthenticated writes before they are proposed. etcd writes them to every member's WAL, and
+// rejects them only when it applies them.
+//
+// While prefix quotas are configured, it also checks a user's permission for the keys. Otherwise a forbidden write
+// would use up the prefix's share of write throughput, and its error would reveal how full the prefix is. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <string_view>
+
+#include "api/command.h"
+#include "apply/alarm_store.h"
+#include "auth/auth_store.h"
+
+namespace holdfast::server {
+
+class AuthPrecheck {
+ public:
+  AuthPrecheck(const auth::AuthStore& auth, const apply::AlarmStore& alarms) : auth_(auth), alarms_(alarms) {}
+
+  // Returns the error that apply would return, judging by this member's state, which may lag.
+  absl::Status check(const auth::Caller& caller, api::Command command, std::string_view request) const;
+  // The same decision for a Put, without parsing it again.
+  bool allows_put(const auth::Caller& caller, std::string_view key) const {
+    return !is_unauthenticated(caller) && (!checks_permissions_ || auth_.may_put(caller, key).ok());
+  }
+  uint64_t auth_revision() const { return auth_.revision(); }
+
+  void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
+
+ private:
+  bool is_unauthenticated(const auth::Caller& caller) const { return auth_.enabled() && caller.revision == 0; }
+  absl::Status check_caller(const auth::Caller& caller, api::Command command, std::string_view request) const;
+
+  const auth::AuthStore& auth_;
+  const apply::AlarmStore& alarms_;
+  std::atomic<bool> checks_permissions_ = false;
+};
+
+}  // namespace holdfast::server
