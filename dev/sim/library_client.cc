@@ -299,7 +299,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
                                   [this] { return paused_ || in_flight_ >= window_; }});
       window_ = connection_->host.random.chance(1, 2) ? 1 : SIZE_MAX;
     }
-    mvcc::WatchHub& hub = watch_->hub();
+    watch::WatchHub& hub = watch_->hub();
     if (request.has_progress_request()) return hub.request_progress(watch_->stream());
     if (request.has_cancel_request()) return hub.cancel(watch_->stream(), request.cancel_request().watch_id());
     const pb::WatchCreateRequest& create = request.create_request();

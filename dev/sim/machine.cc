@@ -409,19 +409,19 @@ api::CallContext Machine::root_context() {
   return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .common_name = auth::kRoot})};
 }
 
-const std::shared_ptr<mvcc::WatchHub>& Machine::watch_hub() {
+const std::shared_ptr<watch::WatchHub>& Machine::watch_hub() {
   if (watch_hub_ != nullptr) return watch_hub_;
-  mvcc::WatchHub::Options options{.fragment_bytes_max = fragment_bytes_max,
-                                  .progress_interval = std::chrono::seconds(2),
-                                  .thresholds = config_.thresholds,
-                                  .scans_max = watch_scans_max};
+  watch::WatchHub::Options options{.fragment_bytes_max = fragment_bytes_max,
+                                   .progress_interval = std::chrono::seconds(2),
+                                   .thresholds = config_.thresholds,
+                                   .scans_max = watch_scans_max};
   options.append_header = [](std::string& out, Revision revision) {
     std::string header;
     wire::Writer(header).put_int64(3, revision.value);
     wire::Writer(out).put_bytes(1, header);
   };
   return watch_hub_ =
-             std::make_shared<mvcc::WatchHub>(member_->watch_feed(), *rpc_, watch_metrics_, std::move(options));
+             std::make_shared<watch::WatchHub>(member_->watch_feed(), *rpc_, watch_metrics_, std::move(options));
 }
 
 void Machine::stop() {

@@ -22,7 +22,6 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "membership/initial_cluster.h"
-#include "mvcc/watch_hub.h"
 #include "raft/invariants.h"
 #include "server/member.h"
 #include "sim/network.h"
@@ -30,6 +29,7 @@
 #include "sim/sim_process.h"
 #include "startup/auto_finder.h"
 #include "startup/database_fetcher.h"
+#include "watch/watch_hub.h"
 
 namespace holdfast::backup {
 class Uploader;  // backup/uploader.h
@@ -160,7 +160,7 @@ class Machine {
   // Context of a call on rpc() by a client with root's certificate.
   api::CallContext root_context();
   // The hub of all watch streams, on rpc(). It ends with the process; it is shared only as a weak pointer.
-  const std::shared_ptr<mvcc::WatchHub>& watch_hub();
+  const std::shared_ptr<watch::WatchHub>& watch_hub();
   const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& bulk() { return *bulk_; }
   std::string snap_dir() const { return config_.snap_dir(); }
@@ -196,7 +196,7 @@ class Machine {
   bool loses_messages = true;
   // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
-  int watch_scans_max = mvcc::kWatchScansMax;
+  int watch_scans_max = watch::kWatchScansMax;
 
  private:
   class Link;
@@ -247,7 +247,7 @@ class Machine {
   uint64_t misdelivered_ = 0;
   size_t deepest_queue_ = 0;
   SimMetrics metrics_;  // outlives the process: its watchers may still decrement gauges
-  mvcc::WatchMetrics watch_metrics_{metrics_};
+  watch::WatchMetrics watch_metrics_{metrics_};
   limits::MemoryBudget client_memory_{{.total = config_.limits.client_memory}, metrics_, "client"};
   std::unique_ptr<SimProcess> process_;
   std::unique_ptr<Link> link_;
@@ -265,7 +265,7 @@ class Machine {
   std::unique_ptr<server::Member> member_;
   std::unique_ptr<backup::Uploader> uploader_;
   std::array<SimExecutor*, 2> backup_lanes_ = {};
-  std::shared_ptr<mvcc::WatchHub> watch_hub_;
+  std::shared_ptr<watch::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called
   bool stopping_ = false;
   uint64_t disk_operations_left_ = 0;  // before the power cut

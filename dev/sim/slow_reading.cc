@@ -25,7 +25,7 @@ void read_rest(Machine& machine, std::unique_ptr<Pieces> pieces, std::string byt
 bool announces_fragment(std::string_view response) {
   wire::Reader reader(response);
   for (wire::Field field; reader.next(field);)
-    if (field.number == mvcc::watch_field::kFragment) return true;
+    if (field.number == watch::watch_field::kFragment) return true;
   return false;
 }
 

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "base/pieces.h"
-#include "mvcc/watch_hub.h"
 #include "sim/machine.h"
+#include "watch/watch_hub.h"
 
 namespace holdfast::sim {
 
@@ -25,7 +25,7 @@ void read_slowly(Machine& machine, std::unique_ptr<Pieces> pieces, Responded don
 
 // The member's end of a watch stream, in the machine's hub. Must be owned by a shared_ptr, because its tasks keep weak
 // references. May be destroyed at any time outside its own callbacks, also after the end of the process.
-class SlowWatchStream final : public mvcc::WatchSink, public std::enable_shared_from_this<SlowWatchStream> {
+class SlowWatchStream final : public watch::WatchSink, public std::enable_shared_from_this<SlowWatchStream> {
  public:
   struct Client {
     // Gets each response, or the error that ends the stream. Must not call the hub.
@@ -36,8 +36,8 @@ class SlowWatchStream final : public mvcc::WatchSink, public std::enable_shared_
   SlowWatchStream(Machine& machine, Client client);
   ~SlowWatchStream() override;
 
-  mvcc::WatchHub& hub() { return *hub_.lock(); }
-  mvcc::WatchHub::Stream& stream() { return *stream_; }
+  watch::WatchHub& hub() { return *hub_.lock(); }
+  watch::WatchHub::Stream& stream() { return *stream_; }
   void on_drained() { hub().on_drained(*stream_); }
 
  private:
@@ -49,8 +49,8 @@ class SlowWatchStream final : public mvcc::WatchSink, public std::enable_shared_
 
   Machine& machine_;
   const Client client_;
-  const std::weak_ptr<mvcc::WatchHub> hub_;
-  mvcc::WatchHub::Stream* const stream_;
+  const std::weak_ptr<watch::WatchHub> hub_;
+  watch::WatchHub::Stream* const stream_;
   std::deque<std::unique_ptr<Pieces>> queue_;  // the first is being read, and so is null; it stays after an error
   size_t queued_bytes_ = 0;
   bool in_fragments_ = false;  // the last message has announced another fragment

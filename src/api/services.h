@@ -88,7 +88,7 @@ class Lease {
   virtual void list(const CallContext& context, const limits::Requester& client, Done done) = 0;
 };
 
-// Watchers run in mvcc::WatchHub; this is what they need besides the events.
+// Watchers run in watch::WatchHub; this is what they need besides the events.
 class Watch {
  public:
   virtual ~Watch() = default;

@@ -84,7 +84,7 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   use_backend(backend);
   storage_version_ =
       std::make_unique<StorageVersion>(*machine, shared_.view, environment.log, [this] { version_lowered_(); });
-  watch_feed = std::make_shared<mvcc::WatchFeed>(machine->store(), environment.metrics);  // shared with the hubs
+  watch_feed = std::make_shared<watch::WatchFeed>(machine->store(), environment.metrics);  // shared with the hubs
   watch_publisher = std::make_unique<WatchPublisher>(watch_feed);
   observers_.add(*storage_version_);
   observers_.add(*watch_publisher);

@@ -26,8 +26,8 @@
 #include "consensus/member_view.h"
 #include "fmt/format.h"
 #include "membership/version.h"
-#include "mvcc/watch_feed.h"
 #include "startup/snapshot_import.h"
+#include "watch/watch_feed.h"
 
 namespace holdfast::consensus {
 
@@ -116,7 +116,7 @@ class StorageVersion : public apply::StateObserver {
 class WatchPublisher : public apply::StateObserver, public ApplyListener {
  public:
   // Shared with the hubs.
-  explicit WatchPublisher(std::shared_ptr<mvcc::WatchFeed> feed) : feed_(std::move(feed)) {}
+  explicit WatchPublisher(std::shared_ptr<watch::WatchFeed> feed) : feed_(std::move(feed)) {}
 
   void on_changes(Revision revision, std::span<const mvcc::Change> changes) override {
     feed_->publish(revision, changes);
@@ -125,7 +125,7 @@ class WatchPublisher : public apply::StateObserver, public ApplyListener {
   void before_answers() override { feed_->flush(); }
 
  private:
-  const std::shared_ptr<mvcc::WatchFeed> feed_;  // shared with the hubs
+  const std::shared_ptr<watch::WatchFeed> feed_;  // shared with the hubs
 };
 
 class ReplicatedState {
@@ -155,7 +155,7 @@ class ReplicatedState {
   std::unique_ptr<auth::TokenProvider> tokens;
   std::shared_ptr<backend::Backend> backend;  // shared with the view
   std::unique_ptr<apply::StateMachine> machine;
-  std::shared_ptr<mvcc::WatchFeed> watch_feed;  // shared with the hubs of the I/O threads
+  std::shared_ptr<watch::WatchFeed> watch_feed;  // shared with the hubs of the I/O threads
   std::unique_ptr<WatchPublisher> watch_publisher;
 
  private:

@@ -123,7 +123,7 @@ MonitorService::MonitorService(Parts parts)
 }
 
 void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
-  parts_.watch.hub(thread)->sample(kSurveyedMax, [&](const mvcc::WatchHub::Sampled& watcher) {
+  parts_.watch.hub(thread)->sample(kSurveyedMax, [&](const watch::WatchHub::Sampled& watcher) {
     found(watcher.key, watcher.client,
           {.watchers = watcher.weight, .slow_watchers = watcher.behind ? watcher.weight : 0});
   });

@@ -26,7 +26,7 @@ std::string permission_failure(const absl::Status& status) {
 
 }  // namespace
 
-WatchRequests::WatchRequests(Parts parts, mvcc::WatchSink& sink, env::Duration progress_jitter)
+WatchRequests::WatchRequests(Parts parts, watch::WatchSink& sink, env::Duration progress_jitter)
     : parts_(std::move(parts)), stream_(parts_.hub->open(sink, progress_jitter)) {}
 
 WatchRequests::~WatchRequests() { close(); }
@@ -76,7 +76,7 @@ absl::Status WatchRequests::create(const pb::WatchCreateRequest& request) {
     parts_.hub->refuse(*stream_, permission_failure(status));
     return status;
   }
-  mvcc::WatchOptions watch;
+  watch::WatchOptions watch;
   watch.key = key;
   watch.end = request.range_end();
   watch.id = request.watch_id();
@@ -99,7 +99,7 @@ constexpr env::Duration kProgressIntervalMin = std::chrono::milliseconds(100);
 // etcd's grpcOverheadBytes: how much larger than a request a message may be.
 constexpr uint64_t kOverheadBytes = 512 * 1024;
 
-class WatchSession : public grpc::StreamSession, public mvcc::WatchSink {
+class WatchSession : public grpc::StreamSession, public watch::WatchSink {
  public:
   WatchSession(const Rpc& rpc, grpc::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
     if (CallGate::requires_leader(*call_)) ticket_ = rpc.leader.watch(call_);
@@ -156,7 +156,7 @@ env::Duration checked_interval(env::Duration wanted, Logger& log) {
 
 }  // namespace
 
-WatchService::WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed, env::Metrics& metrics, Logger& log,
+WatchService::WatchService(const Rpc& rpc, std::shared_ptr<watch::WatchFeed> feed, env::Metrics& metrics, Logger& log,
                            Options options)
     : rpc_(rpc),
       feed_(std::move(feed)),
@@ -194,7 +194,7 @@ std::unique_ptr<grpc::StreamSession> WatchService::open_stream(grpc::StreamCallR
 }
 
 std::unique_ptr<WatchRequests> WatchService::open(env::Executor& executor, WatchRequests::Identify identify,
-                                                  mvcc::WatchSink& sink) {
+                                                  watch::WatchSink& sink) {
   return std::make_unique<WatchRequests>(
       WatchRequests::Parts{rpc_.services.watch, hub(executor), log_, std::move(identify)}, sink, jitter());
 }
@@ -204,18 +204,18 @@ env::Duration WatchService::jitter() {
   return env::Duration(random_.below(static_cast<uint64_t>(options_.progress_interval.count()) / 10));
 }
 
-std::shared_ptr<mvcc::WatchHub> WatchService::hub(env::Executor& executor) {
+std::shared_ptr<watch::WatchHub> WatchService::hub(env::Executor& executor) {
   MutexLock lock(mutex_);
-  std::shared_ptr<mvcc::WatchHub>& hub = hubs_[&executor];  // shared by its streams
+  std::shared_ptr<watch::WatchHub>& hub = hubs_[&executor];  // shared by its streams
   if (hub == nullptr) {
-    mvcc::WatchHub::Options options;
+    watch::WatchHub::Options options;
     options.append_header = [&watch = rpc_.services.watch](std::string& out, Revision revision) {
       watch.append_header(out, revision);
     };
     options.fragment_bytes_max = options_.max_request_bytes + kOverheadBytes;
     options.progress_interval = options_.progress_interval;
     options.thresholds = options_.thresholds;
-    hub = std::make_shared<mvcc::WatchHub>(feed_, executor, metrics_, std::move(options));  // shared by its streams
+    hub = std::make_shared<watch::WatchHub>(feed_, executor, metrics_, std::move(options));  // shared by its streams
   }
   return hub;
 }

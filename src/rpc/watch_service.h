@@ -13,8 +13,8 @@
 #include "base/random.h"
 #include "env/clock.h"
 #include "env/metrics.h"
-#include "mvcc/watch_hub.h"
 #include "rpc/rpc.h"
+#include "watch/watch_hub.h"
 
 namespace etcdserverpb {
 class WatchCreateRequest;
@@ -32,12 +32,12 @@ class WatchRequests {
   using Identify = std::function<absl::StatusOr<auth::Caller>()>;
   struct Parts {
     const api::Watch& permissions;
-    std::shared_ptr<mvcc::WatchHub> hub;  // shared by the streams of a thread
+    std::shared_ptr<watch::WatchHub> hub;  // shared by the streams of a thread
     Logger& log;
     Identify identify;
   };
   // `sink` must outlive this object.
-  WatchRequests(Parts parts, mvcc::WatchSink& sink, env::Duration progress_jitter);
+  WatchRequests(Parts parts, watch::WatchSink& sink, env::Duration progress_jitter);
   ~WatchRequests();
   WatchRequests(const WatchRequests&) = delete;
   WatchRequests& operator=(const WatchRequests&) = delete;
@@ -55,7 +55,7 @@ class WatchRequests {
   absl::Status check_permission(std::string_view key, std::string_view end) const;
 
   const Parts parts_;
-  mvcc::WatchHub::Stream* stream_;  // null: closed
+  watch::WatchHub::Stream* stream_;  // null: closed
 };
 
 class WatchService {
@@ -68,30 +68,31 @@ class WatchService {
     Thresholds thresholds = {};
   };
   // `feed` belongs to the member, which shares it. `rpc`, `metrics` and `log` must outlive the service and its streams.
-  WatchService(const Rpc& rpc, std::shared_ptr<mvcc::WatchFeed> feed, env::Metrics& metrics, Logger& log,
+  WatchService(const Rpc& rpc, std::shared_ptr<watch::WatchFeed> feed, env::Metrics& metrics, Logger& log,
                Options options);
   ~WatchService();
 
   void register_on(grpc::GrpcServer& server);
 
   // Opens a watch stream for a transport other than gRPC. Its watchers run on `executor`, where this must be called.
-  std::unique_ptr<WatchRequests> open(env::Executor& executor, WatchRequests::Identify identify, mvcc::WatchSink& sink);
+  std::unique_ptr<WatchRequests> open(env::Executor& executor, WatchRequests::Identify identify,
+                                      watch::WatchSink& sink);
   // Returns the hub of an I/O thread, for watchers inside the server. Thread-safe.
-  std::shared_ptr<mvcc::WatchHub> hub(env::Executor& executor);
+  std::shared_ptr<watch::WatchHub> hub(env::Executor& executor);
 
  private:
   std::unique_ptr<grpc::StreamSession> open_stream(grpc::StreamCallRef call);
   env::Duration jitter();
 
   const Rpc& rpc_;
-  const std::shared_ptr<mvcc::WatchFeed> feed_;  // shared with the member
+  const std::shared_ptr<watch::WatchFeed> feed_;  // shared with the member
   Logger& log_;
   const Options options_;
-  mvcc::WatchMetrics metrics_;
+  watch::WatchMetrics metrics_;
 
   Mutex mutex_;
   Random random_ ABSL_GUARDED_BY(mutex_);
-  std::map<env::Executor*, std::shared_ptr<mvcc::WatchHub>> hubs_ ABSL_GUARDED_BY(mutex_);  // shared by their streams
+  std::map<env::Executor*, std::shared_ptr<watch::WatchHub>> hubs_ ABSL_GUARDED_BY(mutex_);  // shared by their streams
 };
 
 }  // namespace holdfast::rpc

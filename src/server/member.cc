@@ -134,7 +134,7 @@ const apply::GuardedLessor& Member::lessor() const { return parts_->state.machin
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
 startup::MemberStatus Member::status() const { return parts_->jobs->status(); }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
-const std::shared_ptr<mvcc::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
+const std::shared_ptr<watch::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }
 consensus::MemberOperations& Member::operations() { return parts_->shared.operations; }
 std::shared_ptr<backend::Backend> Member::backend() const { return parts_->shared.view.backend(); }

@@ -19,7 +19,6 @@
 #include "consensus/request_proposer.h"
 #include "env/executor.h"
 #include "env/file_system.h"
-#include "mvcc/watch_feed.h"
 #include "raft/raftpb.h"
 #include "raft/raw_node.h"
 #include "server/authenticator.h"
@@ -30,6 +29,7 @@
 #include "startup/cluster_finder.h"
 #include "startup/member_config.h"
 #include "startup/remote_cluster.h"
+#include "watch/watch_feed.h"
 
 namespace holdfast::consensus {
 struct BackupSource;  // consensus/backup_source.h
@@ -102,7 +102,7 @@ class Member final : public consensus::PeerListener {
   void publish_load(const startup::MemberLoad& load);  // for status(); thread-safe
   const PrefixQuotas& prefix_quotas() const;
   // The feed of all changes to the store, shared with the watch hubs.
-  const std::shared_ptr<mvcc::WatchFeed>& watch_feed();
+  const std::shared_ptr<watch::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe
   consensus::MemberOperations& operations();  // thread-safe
   consensus::RepairSource& repair_source();

@@ -123,16 +123,16 @@ class NobodyMay : public api::Watch {
 TEST_F(WatchTest, PermissionFailureIsWrapped) {
   server::V3World w;
   NobodyMay access;
-  struct Sink : mvcc::WatchSink {
+  struct Sink : watch::WatchSink {
     void send(std::string head, SharedBytes tail) override {
       EXPECT_TRUE(last.ParseFromString(head + std::string(tail.view())));
     }
     size_t waiting_bytes() const override { return 0; }
     pb::WatchResponse last;
   } sink;
-  mvcc::WatchMetrics metrics(w.metrics);
-  auto hub = std::make_shared<mvcc::WatchHub>(w.member.feed, w.world.owner, metrics,
-                                              mvcc::WatchHub::Options{[](std::string&, Revision) {}});
+  watch::WatchMetrics metrics(w.metrics);
+  auto hub = std::make_shared<watch::WatchHub>(w.member.feed, w.world.owner, metrics,
+                                               watch::WatchHub::Options{[](std::string&, Revision) {}});
   absl::StatusOr<auth::Caller> who = auth::Caller();
   WatchRequests requests({access, hub, w.log, [&] { return who; }}, sink, {});
   const auto reason = [&] {

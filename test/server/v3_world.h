@@ -16,11 +16,11 @@
 #include "consensus/snapshot.h"
 #include "membership/cluster.h"
 #include "mvcc/store.h"
-#include "mvcc/watch_feed.h"
 #include "rpc.pb.h"
 #include "server/v3_server.h"
 #include "test/backend/test_world.h"
 #include "test/support/recording_logger.h"
+#include "watch/watch_feed.h"
 
 namespace holdfast::server {
 
@@ -163,7 +163,7 @@ class FakeMember : public consensus::MemberInfo, public consensus::MemberOperati
   std::string snapshot_bytes = std::string(100'000, 's');
   std::shared_ptr<membership::RaftCluster> cluster_now = std::make_shared<membership::RaftCluster>();
   std::shared_ptr<mvcc::Store> store_now;
-  std::shared_ptr<mvcc::WatchFeed> feed;
+  std::shared_ptr<watch::WatchFeed> feed;
   // Publishes the changes to the watch feed. Call it after the end of each write transaction.
   void publish(const mvcc::WriteTxn& txn) {
     if (!txn.changes().empty()) feed->publish(txn.result_revision(), txn.changes());
@@ -334,7 +334,7 @@ struct V3World {
                 world.backend_environment()) {
     auto opened = mvcc::Store::open(backend, leases, {}, {world.background, world.metrics, world.log});
     member.store_now = *std::move(opened);
-    member.feed = std::make_shared<mvcc::WatchFeed>(member.store_now, metrics);
+    member.feed = std::make_shared<watch::WatchFeed>(member.store_now, metrics);
   }
 
   consensus::CallContext context() {

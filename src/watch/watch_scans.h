@@ -9,11 +9,11 @@
 #include <optional>
 
 #include "mvcc/store.h"
-#include "mvcc/watch_fanout.h"
-#include "mvcc/watch_sender.h"
-#include "mvcc/watcher_table.h"
+#include "watch/watch_fanout.h"
+#include "watch/watch_sender.h"
+#include "watch/watcher_table.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 class WatchScans {
  public:
@@ -23,7 +23,7 @@ class WatchScans {
   // Whether a scan that has caught up may add its watchers to the synced ones. It may not during their fan-out.
   enum class Joining : uint8_t { allowed, later };
   // Starts scans for waiting watchers, and runs one slice of each scan. Returns false if there was none.
-  bool run(Store& store, Joining joining);
+  bool run(mvcc::Store& store, Joining joining);
   // Makes the synced watchers read the changes after the table's position, up to `to`, from the store.
   void take_over_synced(Revision to);
   // True while a scan's fan-out ends at the table's position. Live events must wait for it, or the scan might never catch up.
@@ -37,7 +37,7 @@ class WatchScans {
  private:
   std::optional<uint8_t> free_group() const;
   bool start_scan();
-  bool run_slice(uint8_t group, Store& store);
+  bool run_slice(uint8_t group, mvcc::Store& store);
   void finish_scan(uint8_t group);
   void cancel_compacted(uint8_t group, Revision compacted);
 
@@ -48,4 +48,4 @@ class WatchScans {
   std::array<std::unique_ptr<WatchFanout>, kGroups> fanouts_;  // null for most groups
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,6 +1,6 @@
-#include "mvcc/watch_sink.h"
+#include "watch/watch_sink.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -25,4 +25,4 @@ WatchMetrics::WatchMetrics(env::Metrics& metrics)
       progress_seconds(seconds(metrics, "progress_duration",
                                "The total duration in seconds of the progress notification send loop.")) {}
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,4 +1,4 @@
-#include "mvcc/watch_sender.h"
+#include "watch/watch_sender.h"
 
 #include <algorithm>
 
@@ -7,9 +7,9 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
-#include "mvcc/watch_pieces.h"
+#include "watch/watch_pieces.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -104,11 +104,11 @@ bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRe
 }
 
 absl::StatusOr<std::string> WatchSender::find_pair(std::string_view key, Revision at) {
-  const std::shared_ptr<Store> store = feed_.store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_.store();  // shared with its other readers
   std::string found;
   if (store == nullptr) return found;
-  ReadTxn txn = store->read();
-  (void)txn.visit(key, {}, {.revision = at}, [&](const KeyValueView& pair) { found.assign(pair.encoded); });
+  mvcc::ReadTxn txn = store->read();
+  (void)txn.visit(key, {}, {.revision = at}, [&](const mvcc::KeyValueView& pair) { found.assign(pair.encoded); });
   if (txn.has_met_damage()) return backend::damaged_read_error();
   return found;
 }
@@ -156,9 +156,9 @@ std::vector<WatchSender::Hit> WatchSender::find_large_responses(const WatchEvent
 
 void WatchSender::start_large_response(uint32_t watcher, Revision from, Revision to) {
   WatcherSlot& w = table_[watcher];
-  const std::shared_ptr<Store> store = feed_.store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_.store();  // shared with its other readers
   if (store == nullptr || table_.is_busy(table_.stream_of(w))) return table_.park(watcher, from);
-  ReadTxn txn = store->read();
+  mvcc::ReadTxn txn = store->read();
   if (from < txn.compacted_revision()) return cancel_compacted(watcher, txn.compacted_revision());
   if (from == txn.compacted_revision()) mark<"mvcc.large_response_at_compacted_revision">();
   table_.move(watcher, kIdle);
@@ -217,4 +217,4 @@ void WatchSender::continue_large_response() {
   table_.move(watcher, table_.synced());
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -5,13 +5,13 @@
 #include <atomic>
 #include <future>
 
-#include "mvcc/watch_hub.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
 #include "rpc.pb.h"
 #include "test/mvcc/store_world.h"
+#include "watch/watch_hub.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 namespace {
 
 // Counts the revisions it is told, which must come one after the other; full now and then.
@@ -40,9 +40,10 @@ void run_on(env::Executor& executor, Task task) {
 }
 
 TEST(WatchThreads, NoEventsAreLostBetweenThreads) {
-  StoreWorld world;
+  mvcc::StoreWorld world;
   world.open();
-  auto feed = std::make_shared<WatchFeed>(std::shared_ptr<Store>(world.store.get(), [](Store*) {}), world.metrics);
+  auto feed =
+      std::make_shared<WatchFeed>(std::shared_ptr<mvcc::Store>(world.store.get(), [](mvcc::Store*) {}), world.metrics);
   os::SystemClock clock;
   os::ThreadExecutor apply("apply", clock);
   constexpr int kHubs = 2, kStreams = 6;
@@ -62,7 +63,7 @@ TEST(WatchThreads, NoEventsAreLostBetweenThreads) {
   std::atomic<int64_t> written{1};
   std::function<void()> write = [&] {
     if (written == kRevisions) return;
-    WriteTxn txn = world.store->write();
+    mvcc::WriteTxn txn = world.store->write();
     txn.put("key", "value", LeaseId(0));
     txn.end();
     feed->publish(txn.result_revision(), txn.changes());
@@ -110,4 +111,4 @@ TEST(WatchThreads, NoEventsAreLostBetweenThreads) {
 }
 
 }  // namespace
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,5 +1,5 @@
 // Compares the matcher with a plain list of ranges.
-#include "mvcc/watch_matcher.h"
+#include "watch/watch_matcher.h"
 
 #include <gtest/gtest.h>
 
@@ -8,7 +8,7 @@
 
 #include "base/random.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 namespace {
 
 const std::string kNoEnd("\0", 1);
@@ -105,4 +105,4 @@ TEST(WatchMatcher, ManyRangesInOrder) {
 }
 
 }  // namespace
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,4 +1,4 @@
-#include "mvcc/watch_scans.h"
+#include "watch/watch_scans.h"
 
 #include <algorithm>
 #include <vector>
@@ -7,7 +7,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -17,7 +17,7 @@ constexpr int64_t kFewWatchers = 4;
 
 }  // namespace
 
-bool WatchScans::run(Store& store, Joining joining) {
+bool WatchScans::run(mvcc::Store& store, Joining joining) {
   while (start_scan()) {
   }
   bool any = false;
@@ -90,7 +90,7 @@ bool WatchScans::start_scan() {
 }
 
 // Returns true if the scan has caught up.
-bool WatchScans::run_slice(uint8_t group, Store& store) {
+bool WatchScans::run_slice(uint8_t group, mvcc::Store& store) {
   if (fanouts_[group] != nullptr) {
     if (!fanouts_[group]->serve_some(group)) return false;
     fanouts_[group] = nullptr;
@@ -114,7 +114,7 @@ bool WatchScans::run_slice(uint8_t group, Store& store) {
   Revision last;
   size_t large_bytes = 4 * options_.thresholds.watch_slice_bytes;
   std::vector<WatchSender::Hit> large;
-  const absl::Status status = store.visit_changes(Revision(from), Revision(to), [&](const Change& change) {
+  const absl::Status status = store.visit_changes(Revision(from), Revision(to), [&](const mvcc::Change& change) {
     const Revision revision(change.revision.main);
     if (revision != last && (records >= options_.thresholds.watch_slice_records ||
                              events.memory_bytes() >= options_.thresholds.watch_slice_bytes)) {
@@ -192,4 +192,4 @@ void WatchScans::cancel_compacted(uint8_t group, Revision compacted) {
   scan_next_[group] = compacted.value;
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -27,14 +27,14 @@
 #include <vector>
 
 #include "env/executor.h"
-#include "mvcc/watch_fanout.h"
-#include "mvcc/watch_feed.h"
-#include "mvcc/watch_scans.h"
-#include "mvcc/watch_sender.h"
-#include "mvcc/watch_sink.h"
-#include "mvcc/watcher_table.h"
+#include "watch/watch_fanout.h"
+#include "watch/watch_feed.h"
+#include "watch/watch_scans.h"
+#include "watch/watch_sender.h"
+#include "watch/watch_sink.h"
+#include "watch/watcher_table.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 class WatchHub : public std::enable_shared_from_this<WatchHub> {
  public:
@@ -119,4 +119,4 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   int64_t reported_watchers_ = 0, reported_slow_ = 0;
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -11,17 +11,17 @@
 
 #include "base/pieces.h"
 #include "mvcc/pin.h"
-#include "mvcc/watch_events.h"
+#include "watch/watch_events.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 class LargeWatchResponse {
  public:
   // Which events the response has.
   struct Selection {
-    std::shared_ptr<Pin> pin;  // at `from`, or at the revision before it; shared with the store
-    Revision from, to;         // both included
-    std::string key, end;      // as in WatchOptions
+    std::shared_ptr<mvcc::Pin> pin;  // at `from`, or at the revision before it; shared with the store
+    Revision from, to;               // both included
+    std::string key, end;            // as in WatchOptions
     bool no_put = false;
     bool no_delete = false;
     PreviousPairs previous = PreviousPairs::no;
@@ -38,16 +38,16 @@ class LargeWatchResponse {
 
  private:
   struct Fragment {
-    RevisionPair first;  // of its events
+    mvcc::RevisionPair first;  // of its events
     size_t bytes;
   };
 
   const std::shared_ptr<const Selection> selection_;  // shared with the fragments
   const std::string head_;
   const size_t fragment_bytes_max_;
-  RevisionPair position_;  // the first change that isn't measured
+  mvcc::RevisionPair position_;  // the first change that isn't measured
   std::vector<Fragment> fragments_;
   size_t events_ = 0;
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

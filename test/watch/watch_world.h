@@ -9,11 +9,11 @@
 #include <vector>
 
 #include "base/wire.h"
-#include "mvcc/watch_hub.h"
 #include "rpc.pb.h"
 #include "test/mvcc/store_world.h"
+#include "watch/watch_hub.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 inline const std::string kNoEndText("\0", 1);
 
@@ -30,7 +30,7 @@ inline bool in_range(const std::string& key, const std::string& begin, const std
   return key >= begin && (end == kNoEndText || key < end);
 }
 
-struct WatchWorld : StoreWorld {
+struct WatchWorld : mvcc::StoreWorld {
   WatchWorld() {
     open();
     feed = std::make_shared<WatchFeed>(share_store(), metrics);
@@ -54,14 +54,14 @@ struct WatchWorld : StoreWorld {
     return std::make_shared<WatchHub>(feed, io, watch_metrics, hub_options);
   }
   // Returns a pointer that doesn't own the store.
-  std::shared_ptr<Store> share_store() {
-    return {store.get(), [](Store*) {}};
+  std::shared_ptr<mvcc::Store> share_store() {
+    return {store.get(), [](mvcc::Store*) {}};
   }
 
   // Applies one log entry.
   template <class Change>
   void apply(Change change) {
-    WriteTxn txn = store->write();
+    mvcc::WriteTxn txn = store->write();
     change(txn);
     txn.end();
     for (const auto& c : txn.changes()) {
@@ -79,10 +79,10 @@ struct WatchWorld : StoreWorld {
     backend->entry_boundary();
   }
   void put(std::string_view key, std::string_view value) {
-    apply([&](WriteTxn& txn) { txn.put(key, value, LeaseId(0)); });
+    apply([&](mvcc::WriteTxn& txn) { txn.put(key, value, LeaseId(0)); });
   }
   void erase(std::string_view key, std::string_view end = {}) {
-    apply([&](WriteTxn& txn) { txn.delete_range(key, end); });
+    apply([&](mvcc::WriteTxn& txn) { txn.delete_range(key, end); });
   }
   void run_io() {
     while (io.run_one()) {
@@ -267,4 +267,4 @@ struct WatchClient : WatchSink {
   size_t manual_progress = 0;
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -15,7 +15,7 @@
 #include "env/clock.h"
 #include "env/metrics.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // The metrics of watches (MET-27, MET-31), shared by all hubs.
 struct WatchMetrics {
@@ -77,4 +77,4 @@ struct WatchHubOptions {
   int scans_max = kWatchScansMax;  // from 1 to kWatchScansMax
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

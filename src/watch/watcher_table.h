@@ -13,10 +13,10 @@
 
 #include "absl/container/btree_set.h"
 #include "env/executor.h"
-#include "mvcc/watch_matcher.h"
-#include "mvcc/watch_sink.h"
+#include "watch/watch_matcher.h"
+#include "watch/watch_sink.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // The groups: one for the synced watchers, one for each scan, and one for the idle watchers.
 inline constexpr uint8_t kIdle = kWatchScansMax + 1;
@@ -174,4 +174,4 @@ class WatcherTable {
   std::deque<uint32_t> drained_;  // streams whose parked watchers may continue
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

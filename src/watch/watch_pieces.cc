@@ -1,4 +1,4 @@
-#include "mvcc/watch_pieces.h"
+#include "watch/watch_pieces.h"
 
 #include <algorithm>
 #include <list>
@@ -9,19 +9,19 @@
 #include "base/mark.h"
 #include "mvcc/key_index.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 namespace {
 
 using Selection = LargeWatchResponse::Selection;
 
-bool selects(const Selection& selection, const Change& change) {
+bool selects(const Selection& selection, const mvcc::Change& change) {
   if (change.deleted ? selection.no_delete : selection.no_put) return false;
   const std::string_view key = change.pair.key;
-  return selection.end.empty() ? key == selection.key : key >= selection.key && before_end(key, selection.end);
+  return selection.end.empty() ? key == selection.key : key >= selection.key && mvcc::before_end(key, selection.end);
 }
 
 // Returns an empty string if the previous pair isn't wanted, didn't exist or was compacted (WAT-13).
-std::string_view previous_pair(const Selection& selection, Pin::Reader& reader, const Change& change) {
+std::string_view previous_pair(const Selection& selection, mvcc::Pin::Reader& reader, const mvcc::Change& change) {
   const Revision before(change.revision.main - 1);
   if (selection.previous == PreviousPairs::no || before < selection.pin->revision()) return {};
   if (change.pair.create_revision > before) return {};
@@ -31,16 +31,16 @@ std::string_view previous_pair(const Selection& selection, Pin::Reader& reader, 
 
 // Appends one piece of events to `out` and advances `position`. Calls `appended` after each event, and stops if it
 // returns false. Returns true if it has found the end of the selection.
-absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& position, std::string& out,
-                                 absl::FunctionRef<bool(RevisionPair event, size_t bytes)> appended) {
-  Pin::Reader reader(*selection.pin);
+absl::StatusOr<bool> read_events(const Selection& selection, mvcc::RevisionPair& position, std::string& out,
+                                 absl::FunctionRef<bool(mvcc::RevisionPair event, size_t bytes)> appended) {
+  mvcc::Pin::Reader reader(*selection.pin);
   RETURN_IF_ERROR(reader.status());
   const Thresholds& thresholds = reader.thresholds();
   const size_t full = out.size() + thresholds.piece_bytes;
   WatchEvents one;
   size_t records = 0;
   bool going = true;
-  const absl::Status status = reader.scan_changes(position, selection.to, [&](const Change& change) {
+  const absl::Status status = reader.scan_changes(position, selection.to, [&](const mvcc::Change& change) {
     position = {change.revision.main, change.revision.sub + 1};
     if (selects(selection, change)) {
       one.clear();
@@ -58,9 +58,9 @@ absl::StatusOr<bool> read_events(const Selection& selection, RevisionPair& posit
 }
 
 // Saves whole pieces, because the index of a compacted store can't tell which events there were.
-class EventPieces final : public PinnedPieces {
+class EventPieces final : public mvcc::PinnedPieces {
  public:
-  EventPieces(std::shared_ptr<const Selection> selection, RevisionPair first, size_t bytes)
+  EventPieces(std::shared_ptr<const Selection> selection, mvcc::RevisionPair first, size_t bytes)
       : selection_(std::move(selection)), position_(first), left_(bytes), in_store_(bytes) {}
 
   size_t size() const override { return left_; }
@@ -95,7 +95,7 @@ class EventPieces final : public PinnedPieces {
     return absl::OkStatus();
   }
   absl::Status read_from_store(std::string& out) {
-    const auto ended = read_events(*selection_, position_, out, [this](RevisionPair, size_t bytes) {
+    const auto ended = read_events(*selection_, position_, out, [this](mvcc::RevisionPair, size_t bytes) {
       in_store_ -= std::min(bytes, in_store_);
       return in_store_ != 0;
     });
@@ -103,7 +103,7 @@ class EventPieces final : public PinnedPieces {
   }
 
   std::shared_ptr<const Selection> selection_;  // shared with the other fragments; null once all is saved
-  RevisionPair position_;
+  mvcc::RevisionPair position_;
   size_t left_;
   size_t in_store_;  // the part of left_ that isn't saved
   std::list<std::string> saved_;
@@ -121,7 +121,7 @@ LargeWatchResponse::LargeWatchResponse(Selection selection, std::string head, si
 
 absl::StatusOr<bool> LargeWatchResponse::measure() {
   std::string dropped;
-  return read_events(*selection_, position_, dropped, [this](RevisionPair event, size_t bytes) {
+  return read_events(*selection_, position_, dropped, [this](mvcc::RevisionPair event, size_t bytes) {
     const size_t overhead = head_.size() + kMoreFragments.size();
     if (fragments_.empty() || overhead + fragments_.back().bytes + bytes >= fragment_bytes_max_)
       fragments_.push_back({event, 0});
@@ -142,4 +142,4 @@ void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> s
   }
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -15,9 +15,9 @@
 #include "base/mutex.h"
 #include "env/metrics.h"
 #include "mvcc/store.h"
-#include "mvcc/watch_events.h"
+#include "watch/watch_events.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // A hub's queue of event batches. Thread-safe.
 class WatchInbox {
@@ -54,16 +54,16 @@ class WatchInbox {
 // Collects the changes and pushes them to the subscribed hubs.
 class WatchFeed {
  public:
-  WatchFeed(std::shared_ptr<Store> store, env::Metrics& metrics);
+  WatchFeed(std::shared_ptr<mvcc::Store> store, env::Metrics& metrics);
 
   // --- apply owner only ---
 
   // Call this after each write transaction with changes. Copies the changes' bytes.
-  void publish(Revision revision, std::span<const Change> changes);
+  void publish(Revision revision, std::span<const mvcc::Change> changes);
   // Sends the published changes to the hubs. Call it at the end of each batch of entries.
   void flush();
   // Call this when a snapshot was installed. The hubs must then read everything they missed from `store` (WAT-19).
-  void restore(std::shared_ptr<Store> store);
+  void restore(std::shared_ptr<mvcc::Store> store);
   // Releases the store. store() returns null from then on.
   void close();
 
@@ -71,7 +71,7 @@ class WatchFeed {
 
   // The store to read from, shared with its current readers. It is at least as new as all events that the hubs
   // received. Null after close().
-  std::shared_ptr<Store> store() const;
+  std::shared_ptr<mvcc::Store> store() const;
   // Adds a hub. `inbox`, which it shares with the feed, gets all changes after the returned revision.
   Revision subscribe(std::shared_ptr<WatchInbox> inbox);
   void unsubscribe(const std::shared_ptr<WatchInbox>& inbox);
@@ -84,9 +84,9 @@ class WatchFeed {
   const std::shared_ptr<WatchEventsPool> pool_ = std::make_shared<WatchEventsPool>();  // shared with its batches
 
   mutable Mutex mutex_;
-  std::shared_ptr<Store> store_ ABSL_GUARDED_BY(mutex_);  // shared with readers
-  Revision published_ ABSL_GUARDED_BY(mutex_);            // new subscribers get the changes after this revision
+  std::shared_ptr<mvcc::Store> store_ ABSL_GUARDED_BY(mutex_);  // shared with readers
+  Revision published_ ABSL_GUARDED_BY(mutex_);                  // new subscribers get the changes after this revision
   std::vector<std::shared_ptr<WatchInbox>> inboxes_ ABSL_GUARDED_BY(mutex_);  // shared with their hubs
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

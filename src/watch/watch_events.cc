@@ -1,4 +1,4 @@
-#include "mvcc/watch_events.h"
+#include "watch/watch_events.h"
 
 #include <algorithm>
 #include <cstring>
@@ -8,7 +8,7 @@
 #include "base/wire.h"
 #include "mvcc/key_index.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -47,7 +47,7 @@ void WatchEvents::clear() {
   revisions_.clear();
 }
 
-void WatchEvents::add(const Change& change) {
+void WatchEvents::add(const mvcc::Change& change) {
   const Revision revision(change.revision.main);
   if (revisions_.empty() || revisions_.back().revision != revision) revisions_.push_back({revision, events_.size(), 0});
   ++revisions_.back().count;
@@ -130,7 +130,7 @@ std::span<const uint32_t> EventsByKey::find(std::span<const uint32_t> sorted, st
                                             std::string_view end) const {
   const auto first = std::ranges::partition_point(sorted, [&](uint32_t event) { return key_of(event) < key; });
   return {first, std::partition_point(first, sorted.end(), [&](uint32_t event) {
-            return end.empty() ? key_of(event) == key : before_end(key_of(event), end);
+            return end.empty() ? key_of(event) == key : mvcc::before_end(key_of(event), end);
           })};
 }
 
@@ -250,4 +250,4 @@ void WatchResponses::fragments(std::span<const uint32_t> list, PreviousPairs pre
   }
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -18,7 +18,7 @@
 #include "base/shared_bytes.h"
 #include "mvcc/store.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // A batch of watch events, each encoded once for all watchers. An event is stored as field 11 of a WatchResponse, which
 // contains an mvccpb.Event (1 type, 2 kv), so that any number of responses can copy it (WAT-14). Events are stored one
@@ -43,7 +43,7 @@ class WatchEvents {
   };
 
   // Changes of the same revision must follow each other, and revisions must ascend.
-  void add(const Change& change);
+  void add(const mvcc::Change& change);
 
   bool empty() const { return events_.empty(); }
   size_t size() const { return events_.size(); }
@@ -173,4 +173,4 @@ class WatchResponses {
   std::vector<Previous> previous_;  // by event index - first_
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

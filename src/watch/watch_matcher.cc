@@ -1,4 +1,4 @@
-#include "mvcc/watch_matcher.h"
+#include "watch/watch_matcher.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -8,7 +8,7 @@
 #include "absl/hash/hash.h"
 #include "base/check.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -322,4 +322,4 @@ WatchMatcher::Range WatchMatcher::range_at(Place place) const {
   return {ranges_.begin(group), ranges_.end(group)};
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,10 +1,10 @@
-#include "mvcc/watch_fanout.h"
+#include "watch/watch_fanout.h"
 
 #include <algorithm>
 
 #include "base/mark.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 WatchFanout::WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options,
                          std::shared_ptr<const WatchEvents> events, size_t first, size_t count)
@@ -52,4 +52,4 @@ size_t WatchFanout::serve(uint32_t watcher) {
   return puts.size() + deletes.size();
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

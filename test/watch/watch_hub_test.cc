@@ -2,9 +2,9 @@
 // happened.
 #include <gtest/gtest.h>
 
-#include "test/mvcc/watch_world.h"
+#include "test/watch/watch_world.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 namespace {
 
 struct WatchHubTest : testing::Test, WatchWorld {
@@ -53,7 +53,7 @@ TEST_F(WatchHubTest, RevisionsAreNotSplit) {
   client.watch({.no_delete = true}, "b");
   put("b", "0");
   settle();
-  apply([](WriteTxn& txn) {
+  apply([](mvcc::WriteTxn& txn) {
     txn.put("a", "1", LeaseId(0));
     txn.delete_range("b", {});
     txn.put("c", "2", LeaseId(0));
@@ -191,7 +191,7 @@ TEST_F(WatchHubTest, Fragments) {
   WatchClient client(*this);
   client.watch({.fragment = true}, "k", "l");
   client.watch({}, "k", "l");
-  apply([](WriteTxn& txn) {
+  apply([](mvcc::WriteTxn& txn) {
     for (int i = 0; i < 30; ++i) txn.put("k" + std::to_string(i), std::string(100, 'x'), LeaseId(0));
   });
   settle();
@@ -262,7 +262,7 @@ TEST_F(WatchHubTest, InstalledSnapshot) {
   settle();
   EXPECT_EQ(client.watches[0].events, 1u);
   // These the feed never sees.
-  for (int i = 0; i < 4; ++i) apply([](WriteTxn& txn) { txn.put("b", "x", LeaseId(0)); });
+  for (int i = 0; i < 4; ++i) apply([](mvcc::WriteTxn& txn) { txn.put("b", "x", LeaseId(0)); });
   feed->restore(share_store());
   run_io();
   put("a", "2");
@@ -296,7 +296,7 @@ TEST_F(WatchHubTest, FeedThatOverflowsIsReadFromTheStore) {
 TEST(WatchEventsPool, ReusesReleasedBatches) {
   const auto pool = std::make_shared<WatchEventsPool>();
   const auto fill = [](WatchEvents& events, const std::string& key) {
-    Change change;
+    mvcc::Change change;
     change.pair.key = key;
     change.revision.main = 7;
     change.deleted = true;
@@ -342,7 +342,7 @@ TEST_F(WatchHubTest, StreamsComeAndGo) {
 
 struct LargeWatchResponses : WatchHubTest {
   void put_megabytes() {
-    apply([](WriteTxn& txn) {
+    apply([](mvcc::WriteTxn& txn) {
       for (int i = 100; i < 200; ++i) txn.put("k" + std::to_string(i), std::string(40'000, 'v'), LeaseId(0));
     });
   }
@@ -381,7 +381,7 @@ TEST_F(LargeWatchResponses, ComeInPieces) {
 // WAT-11
 TEST_F(LargeWatchResponses, SurviveTheCompactionOfTheirRevision) {
   put_megabytes();
-  apply([](WriteTxn& txn) {
+  apply([](mvcc::WriteTxn& txn) {
     txn.delete_range("k", kNoEndText);
     for (int i = 100; i < 200; ++i) txn.put("k" + std::to_string(i), std::string(40'000, 'w'), LeaseId(0));
   });
@@ -444,7 +444,7 @@ TEST_F(WatchHubTest, ManyWatchersOfManyEventsAreServedInTurns) {
     WatchHub::Stream* stream = hub->open(sink, {});
     const WatchOptions all{.key = "k", .end = "l", .start = store->current_revision() + 1};
     for (size_t i = 0; i < kWatchers && !past; ++i) hub->create(*stream, all);
-    apply([](WriteTxn& txn) {
+    apply([](mvcc::WriteTxn& txn) {
       for (int i = 100; i < 300; ++i) txn.put("k" + std::to_string(i), "v", LeaseId(0));
     });
     feed->flush();
@@ -487,4 +487,4 @@ TEST_F(WatchHubTest, ManyWatchersCatchUpWhileWritesContinue) {
 }
 
 }  // namespace
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

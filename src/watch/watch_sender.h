@@ -12,11 +12,11 @@
 #include <vector>
 
 #include "absl/container/btree_map.h"
-#include "mvcc/watch_events.h"
-#include "mvcc/watch_feed.h"
-#include "mvcc/watcher_table.h"
+#include "watch/watch_events.h"
+#include "watch/watch_feed.h"
+#include "watch/watcher_table.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 class LargeWatchResponse;
 
@@ -99,4 +99,4 @@ class WatchSender {
   uint32_t large_turn_ = 0;                                               // the watcher that had the last turn
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -9,11 +9,11 @@
 #include <span>
 #include <vector>
 
-#include "mvcc/watch_events.h"
-#include "mvcc/watch_sender.h"
-#include "mvcc/watcher_table.h"
+#include "watch/watch_events.h"
+#include "watch/watch_sender.h"
+#include "watch/watcher_table.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 class WatchFanout {
  public:
@@ -41,4 +41,4 @@ class WatchFanout {
   uint32_t next_watcher_ = 0;
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

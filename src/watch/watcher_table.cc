@@ -1,11 +1,11 @@
-#include "mvcc/watcher_table.h"
+#include "watch/watcher_table.h"
 
 #include <algorithm>
 
 #include "base/mark.h"
 #include "base/random.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 WatchStream& WatcherTable::add_stream(WatchSink& sink, env::Duration progress_interval) {
   auto stream = std::make_unique<WatchStream>(sink, watchers_, progress_interval);
@@ -190,4 +190,4 @@ bool WatcherTable::admit(uint8_t group, int64_t first, int64_t last) {
   return true;
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -1,4 +1,4 @@
-#include "mvcc/watch_hub.h"
+#include "watch/watch_hub.h"
 
 #include <algorithm>
 
@@ -7,7 +7,7 @@
 #include "base/mutant.h"
 #include "base/wire.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 namespace {
 
@@ -51,7 +51,7 @@ void WatchHub::close(Stream* stream) {
 }
 
 void WatchHub::refuse(Stream& stream, std::string_view reason) {
-  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
   std::string fields;
   wire::Writer writer(fields);
   writer.put_bool(watch_field::kCreated, true);
@@ -71,7 +71,7 @@ void WatchHub::create(Stream& stream, const WatchOptions& watch) {
     return refuse(stream, kDuplicateId);
   }
   if (inbox_ == nullptr) subscribe();
-  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
   if (store == nullptr) return;
   // Must be read after subscribing: newer changes come through the feed.
   const Revision current = store->current_revision();
@@ -91,7 +91,7 @@ void WatchHub::cancel(Stream& stream, int64_t id) {
   const auto found = stream.by_id.find(id);
   if (found == stream.by_id.end()) return;  // WAT-08
   forget(*found);
-  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
   std::string fields;
   wire::Writer(fields).put_bool(watch_field::kCanceled, true);
   sender_.send_control(stream, store ? store->current_revision() : position(), id, fields);
@@ -246,7 +246,7 @@ void WatchHub::post_scans() {
 
 // Runs one slice of each scan, then lets other tasks of the event loop run.
 void WatchHub::run_scans() {
-  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
   if (store == nullptr) return;
   if (sender_.has_large_responses()) sender_.continue_large_response();
   table_.unpark_some();
@@ -318,8 +318,8 @@ void WatchHub::send_progress(Stream& stream, int64_t id, Revision revision) {
 }
 
 void WatchHub::request_progress(Stream& stream) {
-  if (stream.by_id.empty()) return;                     // TRP-17
-  const std::shared_ptr<Store> store = feed_->store();  // shared with its other readers
+  if (stream.by_id.empty()) return;                           // TRP-17
+  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
   if (store == nullptr) return;
   // The client may know this revision from another request and wait until the watch reaches it.
   if (stream.progress_at == 0) progress_wanted_.push_back(stream.index);
@@ -352,4 +352,4 @@ void WatchHub::report_metrics() {
   if (const size_t events = sender_.take_events_sent(); events != 0) metrics_.events.add(static_cast<double>(events));
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

@@ -18,7 +18,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "absl/functional/function_ref.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // The end of a range that contains all keys from its begin on.
 inline constexpr std::string_view kNoEnd("\0", 1);
@@ -168,4 +168,4 @@ class WatchMatcher {
   size_t size_ = 0;
 };
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

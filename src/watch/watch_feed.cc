@@ -1,11 +1,11 @@
-#include "mvcc/watch_feed.h"
+#include "watch/watch_feed.h"
 
 #include <span>
 #include <utility>
 
 #include "base/mark.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 
 // --- inbox ---
 
@@ -63,13 +63,13 @@ void WatchInbox::skip_to(Revision to) {
 
 // --- feed ---
 
-WatchFeed::WatchFeed(std::shared_ptr<Store> store, env::Metrics& metrics)
+WatchFeed::WatchFeed(std::shared_ptr<mvcc::Store> store, env::Metrics& metrics)
     : pending_events_(
           metrics.gauge("etcd_debugging_mvcc_pending_events_total", "Total number of pending events to be sent.")),
       store_(std::move(store)),
       published_(store_->current_revision()) {}
 
-void WatchFeed::publish(Revision revision, std::span<const Change> changes) {
+void WatchFeed::publish(Revision revision, std::span<const mvcc::Change> changes) {
   {
     MutexLock lock(mutex_);
     if (inboxes_.empty()) {
@@ -79,7 +79,7 @@ void WatchFeed::publish(Revision revision, std::span<const Change> changes) {
     }
   }
   if (gathered_ == nullptr) gathered_ = pool_->take();
-  for (const Change& change : changes) gathered_->add(change);
+  for (const mvcc::Change& change : changes) gathered_->add(change);
 }
 
 void WatchFeed::flush() {
@@ -90,7 +90,7 @@ void WatchFeed::flush() {
   for (const auto& inbox : inboxes_) inbox->push(events, published_);
 }
 
-void WatchFeed::restore(std::shared_ptr<Store> store) {
+void WatchFeed::restore(std::shared_ptr<mvcc::Store> store) {
   gathered_ = nullptr;
   MutexLock lock(mutex_);
   store_ = std::move(store);
@@ -103,7 +103,7 @@ void WatchFeed::close() {
   store_ = nullptr;
 }
 
-std::shared_ptr<Store> WatchFeed::store() const {
+std::shared_ptr<mvcc::Store> WatchFeed::store() const {
   MutexLock lock(mutex_);
   return store_;
 }
@@ -119,4 +119,4 @@ void WatchFeed::unsubscribe(const std::shared_ptr<WatchInbox>& inbox) {
   std::erase(inboxes_, inbox);
 }
 
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch

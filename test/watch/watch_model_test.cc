@@ -3,9 +3,9 @@
 #include <gtest/gtest.h>
 
 #include "base/random.h"
-#include "test/mvcc/watch_world.h"
+#include "test/watch/watch_world.h"
 
-namespace holdfast::mvcc {
+namespace holdfast::watch {
 namespace {
 
 class WatchModelRun {
@@ -66,7 +66,7 @@ class WatchModelRun {
   }
   // No key twice in a transaction, as etcd demands.
   void write() {
-    world_.apply([&](WriteTxn& txn) {
+    world_.apply([&](mvcc::WriteTxn& txn) {
       if (random_.chance(1, 8)) {
         txn.delete_range(key(), kNoEndText);
         return;
@@ -139,4 +139,4 @@ TEST(WatchModel, DeliversEveryEventExactlyOnce) {
 }
 
 }  // namespace
-}  // namespace holdfast::mvcc
+}  // namespace holdfast::watch
