@@ -144,7 +144,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   if (outcome.config.force_new_cluster) forbid_restart();
   process.restart_with(restart_now);
   handle_database_crashes(
-      backend::suspect_path(startup::MemberConfig{.data_dir = outcome.config.data_dir}.backend_path()));
+      backend::suspect_path(cluster::MemberConfig{.data_dir = outcome.config.data_dir}.backend_path()));
   std::atomic<bool> removed{false};
   RunningServer server(outcome.config, clock, log, process, [&removed] {
     removed = true;

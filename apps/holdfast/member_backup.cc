@@ -25,7 +25,7 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
 }
 
 absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::ServerConfig& config,
-                                                                 const startup::Environment& environment) {
+                                                                 const cluster::Environment& environment) {
   RETURN_IF_ERROR(check_backup_settings(config, environment.files, environment.clock));
   std::unique_ptr<MemberBackup> self(new MemberBackup(config, environment));
   auto key = backup::EncryptionKey::load(environment.files, config.backup_key_file);
@@ -39,7 +39,7 @@ absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::S
   return self;
 }
 
-absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const membership::MemberRecord& founder,
+absl::Status MemberBackup::restore(const cluster::MemberConfig& settings, const membership::MemberRecord& founder,
                                    backup::ShowProgress progress, absl::FunctionRef<absl::Status()> confirm) {
   env::FileSystem& files = environment_.files;
   Logger& log = environment_.log;
@@ -93,7 +93,7 @@ absl::Status MemberBackup::restore(const startup::MemberConfig& settings, const 
   return absl::OkStatus();
 }
 
-bool needs_second_voter(const startup::MemberConfig& settings, const startup::MemberStatus& status) {
+bool needs_second_voter(const cluster::MemberConfig& settings, const cluster::MemberStatus& status) {
   return !settings.restore_from_backup.empty() && status.wanted.size() != 1 &&
          std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2;
 }

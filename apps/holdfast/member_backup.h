@@ -7,10 +7,10 @@
 
 #include "backup/restore.h"
 #include "backup/uploader.h"
+#include "cluster/member_status.h"
 #include "config/config.h"
 #include "monitor.pb.h"
 #include "os/thread_executor.h"
-#include "startup/member_status.h"
 
 namespace holdfast::app {
 
@@ -19,17 +19,17 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
 
 // True while a member that --restore-from-backup has started alone must not serve clients. The others still look empty,
 // so they would restore the backup again if this member were cut off and replaced.
-bool needs_second_voter(const startup::MemberConfig& settings, const startup::MemberStatus& status);
+bool needs_second_voter(const cluster::MemberConfig& settings, const cluster::MemberStatus& status);
 
 class MemberBackup {
  public:
   // Errors: those of check_backup_settings(). `config` must outlive the result.
   static absl::StatusOr<std::unique_ptr<MemberBackup>> open(const config::ServerConfig& config,
-                                                            const startup::Environment& environment);
+                                                            const cluster::Environment& environment);
 
   // Blocks, and makes the empty data directory that of a cluster of `founder` alone. Does nothing if there is no backup
   // and the flag allows that. `confirm` is asked before the last step.
-  absl::Status restore(const startup::MemberConfig& settings, const membership::MemberRecord& founder,
+  absl::Status restore(const cluster::MemberConfig& settings, const membership::MemberRecord& founder,
                        backup::ShowProgress progress, absl::FunctionRef<absl::Status()> confirm);
 
   // Must be called before the member starts.
@@ -40,11 +40,11 @@ class MemberBackup {
   void stop();
 
  private:
-  MemberBackup(const config::ServerConfig& config, const startup::Environment& environment)
+  MemberBackup(const config::ServerConfig& config, const cluster::Environment& environment)
       : config_(config), environment_(environment) {}
 
   const config::ServerConfig& config_;
-  const startup::Environment environment_;
+  const cluster::Environment environment_;
   env::NullMetrics unexported_metrics_;
   backup::EncryptionKey key_;
   std::unique_ptr<backup::ObjectStore> log_store_, bulk_store_;

@@ -8,6 +8,7 @@
 #include "apps/holdfast/client_ports.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
+#include "cluster/wanted_members.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "http/http.h"
@@ -17,7 +18,6 @@
 #include "os/posix_file_system.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
-#include "startup/wanted_members.h"
 
 namespace holdfast::app {
 
@@ -35,8 +35,8 @@ T or_default(T value, T fallback) {
   return value == T{} ? fallback : value;
 }
 
-startup::AutoCompaction auto_compaction(const config::Resolved& resolved) {
-  using Mode = startup::AutoCompaction::Mode;
+cluster::AutoCompaction auto_compaction(const config::Resolved& resolved) {
+  using Mode = cluster::AutoCompaction::Mode;
   if (resolved.compaction_mode == config::CompactionMode::periodic)
     return {resolved.compaction_period.count() > 0 ? Mode::periodic : Mode::off, resolved.compaction_period, 0};
   return {resolved.compaction_revisions > 0 ? Mode::revision : Mode::off, {}, resolved.compaction_revisions};
@@ -44,8 +44,8 @@ startup::AutoCompaction auto_compaction(const config::Resolved& resolved) {
 
 }  // namespace
 
-absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig& config) {
-  startup::MemberConfig member;
+absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig& config) {
+  cluster::MemberConfig member;
   member.name = config.name;
   member.data_dir = config.data_dir;
   member.wal_dir = config.wal_dir;
@@ -59,9 +59,9 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
     member.initial_cluster_token = config.discovery.token;
   }
   const config::ClusterState state = config.resolved.cluster_state;
-  member.initial_cluster_state = state == config::ClusterState::automatic  ? startup::ClusterState::automatic
-                                 : state == config::ClusterState::existing ? startup::ClusterState::existing
-                                                                           : startup::ClusterState::fresh;
+  member.initial_cluster_state = state == config::ClusterState::automatic  ? cluster::ClusterState::automatic
+                                 : state == config::ClusterState::existing ? cluster::ClusterState::existing
+                                                                           : cluster::ClusterState::fresh;
   if (!config.members_file.empty()) {
     member.read_members_file = [path = config.members_file] {
       constexpr uint64_t kBytesMax = 64 << 10;
@@ -70,7 +70,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
     };
     // Only a hint, for the repair of a database.
     member.initial_cluster =
-        startup::parse_members_file(member.read_members_file().value_or("")).value_or(membership::InitialCluster());
+        cluster::parse_members_file(member.read_members_file().value_or("")).value_or(membership::InitialCluster());
   }
   if (!config.prefix_quotas_file.empty()) {
     member.read_prefix_rules = [path = config.prefix_quotas_file] {
@@ -115,7 +115,7 @@ absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig
   member.quota_like_etcd = config.quota_like_etcd;
   member.maintains_database = true;
   // A lower value than the default asks for earlier snapshots.
-  member.catches_up_from_files = member.snapshot_catchup_entries >= startup::MemberConfig().snapshot_catchup_entries;
+  member.catches_up_from_files = member.snapshot_catchup_entries >= cluster::MemberConfig().snapshot_catchup_entries;
   member.space_check_interval = std::chrono::milliseconds(200);
   member.backend_batch_interval = or_default(config.backend_batch_interval, member.backend_batch_interval);
   if (config.backend_batch_interval <= env::Duration::zero()) {
@@ -151,7 +151,7 @@ os::RotationSettings rotation_settings(const config::LogRotation& flags) {
 }
 
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
-                                startup::MemberConfig& member) {
+                                cluster::MemberConfig& member) {
   member.bcrypt_cost = static_cast<int>(std::min<uint64_t>(config.bcrypt_cost, INT_MAX));
   member.auth_token_ttl = std::chrono::seconds(std::min<uint64_t>(config.auth_token_ttl_seconds, UINT32_MAX));
   const auto invalid = [](const absl::Status& reason) {
@@ -183,7 +183,7 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
   return absl::OkStatus();
 }
 
-absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member) {
+absl::Status read_test_thresholds(Logger& log, cluster::MemberConfig& member) {
   const char* const value = std::getenv("HOLDFAST_TEST_THRESHOLDS");
   if (value == nullptr) return absl::OkStatus();
   if (std::string_view(value) != "small")
@@ -246,7 +246,7 @@ http::HttpOptions peer_http_settings(const config::ServerConfig& config) {
           .read_body_timeout = kSnapshotStallMax};
 }
 
-peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,
+peer::TransportSettings transport_settings(const config::ServerConfig& config, const cluster::MemberConfig& member,
                                            const config::TlsFiles& files, const PeerDialling& dialling, Logger& log) {
   peer::TransportSettings settings;
   settings.dial_timeout = std::chrono::seconds(1) + member.election_timeout();
@@ -300,7 +300,7 @@ DiscoveryClientOptions client_options(const config::DiscoveryConfig& discovery) 
 }  // namespace
 
 absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
-                                         startup::MemberConfig& settings, std::string& peer_tls_name) {
+                                         cluster::MemberConfig& settings, std::string& peer_tls_name) {
   auto text = startup::initial_cluster_from_dns(names, log, config.discovery.srv_domain, config.discovery.srv_name,
                                                 config.name, settings.advertise_peer_urls);
   if (!text.ok()) return failed(message(text.status()));

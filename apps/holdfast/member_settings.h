@@ -9,6 +9,7 @@
 #include "absl/status/statusor.h"
 #include "apps/holdfast/discovery_client.h"
 #include "base/log.h"
+#include "cluster/member_config.h"
 #include "config/config.h"
 #include "env/executor.h"
 #include "env/metrics.h"
@@ -20,19 +21,18 @@
 #include "os/log_file.h"
 #include "peer/transport_environment.h"
 #include "startup/discovery.h"
-#include "startup/member_config.h"
 
 namespace holdfast::app {
 
-absl::StatusOr<startup::MemberConfig> member_settings(const config::ServerConfig& config);
+absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig& config);
 os::RotationSettings rotation_settings(const config::LogRotation& flags);
 
 // Sets what --auth-token, --auth-token-ttl and --bcrypt-cost say. Reads the files with the keys of JSON web tokens.
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
-                                startup::MemberConfig& member);
+                                cluster::MemberConfig& member);
 // For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an
 // error.
-absl::Status read_test_thresholds(Logger& log, startup::MemberConfig& member);
+absl::Status read_test_thresholds(Logger& log, cluster::MemberConfig& member);
 grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits::Limits& limits);
 // How this member connects to its peers.
 struct PeerDialling {
@@ -40,7 +40,7 @@ struct PeerDialling {
   std::string local_address;  // source address, see config::find_local_address(); empty: the system's choice
 };
 // Options of the transport to the peers. Received snapshots are stored in the member's snapshot directory.
-peer::TransportSettings transport_settings(const config::ServerConfig& config, const startup::MemberConfig& member,
+peer::TransportSettings transport_settings(const config::ServerConfig& config, const cluster::MemberConfig& member,
                                            const config::TlsFiles& tls, const PeerDialling& dialling, Logger& log);
 absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::ServerConfig& config, const Url& url,
                                                             const config::TlsFiles& tls);
@@ -55,7 +55,7 @@ size_t json_bytes_max(const config::ServerConfig& config);
 // Sets settings.initial_cluster from DNS. Sets `peer_tls_name` if the peers' certificates must contain the domain
 // instead of each peer's host name. Blocks during the DNS queries.
 absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env::NameResolver& names, Logger& log,
-                                         startup::MemberConfig& settings, std::string& peer_tls_name);
+                                         cluster::MemberConfig& settings, std::string& peer_tls_name);
 
 // Client of the discovery service, with its own thread for the connection.
 class DiscoveryMeeting {

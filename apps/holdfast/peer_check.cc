@@ -20,8 +20,8 @@ namespace holdfast::app {
 
 namespace {
 
+using cluster::RemoteCluster;
 using membership::MemberRecord;
-using startup::RemoteCluster;
 
 constexpr env::Duration kAnswerTimeout = std::chrono::seconds(3);
 // A peer dials ten times a second, unless its last attempt still waits for a timeout.
@@ -102,7 +102,7 @@ absl::Status shake_hands(const net::TlsServerOptions& server_options, const net:
 
 class PeerCheck {
  public:
-  PeerCheck(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+  PeerCheck(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
             const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report)
       : config_(config),
         settings_(settings),
@@ -161,15 +161,15 @@ class PeerCheck {
   }
 
   template <class T>
-  std::future<typename startup::MemberSurvey<T>::Answers> ask_all(
+  std::future<typename cluster::MemberSurvey<T>::Answers> ask_all(
       void (RemoteCluster::*question)(const RemoteCluster::Request&, RemoteCluster::Done<T>),
       const std::vector<MemberRecord>& members) {
-    std::promise<typename startup::MemberSurvey<T>::Answers> answered;
+    std::promise<typename cluster::MemberSurvey<T>::Answers> answered;
     auto answers = answered.get_future();
     const auto ask = [this, question](const auto& request, auto done) {
       (remote_.*question)(request, std::move(done));
     };
-    startup::MemberSurvey<T>{io_.at(0), kAnswerTimeout, ask, nullptr}.ask(
+    cluster::MemberSurvey<T>{io_.at(0), kAnswerTimeout, ask, nullptr}.ask(
         members, [answered = std::move(answered)](auto all) mutable { answered.set_value(std::move(all)); });
     return answers;
   }
@@ -227,7 +227,7 @@ class PeerCheck {
   }
 
   bool check_version(const MemberRecord& peer, const RemoteCluster::Versions& version) {
-    if (!report_.expect(startup::check_none_too_old({{peer.id, version}}))) return false;
+    if (!report_.expect(cluster::check_none_too_old({{peer.id, version}}))) return false;
     if (const auto cluster = membership::parse_version(version.cluster);
         cluster && !report_.expect(membership::check_not_older(membership::own_version(), *cluster)))
       return false;
@@ -364,7 +364,7 @@ class PeerCheck {
   }
 
   const config::ServerConfig& config_;
-  const startup::MemberConfig& settings_;
+  const cluster::MemberConfig& settings_;
   const config::TlsFiles& tls_;
   const PeerCheckTask& task_;
   CheckReport& report_;
@@ -381,7 +381,7 @@ class PeerCheck {
 
 }  // namespace
 
-bool check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report) {
   return PeerCheck(config, settings, tls, dialling, task, report).run();
 }

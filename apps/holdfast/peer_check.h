@@ -22,7 +22,7 @@ struct PeerCheckTask {
 
 // `tls` are the peer certificates; those of --peer-auto-tls needn't exist. Takes at most about twenty seconds. Returns
 // false if the members that answered are no majority with this one.
-bool check_peers(const config::ServerConfig& config, const startup::MemberConfig& settings, const config::TlsFiles& tls,
+bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
 
 }  // namespace holdfast::app

@@ -10,7 +10,7 @@
 
 namespace holdfast::app {
 
-PeerSide::PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
+PeerSide::PeerSide(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
                    const PeerDialling& dialling, const Parts& parts)
     : config_(config),
       member_config_(member),

@@ -36,13 +36,13 @@ class PeerSide {
     size_t tls_helpers = 0;  // threads that encrypt large messages
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
-  PeerSide(const config::ServerConfig& config, const startup::MemberConfig& member, config::TlsFiles tls,
+  PeerSide(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
            const PeerDialling& dialling, const Parts& parts);
 
   // Binds the ports and starts the thread. Call it before the member is opened.
   absl::Status bind();
   consensus::Peers& peers() { return transport_; }
-  startup::RemoteCluster& remote() { return remote_; }  // valid after bind()
+  cluster::RemoteCluster& remote() { return remote_; }  // valid after bind()
   server::LeaderLessor& leader_lessor() { return lease_forwarder_; }
   // Add endpoints before serve().
   peer::PeerEndpoints& endpoints() { return endpoints_; }
@@ -55,7 +55,7 @@ class PeerSide {
 
  private:
   const config::ServerConfig& config_;
-  const startup::MemberConfig& member_config_;
+  const cluster::MemberConfig& member_config_;
   const config::TlsFiles tls_;
   const Parts parts_;
   net::IoPool io_;  // one separate thread, so that bursts of client requests don't delay heartbeats

@@ -91,9 +91,9 @@ class Latch {
 }  // namespace
 
 // Returns a finder's callback, which stores what it has found.
-startup::ClusterFinder::Done take_origin(std::optional<startup::ClusterOrigin>& to,
+startup::ClusterFinder::Done take_origin(std::optional<cluster::ClusterOrigin>& to,
                                          UniqueFunction<void(absl::Status)> done) {
-  return [&to, done = std::move(done)](absl::StatusOr<startup::ClusterOrigin> origin) mutable {
+  return [&to, done = std::move(done)](absl::StatusOr<cluster::ClusterOrigin> origin) mutable {
     if (origin.ok()) to = *origin;
     done(origin.status());
   };
@@ -172,7 +172,7 @@ struct RunningServer::Parts {
   std::vector<std::unique_ptr<os::ThreadExecutor>> passwords;  // one per I/O thread
   net::IoPool io;
 
-  startup::MemberConfig settings;
+  cluster::MemberConfig settings;
   net::SystemNameResolver names;
   PeerDialling dialling;  // tls_name is set by DNS discovery
   bool has_log = false;   // the member has a log from an earlier run
@@ -181,7 +181,7 @@ struct RunningServer::Parts {
   std::unique_ptr<PeerSide> peers;
   std::unique_ptr<startup::ClusterFinder> finder;
   std::unique_ptr<startup::DatabaseFetcher> fetcher;
-  std::optional<startup::ClusterOrigin> origin;
+  std::optional<cluster::ClusterOrigin> origin;
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
   std::vector<Port> client_ports;
@@ -360,9 +360,9 @@ absl::Status RunningServer::check_versions_of_peers() {
     return absl::OkStatus();
   absl::Status status;
   Latch asked;
-  const startup::VersionSurvey survey{w.bulk, &w.peers->remote(), log_, std::chrono::seconds(3), LogLevel::debug};
-  survey.ask(peers->members, [&, done = asked.opener()](const startup::MemberVersions& versions) mutable {
-    status = startup::check_none_too_old(versions);
+  const cluster::VersionSurvey survey{w.bulk, &w.peers->remote(), log_, std::chrono::seconds(3), LogLevel::debug};
+  survey.ask(peers->members, [&, done = asked.opener()](const cluster::MemberVersions& versions) mutable {
+    status = cluster::check_none_too_old(versions);
     done();
   });
   asked.wait();
@@ -487,7 +487,7 @@ absl::Status RunningServer::open_backup() {
 
 absl::Status RunningServer::restore_backup(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  if (!w.origin || w.origin->kind != startup::ClusterOrigin::Kind::founded || w.origin->members.size() != 1)
+  if (!w.origin || w.origin->kind != cluster::ClusterOrigin::Kind::founded || w.origin->members.size() != 1)
     return absl::OkStatus();
   const absl::Status restored = w.backup->restore(
       w.settings, w.origin->members.front(),
@@ -673,7 +673,7 @@ void RunningServer::open_monitor() {
   };
   w.history = std::make_unique<rpc::ClusterHistory>(rpc::ClusterHistory::Parts{
       w.io.at(0), w.member->info(), *w.traffic, w.peers->remote(), [&w] { return w.member->status(); },
-      [&w](const startup::MemberLoad& load) { w.member->publish_load(load); },
+      [&w](const cluster::MemberLoad& load) { w.member->publish_load(load); },
       [durations] { return durations("etcd_disk_wal_fsync_duration_seconds", {}); },
       [durations](MemberId id) {
         return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});

@@ -219,7 +219,7 @@ class StartCheck {
   std::string check_data() {
     if (settings_.read_members_file) {
       const auto text = settings_.read_members_file();
-      const absl::Status status = text.ok() ? startup::parse_members_file(*text).status() : text.status();
+      const absl::Status status = text.ok() ? cluster::parse_members_file(*text).status() : text.status();
       if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
     }
     const auto directory = startup::look_at_data_directory(files_, settings_);
@@ -235,7 +235,7 @@ class StartCheck {
     else
       report_.good(fmt::format("no member has run in {} yet", settings_.data_dir));
     report_.begin("cluster");
-    return settings_.is_auto() ? check_auto_start(startup::MemberStatus::State::empty, {}) : check_first_start();
+    return settings_.is_auto() ? check_auto_start(cluster::MemberStatus::State::empty, {}) : check_first_start();
   }
 
   std::string check_replacement(const absl::Status& unusable) {
@@ -244,12 +244,12 @@ class StartCheck {
     report_.begin("cluster");
     env::NullMetrics metrics;
     NullLogger quiet;
-    return check_auto_start(startup::MemberStatus::State::unusable,
+    return check_auto_start(cluster::MemberStatus::State::unusable,
                             startup::read_data_owner({files_, clock_, quiet, metrics}, settings_));
   }
 
   // Asks the wanted members once, as a start would.
-  std::string check_auto_start(startup::MemberStatus::State state, const startup::DataOwner& owner) {
+  std::string check_auto_start(cluster::MemberStatus::State state, const startup::DataOwner& owner) {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
     NullLogger quiet;
@@ -269,7 +269,7 @@ class StartCheck {
                                 .id = MemberId(os::SystemRandom().next()),
                                 .name = settings_.name,
                                 .is_auto = true,
-                                .token = startup::token_digest(settings_.initial_cluster_token),
+                                .token = cluster::token_digest(settings_.initial_cluster_token),
                                 .wanted = settings_.initial_cluster},
                                owner, statuses);
     const bool is_running =
@@ -368,8 +368,8 @@ class StartCheck {
     peer::RemoteCalls remote(io_.at(0), transport);
     os::ThreadExecutor executor("check", clock_);
     startup::ClusterFinder finder({executor, &remote, names, nullptr, quiet}, settings_);
-    std::promise<absl::StatusOr<startup::ClusterOrigin>> found;
-    finder.find([&](absl::StatusOr<startup::ClusterOrigin> origin) { found.set_value(std::move(origin)); });
+    std::promise<absl::StatusOr<cluster::ClusterOrigin>> found;
+    finder.find([&](absl::StatusOr<cluster::ClusterOrigin> origin) { found.set_value(std::move(origin)); });
     const auto origin = found.get_future().get();
     io_.stop();
     executor.stop();
@@ -382,7 +382,7 @@ class StartCheck {
       check_peers(config_, settings_, peer_tls_, dialling, peers, report_);
       return "";
     }
-    const bool joins = origin->kind == startup::ClusterOrigin::Kind::joined;
+    const bool joins = origin->kind == cluster::ClusterOrigin::Kind::joined;
     check_peers(config_, settings_, peer_tls_, dialling,
                 {origin->self, origin->cluster, joins ? origin->remotes : origin->members}, report_);
     if (joins) return fmt::format("join cluster {:x} as member {:x}", origin->cluster.value, origin->self.value);
@@ -394,7 +394,7 @@ class StartCheck {
   const config::ServerConfig& config_;
   CheckReport& report_;
   const config::TlsFiles client_tls_ = planned_files(config_.client_tls), peer_tls_ = planned_files(config_.peer_tls);
-  startup::MemberConfig settings_;
+  cluster::MemberConfig settings_;
   os::SystemClock clock_;
   os::PosixFileSystem files_;
   net::IoPool io_{clock_, 1};

@@ -245,7 +245,7 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
     if (list.ok()) return list;
     failure.Update(with_cause(list.status()));
     const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call(each.endpoint));
-    const auto view = peers.ok() ? startup::parse_member_status(peers->status()) : std::nullopt;
+    const auto view = peers.ok() ? cluster::parse_member_status(peers->status()) : std::nullopt;
     if (!view) continue;
     pb::MemberListResponse told;
     *told.mutable_header() = each.status.header();
@@ -305,11 +305,11 @@ void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& re
                   {.timeout = std::max(kTimeoutMin, session.options().command_timeout), .endpoint = member.endpoint})
             .value_or(holdfastpb::PeersResponse());
   });
-  for (size_t i = 0; i < members.size(); ++i) members[i].view = startup::parse_member_status(answers[i].status());
+  for (size_t i = 0; i < members.size(); ++i) members[i].view = cluster::parse_member_status(answers[i].status());
   for (size_t i = 0; i < members.size(); ++i)
     for (const holdfastpb::PeersResponse::Peer& peer : answers[i].peers()) {
       const auto other = std::ranges::find(members, MemberId(peer.member_id()), &MemberReport::id);
-      const auto status = startup::parse_member_status(peer.status());
+      const auto status = cluster::parse_member_status(peer.status());
       if (other == members.end()) {
         if (status) report.outsiders[peer.name()] = *status;
         continue;

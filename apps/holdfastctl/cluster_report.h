@@ -10,9 +10,9 @@
 #include "absl/status/status.h"
 #include "apps/holdfastctl/session.h"
 #include "apps/holdfastctl/state_comparison.h"
+#include "cluster/member_status.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
-#include "startup/member_status.h"
 
 // Lets client::Client call Holdfast's own methods; see client/methods.h.
 namespace holdfastpb {
@@ -69,7 +69,7 @@ struct MemberReport {
 
   std::string starting;  // what /readyz says that it waits for; empty once it serves
   // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
-  std::optional<startup::MemberStatus> view;
+  std::optional<cluster::MemberStatus> view;
   // True if that process runs as this member. One that was started alone may have the same ID in another cluster.
   bool is_own_view = false;
   std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
@@ -92,7 +92,7 @@ struct ClusterReport {
   absl::Status error;                   // why no member could list the others
   std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
   std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
-  std::map<std::string, startup::MemberStatus> outsiders;  // wanted machines that are no members, by name
+  std::map<std::string, cluster::MemberStatus> outsiders;  // wanted machines that are no members, by name
   CommonRevision common;
   StateComparison state;
 };

@@ -207,7 +207,7 @@ std::string advice_to_finish(CommandContext& session, const pb::Member& old, Mem
 }
 
 // Finds the old member, and what an earlier run has done. Refuses what a mistake could produce as well.
-void find_members(CommandContext& session, const std::optional<startup::MemberStatus>& view, Replacement& plan) {
+void find_members(CommandContext& session, const std::optional<cluster::MemberStatus>& view, Replacement& plan) {
   const std::string& old_text = plan.old_text;
   const Members& members = plan.members.members();
   const uint64_t old_id = cli::parse_uint(old_text, 16).value_or(0);
@@ -259,7 +259,7 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
   plan.members = current_members(session);
   // This machine may be unable to reach a member that the others reach.
   const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call());
-  const auto view = peers.ok() ? startup::parse_member_status(peers->status()) : std::nullopt;
+  const auto view = peers.ok() ? cluster::parse_member_status(peers->status()) : std::nullopt;
   if (view && view->is_auto)
     throw cli::Exit{
         cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",

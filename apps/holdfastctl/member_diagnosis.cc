@@ -89,7 +89,7 @@ std::string advice_to_connect(const absl::Status& error) {
 }
 
 bool tells(const MemberReport& m) { return m.is_own_view; }
-const startup::MemberStatus& view_of(const MemberReport& m) {
+const cluster::MemberStatus& view_of(const MemberReport& m) {
   CHECK(m.view.has_value());
   return *m.view;
 }

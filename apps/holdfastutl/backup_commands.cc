@@ -119,7 +119,7 @@ void restore_backup(BackupOptions& options) {
   };
 
   if (options.output.empty()) {
-    expect(create_data_directory(console, options.member, [&](startup::MemberConfig config) {
+    expect(create_data_directory(console, options.member, [&](cluster::MemberConfig config) {
       RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
       const ScratchFolder folder(console.files, config.snap_dir());
       const backup::RestorePlace place = access.place(folder);

@@ -299,7 +299,7 @@ absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& co
   return backend::open_database_file(console.files, path);
 }
 
-startup::OpenBackendFile backend_reader(Console& console) {
+cluster::OpenBackendFile backend_reader(Console& console) {
   return [&console](const std::string& path) { return backend::open_lmdb_file(console.files, path); };
 }
 

@@ -9,20 +9,20 @@
 #include "absl/status/statusor.h"
 #include "apps/holdfastutl/console.h"
 #include "backend/database_file.h"
-#include "startup/member_config.h"
+#include "cluster/member_config.h"
 
 namespace holdfast::utl {
 
 struct DataDir {
   std::string path;     // --data-dir
   std::string wal_dir;  // --wal-dir; empty: inside `path`
-  startup::MemberConfig paths() const { return {.data_dir = path, .wal_dir = wal_dir}; }
+  cluster::MemberConfig paths() const { return {.data_dir = path, .wal_dir = wal_dir}; }
 };
 
 // Opens a snapshot, or the database of etcd or Holdfast, for reading. member/snap/db also stands for the holdfast.lmdb
 // of early versions.
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path);
-startup::OpenBackendFile backend_reader(Console& console);
+cluster::OpenBackendFile backend_reader(Console& console);
 
 // Implements `defrag`: rewrites the database without its free pages, in the format that it has (UTL-02).
 absl::Status defragment(Console& console, const DataDir& dir);

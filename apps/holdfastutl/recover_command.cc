@@ -44,14 +44,14 @@ T value_of(absl::StatusOr<T> result) {
   return *std::move(result);
 }
 
-startup::OpenEngine lmdb_opener(Console& console) {
+cluster::OpenEngine lmdb_opener(Console& console) {
   return [&console](const std::string& path) {
     return backend::open_lmdb_engine({.path = path}, console.files, console.process, console.log);
   };
 }
 
 // Returns when the log or the database was last written; 0 if that is unknown. Copying may have changed it.
-std::time_t last_write(const startup::MemberConfig& paths) {
+std::time_t last_write(const cluster::MemberConfig& paths) {
   std::vector<std::string> files = {paths.backend_path()};
   std::error_code ignored;
   for (std::filesystem::directory_iterator at(paths.wal_path(), ignored), end; at != end; at.increment(ignored))
@@ -146,7 +146,7 @@ void examine_damaged(Console& console, const RecoverOptions& options, const cli:
   recovery::DamageOptions damage{.drops_damage = options.drop_damaged, .disables_auth = options.disable_auth};
   for (const std::string& directory : directories)
     if (directory != survivor.paths.data_dir)
-      damage.donors.push_back(startup::MemberConfig{.data_dir = directory}.backend_path());
+      damage.donors.push_back(cluster::MemberConfig{.data_dir = directory}.backend_path());
   recovery::Survivor again =
       value_of(recovery::examine_damaged(console.wal_environment(), survivor.paths, std::move(damage)));
   if (!again.data.database.ok()) {
@@ -164,7 +164,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
                                             const cli::Arguments& directories) {
   std::vector<recovery::Survivor> survivors;
   for (size_t i = 0; i < directories.size(); ++i) {
-    const startup::MemberConfig paths{.data_dir = directories[i],
+    const cluster::MemberConfig paths{.data_dir = directories[i],
                                       .wal_dir = options.old_wal_dirs.empty() ? "" : options.old_wal_dirs[i]};
     auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
     // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
@@ -259,7 +259,7 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
 
 // Takes the name and the peer URLs from the flags, or else from the member of the best directory.
 void name_new_member(const RecoverOptions& options, const membership::MemberRecord* old,
-                     startup::MemberConfig& config) {
+                     cluster::MemberConfig& config) {
   config.name = options.name.empty() && old != nullptr ? old->name : options.name;
   const auto& urls = options.peer_urls.empty() && old != nullptr ? old->peer_urls : options.peer_urls;
   if (config.name.empty() || urls.empty())
@@ -289,7 +289,7 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
           failed_precondition(fmt::format("{} isn't empty; name a new directory with --data-dir", options.data_dir)));
 }
 
-void finish_recovery(Console& console, const startup::MemberConfig& config, Revision revision,
+void finish_recovery(Console& console, const cluster::MemberConfig& config, Revision revision,
                      const std::string& data_dir) {
   expect(recovery::create_cluster(console.wal_environment(), config,
                                   *value_of(lmdb_opener(console)(config.backend_path())), revision));
@@ -306,7 +306,7 @@ void finish_recovery(Console& console, const startup::MemberConfig& config, Revi
 
 // Builds the new database. If the chosen one turns out to be unreadable, tries the next best.
 std::pair<recovery::Plan, recovery::Salvage> salvage_best(Console& console, std::vector<recovery::Survivor>& survivors,
-                                                          const startup::MemberConfig& config) {
+                                                          const cluster::MemberConfig& config) {
   while (true) {
     recovery::Plan plan = value_of(recovery::make_plan(survivors));
     expect(console.files.remove_all(config.data_dir));
@@ -329,7 +329,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   expect(recovery::make_plan(survivors).status());
   print_comparison(survivors, recovery::compare_copies(console.files, survivors));
 
-  startup::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
+  cluster::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
   const bool existed = value_of(console.files.exists(options.data_dir));
   const FileOwners owners({.path = options.data_dir});
   const absl::Cleanup clean_up = [&] {

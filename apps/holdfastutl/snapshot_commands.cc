@@ -260,8 +260,8 @@ namespace {
 using backend::Bucket;
 
 // Converts the options into the configuration of the new member.
-absl::StatusOr<startup::MemberConfig> founding_config(const RestoreOptions& options) {
-  startup::MemberConfig config;
+absl::StatusOr<cluster::MemberConfig> founding_config(const RestoreOptions& options) {
+  cluster::MemberConfig config;
   config.name = options.name;
   config.data_dir = options.dir.path;
   config.wal_dir = options.dir.wal_dir;
@@ -292,7 +292,7 @@ bool has_no_files(env::FileSystem& files, const std::string& directory, int leve
   });
 }
 
-absl::Status check_target(Console& console, const startup::MemberConfig& config) {
+absl::Status check_target(Console& console, const cluster::MemberConfig& config) {
   if (!has_no_files(console.files, config.data_dir))
     return failed(fmt::format("data-dir \"{}\" not empty or could not be read", config.data_dir));
   if (!has_no_files(console.files, config.wal_path()))
@@ -301,7 +301,7 @@ absl::Status check_target(Console& console, const startup::MemberConfig& config)
 }
 
 // Removes what a failed restore has written. The directories had no files before.
-void undo_restore(env::FileSystem& files, const startup::MemberConfig& config,
+void undo_restore(env::FileSystem& files, const cluster::MemberConfig& config,
                   const std::vector<std::string>& created) {
   for (const std::string& directory : {config.snap_dir(), config.wal_path()})
     for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
@@ -323,7 +323,7 @@ Revision last_stored_revision(backend::Engine& engine) {
   return Revision(last.revision.main);
 }
 
-absl::Status write_member(Console& console, const startup::MemberConfig& config, const RestoreOptions& options) {
+absl::Status write_member(Console& console, const cluster::MemberConfig& config, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
   if (!source.ok()) return source.status();
   // The hash only shows that the file is what its server has sent.
@@ -345,7 +345,7 @@ absl::Status write_member(Console& console, const startup::MemberConfig& config,
 }  // namespace
 
 absl::Status create_data_directory(Console& console, const RestoreOptions& options,
-                                   absl::FunctionRef<absl::Status(const startup::MemberConfig&)> write) {
+                                   absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write) {
   auto config = founding_config(options);
   if (!config.ok()) return config.status();
   RETURN_IF_ERROR(check_target(console, *config));
@@ -384,7 +384,7 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
-  RETURN_IF_ERROR(create_data_directory(console, options, [&](const startup::MemberConfig& config) {
+  RETURN_IF_ERROR(create_data_directory(console, options, [&](const cluster::MemberConfig& config) {
     if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
     return write_member(console, config, options);
   }));

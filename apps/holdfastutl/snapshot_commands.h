@@ -76,7 +76,7 @@ cli::Command restore_command();
 std::vector<cli::Flag> new_member_flags(RestoreOptions& options);
 // Checks these flags and that the directories are empty, and calls `write`. Removes its files if it fails or throws.
 absl::Status create_data_directory(Console& console, const RestoreOptions& options,
-                                   absl::FunctionRef<absl::Status(const startup::MemberConfig&)> write);
+                                   absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write);
 // Writes the engine's state as a snapshot of etcd, with its hash.
 absl::Status write_snapshot(Console& console, backend::Engine& engine, const std::string& path);
 

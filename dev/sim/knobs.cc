@@ -22,7 +22,7 @@ std::string name_of(int machine) { return fmt::format("m{}", machine); }
 std::string peer_url_of(int machine) { return fmt::format("http://10.0.0.{}:2380", machine + 1); }
 
 void draw_settings(Random& random, Knobs& knobs) {
-  startup::MemberConfig& c = knobs.config;
+  cluster::MemberConfig& c = knobs.config;
   c.heartbeat_interval = milliseconds(pick(random, {50, 100, 100, 100, 200}));
   c.election_ticks = pick(random, {5, 10, 10, 10, 20});
   c.pre_vote = !random.chance(1, 5);
@@ -76,7 +76,7 @@ void draw_clients(Random& random, ClientKnobs& clients) {
 }
 
 void draw_corruption_checks(Random& random, Knobs& knobs) {
-  startup::CorruptionChecks& checks = knobs.config.corruption_checks;
+  cluster::CorruptionChecks& checks = knobs.config.corruption_checks;
   checks.initial = random.chance(1, 3);
   checks.interval = seconds(pick(random, {0, 0, 2, 10}));
   checks.compactions = random.chance(1, 2);
@@ -138,7 +138,7 @@ void draw_watches(Random& random, Knobs& knobs) {
 }
 
 void draw_auto(Random& random, Knobs& knobs) {
-  knobs.config.initial_cluster_state = startup::ClusterState::automatic;
+  knobs.config.initial_cluster_state = cluster::ClusterState::automatic;
   knobs.config.max_learners = pick(random, {1, 1, 2});
   knobs.machines = std::clamp(knobs.members + pick(random, {0, 1, 2, 2}), 3, 7);
   knobs.between_changes = milliseconds(pick(random, {500, 2'000, 5'000}));
@@ -146,7 +146,7 @@ void draw_auto(Random& random, Knobs& knobs) {
   for (int i = 0; i < knobs.machines; ++i) knobs.leader_priorities.push_back(pick<uint64_t>(random, {0, 1, 1, 2, 3}));
 }
 
-void draw_tokens(Random& random, startup::MemberConfig& config) {
+void draw_tokens(Random& random, cluster::MemberConfig& config) {
   config.bcrypt_cost = auth::kMinBcryptCost;
   config.auth_token_ttl = seconds(pick(random, {3, 300, 300}));
   if (random.chance(2, 3)) return;
@@ -154,8 +154,8 @@ void draw_tokens(Random& random, startup::MemberConfig& config) {
   config.jwt = {.sign_method = "HS256", .private_key = "secret", .ttl = seconds(pick(random, {10, 300}))};
 }
 
-startup::MemberConfig config_of(const Knobs& knobs, int machine) {
-  startup::MemberConfig config = knobs.config;
+cluster::MemberConfig config_of(const Knobs& knobs, int machine) {
+  cluster::MemberConfig config = knobs.config;
   config.name = name_of(machine);
   config.data_dir = "/data";
   config.advertise_peer_urls = {peer_url_of(machine)};

@@ -7,10 +7,10 @@
 
 #include "backend/lmdb_engine.h"
 #include "base/random.h"
+#include "cluster/member_config.h"
 #include "env/clock.h"
 #include "sim/machine.h"
 #include "sim/network.h"
-#include "startup/member_config.h"
 
 namespace holdfast::sim {
 
@@ -53,7 +53,7 @@ struct Knobs {
   bool address_mistakes = false;            // members are added with the address of a running one, and removed again
   std::vector<uint64_t> leader_priorities;  // by machine; empty: the default
   backend::LmdbOptions database{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
-  startup::MemberConfig config;  // common settings; name and data_dir are set per member
+  cluster::MemberConfig config;  // common settings; name and data_dir are set per member
   Wiring wiring = Wiring::own_executors;
   SimProcess::Options process;  // of the members, without the seed
   LinkQuality link;
@@ -80,9 +80,9 @@ void draw_watches(Random& random, Knobs& knobs);
 void draw_auto(Random& random, Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.
-void draw_tokens(Random& random, startup::MemberConfig& config);
+void draw_tokens(Random& random, cluster::MemberConfig& config);
 
 // Settings of one member: the common ones with its name, directories and addresses, and the founding members.
-startup::MemberConfig config_of(const Knobs& knobs, int machine);
+cluster::MemberConfig config_of(const Knobs& knobs, int machine);
 
 }  // namespace holdfast::sim

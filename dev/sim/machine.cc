@@ -41,7 +41,7 @@ Index stored_index(server::Member& member) {
   return Index(backend::read_consistent_index(view).index);
 }
 
-MemberId founder_id(const startup::MemberConfig& config) {
+MemberId founder_id(const cluster::MemberConfig& config) {
   const auto founders = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   CHECK(founders.ok());
   for (const membership::MemberRecord& m : *founders)
@@ -142,7 +142,7 @@ class Machine::Link : public consensus::Peers {
   std::vector<std::shared_ptr<SnapshotStream>> streams_;  // shared with their pending tasks
 };
 
-Machine::Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
+Machine::Machine(World world, Address address, Role role, cluster::MemberConfig config, Wiring wiring,
                  size_t snapshot_piece_bytes, SimProcess::Options process_options)
     : world_(std::move(world)),
       address_(address),
@@ -172,7 +172,7 @@ void Machine::join(MemberId id) {
   CHECK(down() && !in_cluster_);
   in_cluster_ = true;
   begin_life(id);
-  config_.initial_cluster_state = startup::ClusterState::existing;
+  config_.initial_cluster_state = cluster::ClusterState::existing;
 }
 
 void Machine::begin_life(MemberId id) {
@@ -258,7 +258,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> Machine::open_engine(const std:
 }
 
 void Machine::open() {
-  if (config_.initial_cluster_state == startup::ClusterState::existing && !server::Member::has_log(disk_, config_))
+  if (config_.initial_cluster_state == cluster::ClusterState::existing && !server::Member::has_log(disk_, config_))
     return find_cluster();
   if (config_.is_auto() && !server::Member::has_log(disk_, config_))
     return wait_for_cluster(startup::prepare_data_directory(disk_, config_).status());
@@ -279,7 +279,7 @@ void Machine::wait_for_cluster(absl::Status unusable) {
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
       std::move(unusable), std::move(owner));
-  auto_finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
+  auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
     if (!origin.ok()) fail_start(origin.status());
     apply_->post([this, origin = *std::move(origin)]() mutable { open_member(std::move(origin)); });
   });
@@ -289,7 +289,7 @@ void Machine::find_cluster() {
   config_.initial_cluster = world_.initial_cluster();
   finder_ = std::make_unique<startup::ClusterFinder>(
       startup::ClusterFinder::Parts{*bulk_, calls_.get(), addresses, nullptr, world_.log}, config_);
-  finder_->find([this](absl::StatusOr<startup::ClusterOrigin> origin) {
+  finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
     if (!origin.ok()) fail_start(origin.status());
     // A member that lags behind may still list this address under an earlier id, whose disk was wiped. An id must not
     // be used again.
@@ -298,8 +298,8 @@ void Machine::find_cluster() {
   });
 }
 
-void Machine::open_member(std::optional<startup::ClusterOrigin> origin) {
-  const startup::Environment world{clock_,    process_->random(), process_->secrets(), disk_,
+void Machine::open_member(std::optional<cluster::ClusterOrigin> origin) {
+  const cluster::Environment world{clock_,    process_->random(), process_->secrets(), disk_,
                                    *process_, metrics_,           world_.log};
   auto opened = server::Member::open(
       config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },

@@ -105,7 +105,7 @@ class Machine {
 
   enum class Role : uint8_t { founder, spare };
 
-  Machine(World world, Address address, Role role, startup::MemberConfig config, Wiring wiring,
+  Machine(World world, Address address, Role role, cluster::MemberConfig config, Wiring wiring,
           size_t snapshot_piece_bytes, SimProcess::Options process_options = {});
   ~Machine();
   Machine(const Machine&) = delete;
@@ -205,7 +205,7 @@ class Machine {
   void wait_for_cluster(absl::Status unusable);
   [[noreturn]] void fail_start(const absl::Status& status);
   void begin_life(MemberId id);
-  void open_member(std::optional<startup::ClusterOrigin> origin);
+  void open_member(std::optional<cluster::ClusterOrigin> origin);
   void fetch_database(absl::Status damage);
   void receive(raft::Message message);
   void take_part();
@@ -217,7 +217,7 @@ class Machine {
 
   const World world_;
   const Address address_;
-  startup::MemberConfig config_;
+  cluster::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;
   SimProcess::Options process_options_;  // each start draws a new seed

@@ -84,7 +84,7 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
               to->address(), call->from.address(), kAnswerBytes, leaves,
               [call, result = std::move(result)]() mutable { call->answer(std::move(result)); }, [] {});
         };
-        const bool answers = to->serving() || (std::is_same_v<T, startup::MemberStatus> && to->waiting() != nullptr);
+        const bool answers = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr);
         if (!answers) return reply(scheduler.now(), unavailable("connection refused"));
         to->rpc().post([to, reply, serve = std::move(serve)]() mutable {
           serve(*to, [to, reply](absl::StatusOr<T> result) { reply(to->process()->effect_time(), std::move(result)); });
@@ -124,14 +124,14 @@ void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
 }
 
 void SimRemoteCalls::get_status(const Request& request, const std::vector<std::string>& own_urls,
-                                Done<startup::MemberStatus> done) {
-  call<startup::MemberStatus>(
+                                Done<cluster::MemberStatus> done) {
+  call<cluster::MemberStatus>(
       request,
-      [own_urls](Machine& to, Done<startup::MemberStatus> answer) {
+      [own_urls](Machine& to, Done<cluster::MemberStatus> answer) {
         startup::AutoFinder* const finder = to.waiting();
         if (finder != nullptr) finder->on_call_from(own_urls);
         const auto status =
-            startup::parse_member_status(to_json(finder != nullptr ? finder->status() : to.member().status()));
+            cluster::parse_member_status(to_json(finder != nullptr ? finder->status() : to.member().status()));
         if (!status) return answer(unavailable("it hasn't started yet"));
         answer(*status);
       },

@@ -8,13 +8,13 @@
 #include <string>
 #include <vector>
 
+#include "cluster/remote_cluster.h"
 #include "consensus/peers.h"
 #include "consensus/received_snapshots.h"
 #include "consensus/snapshot.h"
 #include "server/lease_requests.h"
 #include "sim/machine.h"
 #include "sim/network.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::sim {
 
@@ -28,7 +28,7 @@ void refuse_dials(SimScheduler& scheduler, SimNetwork& network, Machine& gone,
 // Simulates the HTTP calls between members over the simulated network. Requests and responses may be delayed or lost
 // with their connection. The caller then gets an error after its timeout. Belongs to one process. Responses that arrive
 // after its end are dropped.
-class SimRemoteCalls final : public startup::RemoteCluster, public server::LeaderLessor {
+class SimRemoteCalls final : public cluster::RemoteCluster, public server::LeaderLessor {
  public:
   SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
                  std::function<Machine*(const std::string&)> find_url);
@@ -36,7 +36,7 @@ class SimRemoteCalls final : public startup::RemoteCluster, public server::Leade
   void get_members(const Request& request, Done<Membership> done) override;
   void get_versions(const Request& request, Done<Versions> done) override;
   void get_status(const Request& request, const std::vector<std::string>& own_urls,
-                  Done<startup::MemberStatus> done) override;
+                  Done<cluster::MemberStatus> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
   void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;

@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "backup/catalog.h"
+#include "cluster/member_config.h"
 #include "recovery/offline_machine.h"
-#include "startup/member_config.h"
 
 namespace holdfast::backup {
 
@@ -25,7 +25,7 @@ struct BackupReader {
 struct RestorePlace {
   wal::WalEnvironment environment;
   env::Process& process;
-  startup::OpenEngine open_engine;
+  cluster::OpenEngine open_engine;
   // Must exist and be empty. It needs room for two copies of the database. The caller must remove it afterwards.
   std::string folder;
 

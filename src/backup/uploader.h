@@ -15,7 +15,7 @@
 #include "backup/catalog.h"
 #include "backup/guarded_snapshot.h"
 #include "base/mutex.h"
-#include "startup/member_config.h"
+#include "cluster/member_config.h"
 #include "wal/committed_entries.h"
 
 namespace holdfast::backup {
@@ -29,7 +29,7 @@ class Uploader {
   };
   struct Parts {
     consensus::BackupSource source;
-    startup::Environment environment;
+    cluster::Environment environment;
     Lane log;
     Lane bulk;  // for snapshots and deletions, which must not delay the log
   };

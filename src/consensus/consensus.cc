@@ -22,7 +22,7 @@ void ElectionAfterLeaderExit::on_gone(MemberId id) {
 
 namespace {
 
-raft::Config raft_config(const startup::MemberConfig& config, const startup::StoredLog& log, uint64_t seed) {
+raft::Config raft_config(const cluster::MemberConfig& config, const startup::StoredLog& log, uint64_t seed) {
   raft::Config raft;
   raft.id = log.member;
   raft.election_tick = config.election_ticks;
@@ -35,7 +35,7 @@ raft::Config raft_config(const startup::MemberConfig& config, const startup::Sto
   return raft;
 }
 
-RaftOwner::Options owner_options(const startup::MemberConfig& config, raft::Config raft) {
+RaftOwner::Options owner_options(const cluster::MemberConfig& config, raft::Config raft) {
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "base/log.h"
+#include "cluster/member_config.h"
 #include "consensus/executors.h"
 #include "consensus/member_view.h"
 #include "consensus/peers.h"
@@ -12,7 +13,6 @@
 #include "consensus/wait_table.h"
 #include "raft/raft_config.h"
 #include "startup/bootstrap.h"
-#include "startup/member_config.h"
 #include "wal/wal.h"
 
 namespace holdfast::consensus {
@@ -49,8 +49,8 @@ class RaftLog : public raft::TextLogger {
 struct MemberDependencies {
   wal::WalEnvironment wal_environment() const { return environment.for_wal(); }
 
-  const startup::MemberConfig config;
-  const startup::Environment environment;
+  const cluster::MemberConfig config;
+  const cluster::Environment environment;
   const Executors executors;
   Peers& peers;
   startup::StoredLog log;

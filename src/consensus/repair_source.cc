@@ -28,7 +28,7 @@ void RepairSource::end_request(MemberId member) {
 }
 
 void RepairSource::answer(std::string_view bytes, Done answered) {
-  std::optional<startup::RepairRequest> request = startup::decode_repair_request(bytes);
+  std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
   if (!request) return answered(invalid_argument("the request is malformed"));
   if (request->cluster != parts_.member.cluster_id()) return answered(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
@@ -42,9 +42,9 @@ void RepairSource::answer(std::string_view bytes, Done answered) {
     answered(std::move(answer));
   };
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
-    if (request.kind == startup::RepairRequest::Kind::piece) return done(read_piece(request));
+    if (request.kind == cluster::RepairRequest::Kind::piece) return done(read_piece(request));
     // Opening a large database may have taken longer than the other member has waited.
-    if (const auto found = sessions_.find(request.member); request.kind == startup::RepairRequest::Kind::open &&
+    if (const auto found = sessions_.find(request.member); request.kind == cluster::RepairRequest::Kind::open &&
                                                            found != sessions_.end() && found->second.is_unread() &&
                                                            found->second.index >= request.index)
       return done(found->second.description);
@@ -52,15 +52,15 @@ void RepairSource::answer(std::string_view bytes, Done answered) {
       if (stopped_) return done(error(EtcdError::stopped));
       const apply::Alarm corrupt{parts_.member.member_id(), apply::AlarmType::corrupt};
       if (std::ranges::count(parts_.member.alarms(), corrupt) != 0) return done(error(EtcdError::corrupt));
-      if (request.kind == startup::RepairRequest::Kind::open) return open(request, std::move(done));
+      if (request.kind == cluster::RepairRequest::Kind::open) return open(request, std::move(done));
       parts_.bulk.post([this, backend = parts_.machine.backend().shared_or_null(), request = std::move(request),
                         done = std::move(done)]() mutable { done(read_records(*backend, request)); });
     });
   });
 }
 
-std::string RepairSource::read_records(backend::Backend& backend, const startup::RepairRequest& request) const {
-  startup::RepairAnswer answer;
+std::string RepairSource::read_records(backend::Backend& backend, const cluster::RepairRequest& request) const {
+  cluster::RepairAnswer answer;
   size_t bytes = 0;
   for (const std::string& key : request.keys) {
     backend::RevisionKey wanted;
@@ -72,10 +72,10 @@ std::string RepairSource::read_records(backend::Backend& backend, const startup:
                                   });
     if (bytes >= parts_.thresholds.repair_piece_bytes) break;
   }
-  return startup::encode(answer);
+  return cluster::encode(answer);
 }
 
-void RepairSource::open(const startup::RepairRequest& request, Done done) {
+void RepairSource::open(const cluster::RepairRequest& request, Done done) {
   raft::Snapshot snapshot = describe_state(parts_.machine);
   if (snapshot.metadata.index < request.index || !parts_.machine.cluster()->is_established())
     return done(absl::UnavailableError("this member is behind"));
@@ -89,7 +89,7 @@ void RepairSource::open(const startup::RepairRequest& request, Done done) {
                                           {{"to", member}, {"snapshot-index", index}});
                           const auto [session, is_new] = sessions_.insert_or_assign(
                               member, Session{.index = index,
-                                              .description = startup::encode(startup::RepairAnswer{
+                                              .description = cluster::encode(cluster::RepairAnswer{
                                                   .snapshot = raft::encoded(snapshot), .bytes = opened->bytes}),
                                               .body = opened->read(),
                                               .used = parts_.bulk.now()});
@@ -98,7 +98,7 @@ void RepairSource::open(const startup::RepairRequest& request, Done done) {
                         });
 }
 
-absl::StatusOr<std::string> RepairSource::read_piece(const startup::RepairRequest& request) {
+absl::StatusOr<std::string> RepairSource::read_piece(const cluster::RepairRequest& request) {
   const auto found = sessions_.find(request.member);
   if (found == sessions_.end() || found->second.index != request.index) return absl::NotFoundError("no such snapshot");
   Session& session = found->second;
@@ -112,7 +112,7 @@ absl::StatusOr<std::string> RepairSource::read_piece(const startup::RepairReques
     if (!size.ok()) return size.status();
   }
   if (request.offset != session.offset || session.piece.empty()) return absl::NotFoundError("no such piece");
-  return startup::encode(startup::RepairAnswer{.piece = session.piece});
+  return cluster::encode(cluster::RepairAnswer{.piece = session.piece});
 }
 
 void RepairSource::close_when_idle(MemberId member) {

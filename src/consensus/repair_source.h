@@ -1,5 +1,5 @@
 // RepairSource answers the requests of a member that repairs its database: it sends records, or a whole snapshot in
-// pieces (startup/repair_messages.h). Each member of the cluster can have one snapshot open. Thread-safe.
+// pieces (cluster/repair_messages.h). Each member of the cluster can have one snapshot open. Thread-safe.
 #pragma once
 
 #include <map>
@@ -11,9 +11,9 @@
 #include "absl/status/statusor.h"
 #include "base/task.h"
 #include "base/thresholds.h"
+#include "cluster/repair_messages.h"
 #include "consensus/member_info.h"
 #include "consensus/snapshot.h"
-#include "startup/repair_messages.h"
 
 namespace holdfast::consensus {
 
@@ -49,9 +49,9 @@ class RepairSource {
   };
   bool begin_request(MemberId member);
   void end_request(MemberId member);
-  void open(const startup::RepairRequest& request, Done done);
-  std::string read_records(backend::Backend& backend, const startup::RepairRequest& request) const;
-  absl::StatusOr<std::string> read_piece(const startup::RepairRequest& request);
+  void open(const cluster::RepairRequest& request, Done done);
+  std::string read_records(backend::Backend& backend, const cluster::RepairRequest& request) const;
+  absl::StatusOr<std::string> read_piece(const cluster::RepairRequest& request);
   void close_when_idle(MemberId member);
 
   const Parts parts_;

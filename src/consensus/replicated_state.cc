@@ -11,7 +11,7 @@ namespace holdfast::consensus {
 
 namespace {
 
-apply::StateMachine::Options machine_options(const startup::MemberConfig& config, MemberId self) {
+apply::StateMachine::Options machine_options(const cluster::MemberConfig& config, MemberId self) {
   apply::StateMachine::Options options;
   options.self = self;
   options.quota_backend_bytes = config.quota_backend_bytes;
@@ -40,8 +40,8 @@ std::string head_of_tokens(const auth::AuthStore& users) {
   return head;
 }
 
-absl::StatusOr<std::unique_ptr<auth::TokenProvider>> make_tokens(const startup::MemberConfig& config,
-                                                                 const startup::Environment& environment) {
+absl::StatusOr<std::unique_ptr<auth::TokenProvider>> make_tokens(const cluster::MemberConfig& config,
+                                                                 const cluster::Environment& environment) {
   if (config.auth_token_type == "jwt") return auth::JsonWebTokens::create(config.jwt, environment.clock);
   if (config.auth_token_type.empty()) return std::make_unique<auth::NoTokens>();
   return std::make_unique<auth::SimpleTokens>(environment.clock, environment.secrets, config.auth_token_ttl,
@@ -64,7 +64,7 @@ std::shared_ptr<backend::Backend> ReplicatedState::make_backend(std::unique_ptr<
 }
 
 absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
-  const startup::Environment& environment = dependencies_.environment;
+  const cluster::Environment& environment = dependencies_.environment;
   auto provider = make_tokens(dependencies_.config, environment);
   if (!provider.ok()) return provider.status();
   tokens = *std::move(provider);

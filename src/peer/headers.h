@@ -22,7 +22,7 @@ inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
 // In the answer to /version. Members of etcd don't send them.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
-// The next four are only for rolling upgrades from 0.1.0. Later releases use startup::MemberStatus.
+// The next four are only for rolling upgrades from 0.1.0. Later releases use cluster::MemberStatus.
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
 inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // the same

@@ -232,10 +232,10 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
   };
 }
 
-PeerEndpoints::Handler status_endpoint(std::function<startup::MemberStatus()> status) {
+PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status) {
   return [status = std::move(status)](const http::HttpExchangeRef& exchange) {
     if (!http::HttpReply(exchange, {}).require_method("GET")) return;
-    exchange->respond(200, {{"Content-Type", std::string(kJson)}}, startup::to_json(status()) + "\n");
+    exchange->respond(200, {{"Content-Type", std::string(kJson)}}, cluster::to_json(status()) + "\n");
   };
 }
 
@@ -251,10 +251,10 @@ net::ChooseProtocol WaitingEndpoints::choose_protocol() {
 void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
   if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok())
     finder_.on_call_from(*urls);
-  const startup::MemberStatus status = finder_.status();
+  const cluster::MemberStatus status = finder_.status();
   if (exchange->request().path() != kStatusPath || !status.id)
     return reply_plain_error(*exchange, 503, "the member hasn't started yet");
-  exchange->respond(200, {{"Content-Type", std::string(kJson)}}, startup::to_json(status) + "\n");
+  exchange->respond(200, {{"Content-Type", std::string(kJson)}}, cluster::to_json(status) + "\n");
 }
 
 PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {

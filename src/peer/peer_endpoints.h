@@ -95,7 +95,7 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
 
 inline constexpr const char* kStatusPath = "/holdfast/status";
 // Returns the handler for PeerEndpoints::add(kStatusPath, ...).
-PeerEndpoints::Handler status_endpoint(std::function<startup::MemberStatus()> status);
+PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status);
 
 // WaitingEndpoints serves the peer port while a member waits for its cluster. It tells the member's status, and reports
 // calls of running members. Thread-safe.
@@ -115,7 +115,7 @@ class WaitingEndpoints final : public http::HttpHandler {
   http::HttpOptions options_;
 };
 
-// Members of Holdfast ask here for the data with which they repair their databases (startup/repair_messages.h).
+// Members of Holdfast ask here for the data with which they repair their databases (cluster/repair_messages.h).
 inline constexpr const char* kRepairPath = "/holdfast/repair";
 // Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it.
 PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source);

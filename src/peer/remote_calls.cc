@@ -78,14 +78,14 @@ void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
 }
 
 void RemoteCalls::get_status(const Request& request, const std::vector<std::string>& own_urls,
-                             Done<startup::MemberStatus> done) {
+                             Done<cluster::MemberStatus> done) {
   http::HttpClientRequest http = get(kStatusPath);
   if (!own_urls.empty()) http.fields.emplace_back("X-Peerurls", fmt::format("{}", fmt::join(own_urls, ",")));
   ask(request, std::move(http),
       [this, request, done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
         if (response.ok() && response->status == 404) return done(absl::UnimplementedError("it doesn't run Holdfast"));
         if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-        auto status = startup::parse_member_status(response->body);
+        auto status = cluster::parse_member_status(response->body);
         if (!status) return done(unavailable("its status is malformed"));
         if (status->is_running() && status->server_version.empty())
           return complete_old_status(request, *std::move(status), std::move(done));
@@ -94,8 +94,8 @@ void RemoteCalls::get_status(const Request& request, const std::vector<std::stri
 }
 
 // Holdfast 0.1.0 reports part of its status only in the headers of /version.
-void RemoteCalls::complete_old_status(const Request& request, startup::MemberStatus status,
-                                      Done<startup::MemberStatus> done) {
+void RemoteCalls::complete_old_status(const Request& request, cluster::MemberStatus status,
+                                      Done<cluster::MemberStatus> done) {
   ask(request, get("/version"),
       [status = std::move(status), done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
         if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
@@ -184,8 +184,8 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
   });
 }
 
-std::optional<startup::RemoteCluster::Versions> parse_versions(std::string_view json) {
-  startup::RemoteCluster::Versions versions;
+std::optional<cluster::RemoteCluster::Versions> parse_versions(std::string_view json) {
+  cluster::RemoteCluster::Versions versions;
   json::JsonReader reader(json);
   const bool ok = reader.object([&](std::string_view name, json::JsonReader& value) {
     if (json::same_name(name, "etcdserver")) return value.string(versions.server);

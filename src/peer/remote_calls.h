@@ -1,4 +1,4 @@
-// Implements startup::RemoteCluster: sends single HTTP/1.1 requests to the peer ports of other members, each on its own
+// Implements cluster::RemoteCluster: sends single HTTP/1.1 requests to the peer ports of other members, each on its own
 // connection (RAFT-29; etcd server/etcdserver/cluster_util.go). parse_versions() parses a member's answer to /version.
 #pragma once
 
@@ -6,14 +6,14 @@
 #include <string>
 #include <string_view>
 
+#include "cluster/remote_cluster.h"
 #include "http/http_client.h"
 #include "net/io_thread.h"
 #include "peer/transport_environment.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::peer {
 
-class RemoteCalls final : public startup::RemoteCluster {
+class RemoteCalls final : public cluster::RemoteCluster {
  public:
   // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before
   // RaftTransport::start().
@@ -22,7 +22,7 @@ class RemoteCalls final : public startup::RemoteCluster {
   void get_members(const Request& request, Done<Membership> done) override;
   void get_versions(const Request& request, Done<Versions> done) override;
   void get_status(const Request& request, const std::vector<std::string>& own_urls,
-                  Done<startup::MemberStatus> done) override;
+                  Done<cluster::MemberStatus> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
   void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;
@@ -36,12 +36,12 @@ class RemoteCalls final : public startup::RemoteCluster {
   void ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max = kAnswerBytesUsual);
 
  private:
-  void complete_old_status(const Request& request, startup::MemberStatus status, Done<startup::MemberStatus> done);
+  void complete_old_status(const Request& request, cluster::MemberStatus status, Done<cluster::MemberStatus> done);
   net::IoThread& thread_;
   const TransportSettings& settings_;
 };
 
 // Parses {"etcdserver":"X.Y.Z","etcdcluster":"X.Y.Z"}; returns nothing if it is invalid. Exposed for tests.
-std::optional<startup::RemoteCluster::Versions> parse_versions(std::string_view json);
+std::optional<cluster::RemoteCluster::Versions> parse_versions(std::string_view json);
 
 }  // namespace holdfast::peer

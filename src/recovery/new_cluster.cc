@@ -22,7 +22,7 @@ struct Founding {
   raft::SnapshotMetadata at;          // index and term of the last entry
 };
 
-Founding found(const startup::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
+Founding found(const cluster::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
   std::vector<MemberId> ids;
   ids.reserve(members.size());
   for (const membership::MemberRecord& member : members) ids.push_back(member.id);
@@ -40,7 +40,7 @@ Founding found(const startup::MemberConfig& config, const std::vector<membership
   return founding;
 }
 
-absl::Status write_log(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+absl::Status write_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                        const Founding& founding) {
   RETURN_IF_ERROR(environment.files.create_directories(config.wal_path()));
   const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
@@ -88,14 +88,14 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
 
 }  // namespace
 
-absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision) {
   const auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   RETURN_IF_ERROR(members.status());
   return create_cluster(environment, config, database, revision, *members);
 }
 
-absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision,
                             const std::vector<membership::MemberRecord>& members) {
   const Founding founding = found(config, members);

@@ -5,8 +5,8 @@
 
 #include "absl/status/status.h"
 #include "backend/engine.h"
+#include "cluster/member_config.h"
 #include "membership/cluster.h"
-#include "startup/member_config.h"
 #include "wal/wal.h"
 
 namespace holdfast::recovery {
@@ -14,10 +14,10 @@ namespace holdfast::recovery {
 // `database` must be the one at config.backend_path(), and there must be no log yet. `config` names this member and the
 // initial cluster. Unless `revision` is 0, the cluster starts at that revision and all older ones count as compacted;
 // it must be higher than the database's. The log is written last, because it makes the directory valid.
-absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision);
 // The same for members whose IDs don't follow from the flags.
-absl::Status create_cluster(const wal::WalEnvironment& environment, const startup::MemberConfig& config,
+absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision,
                             const std::vector<membership::MemberRecord>& members);
 

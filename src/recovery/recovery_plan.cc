@@ -195,8 +195,8 @@ std::vector<const Survivor*> find_majority(const std::map<MemberId, const Surviv
 
 }  // namespace
 
-absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
-                                 const startup::OpenBackendFile& open_backend) {
+absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
+                                 const cluster::OpenBackendFile& open_backend) {
   auto data = startup::read_data_directory(environment, paths, open_backend);
   if (!data.ok()) return data.status();
   if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
@@ -213,7 +213,7 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const s
   return Survivor{paths, *std::move(data), open_backend, *lacks_entries};
 }
 
-absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
+absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                          DamageOptions options) {
   const auto handling = std::make_shared<DamageHandling>();  // shared by the survivor and its function
   auto survivor =

@@ -16,9 +16,9 @@ namespace holdfast::recovery {
 
 // The data directory of one member.
 struct Survivor {
-  startup::MemberConfig paths;  // only data_dir and wal_dir
+  cluster::MemberConfig paths;  // only data_dir and wal_dir
   startup::DataCheck data;
-  startup::OpenBackendFile open_backend;  // reads the database as `data` describes it
+  cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // it has that marker, so its member doesn't vote
   // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
   std::shared_ptr<DamageHandling> damage = nullptr;
@@ -30,12 +30,12 @@ struct Survivor {
 
 // Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
 // is running, PermissionDenied.
-absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
-                                 const startup::OpenBackendFile& open_backend);
+absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
+                                 const cluster::OpenBackendFile& open_backend);
 
 // Examines a survivor once more whose database has failed, and reads that with open_damaged_database(). The errors are
 // the same.
-absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const startup::MemberConfig& paths,
+absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                          DamageOptions options);
 
 // Compares the records of keys that several usable databases have. One that can't be read gets its error. Returns the

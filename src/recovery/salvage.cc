@@ -55,7 +55,7 @@ absl::StatusOr<Salvage> apply_entries(OfflineMachine& offline, const Plan& plan)
 }  // namespace
 
 absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
-                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
+                                const cluster::OpenEngine& open_engine, const Plan& plan, const std::string& path) {
   auto engine = open_engine(path);
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {

@@ -31,6 +31,6 @@ struct Salvage {
 
 // Creates the database at `path`, which must not exist, and closes it. After an error, the caller must remove it.
 absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Process& process,
-                                const startup::OpenEngine& open_engine, const Plan& plan, const std::string& path);
+                                const cluster::OpenEngine& open_engine, const Plan& plan, const std::string& path);
 
 }  // namespace holdfast::recovery

@@ -34,7 +34,7 @@ ClusterHistory::ClusterHistory(Parts parts)
       events_{{started_, "This member started.", false}} {}
 
 void ClusterHistory::tick() {
-  const startup::MemberStatus self = parts_.status();
+  const cluster::MemberStatus self = parts_.status();
   {
     const MutexLock lock(mutex_);
     note_members(self);
@@ -48,7 +48,7 @@ void ClusterHistory::note(bool is_problem, std::string text) {
   events_.push_back({parts_.executor.now(), std::move(text), is_problem});
 }
 
-void ClusterHistory::note_members(const startup::MemberStatus& self) {
+void ClusterHistory::note_members(const cluster::MemberStatus& self) {
   const env::Instant now = parts_.executor.now();
   const bool has_settled = now - started_ >= kSettling;
   for (const membership::MemberRecord& member : self.members) {
@@ -73,7 +73,7 @@ void ClusterHistory::note_members(const startup::MemberStatus& self) {
     if (const auto removed = series_.extract(id)) note(false, removed.mapped().name + " was removed.");
 }
 
-void ClusterHistory::note_leader_and_alarms(const startup::MemberStatus& self) {
+void ClusterHistory::note_leader_and_alarms(const cluster::MemberStatus& self) {
   if (leader_ && !self.leader) note(true, "There is no leader.");
   if (const auto leader = series_.find(self.leader);
       leader != series_.end() && (self.leader != leader_ || self.term != term_))
@@ -89,7 +89,7 @@ void ClusterHistory::note_leader_and_alarms(const startup::MemberStatus& self) {
   }
 }
 
-startup::MemberLoad ClusterHistory::measure_load() {
+cluster::MemberLoad ClusterHistory::measure_load() {
   const env::Instant since = std::exchange(sampled_, parts_.executor.now());
   uint64_t requests = 0;
   env::Duration p99{};
@@ -103,15 +103,15 @@ startup::MemberLoad ClusterHistory::measure_load() {
 }
 
 // Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
-void ClusterHistory::sample(const startup::MemberStatus& self) {
+void ClusterHistory::sample(const cluster::MemberStatus& self) {
   parts_.publish_load(measure_load());
   std::vector<std::vector<std::string>> urls;
   urls.reserve(self.members.size());
   for (const membership::MemberRecord& member : self.members)
     urls.push_back(self.connected.contains(member.id) ? member.peer_urls : std::vector<std::string>());
-  startup::StatusSurvey{parts_.executor, &parts_.remote, kStatusTimeout}.ask(
+  cluster::StatusSurvey{parts_.executor, &parts_.remote, kStatusTimeout}.ask(
       std::move(urls), [this, members = self.members, committed = parts_.member.committed(),
-                        time = sampled_](startup::StatusSurvey::Answers answers) {
+                        time = sampled_](cluster::StatusSurvey::Answers answers) {
         for (size_t i = 0; i < members.size(); ++i) {
           if (members[i].id == parts_.member.member_id()) answers[i] = parts_.status();
           add_sample(members[i].id, answers[i].ok() && answers[i]->id == members[i].id ? &*answers[i] : nullptr,
@@ -120,7 +120,7 @@ void ClusterHistory::sample(const startup::MemberStatus& self) {
       });
 }
 
-void ClusterHistory::add_sample(MemberId id, const startup::MemberStatus* status, Index committed, env::Instant time) {
+void ClusterHistory::add_sample(MemberId id, const cluster::MemberStatus* status, Index committed, env::Instant time) {
   const Durations round_trips = parts_.round_trips(id);
   const MutexLock lock(mutex_);
   if (!series_.contains(id)) return;

@@ -9,9 +9,9 @@
 #include <string>
 
 #include "base/mutex.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "rpc/traffic.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfastpb {
 class HistoryResponse;
@@ -30,9 +30,9 @@ class ClusterHistory {
     env::Executor& executor;
     const consensus::MemberInfo& member;
     const Traffic& traffic;
-    startup::RemoteCluster& remote;
-    std::function<startup::MemberStatus()> status;
-    std::function<void(const startup::MemberLoad&)> publish_load;
+    cluster::RemoteCluster& remote;
+    std::function<cluster::MemberStatus()> status;
+    std::function<void(const cluster::MemberLoad&)> publish_load;
     std::function<Durations()> syncs;
     std::function<Durations(MemberId)> round_trips;
   };
@@ -47,7 +47,7 @@ class ClusterHistory {
  private:
   struct Sample {
     env::Instant time;
-    std::optional<startup::MemberLoad> load = {};
+    std::optional<cluster::MemberLoad> load = {};
     uint64_t entries_behind = 0, round_trip_us = 0;
   };
   struct Series {
@@ -64,12 +64,12 @@ class ClusterHistory {
     bool is_problem;
   };
 
-  void note_members(const startup::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void note_leader_and_alarms(const startup::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void note_members(const cluster::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void note_leader_and_alarms(const cluster::MemberStatus& self) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void note(bool is_problem, std::string text) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  startup::MemberLoad measure_load();
-  void sample(const startup::MemberStatus& self);
-  void add_sample(MemberId id, const startup::MemberStatus* status, Index committed, env::Instant time);
+  cluster::MemberLoad measure_load();
+  void sample(const cluster::MemberStatus& self);
+  void add_sample(MemberId id, const cluster::MemberStatus* status, Index committed, env::Instant time);
 
   const Parts parts_;
   const env::Instant started_;

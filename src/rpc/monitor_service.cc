@@ -4,11 +4,11 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "cluster/membership_plan.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
 #include "rpc/usage_messages.h"
 #include "rpc/value_text.h"
-#include "server/membership_plan.h"
 
 namespace holdfast::rpc {
 
@@ -236,23 +236,23 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
 }
 
 void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
-  const startup::MemberStatus self = parts_.status();
-  std::vector<server::Participant> others = server::list_participants(self.wanted, self.members);
-  std::erase_if(others, [&](const server::Participant& each) { return each.member == self.id; });
+  const cluster::MemberStatus self = parts_.status();
+  std::vector<cluster::Participant> others = cluster::list_participants(self.wanted, self.members);
+  std::erase_if(others, [&](const cluster::Participant& each) { return each.member == self.id; });
   std::vector<std::vector<std::string>> urls;
   urls.reserve(others.size());
-  for (const server::Participant& each : others) urls.push_back(each.urls);
-  startup::StatusSurvey{thread, &parts_.remote, kContactTimeout}.ask(
-      std::move(urls), [this, others, done = std::move(done)](const startup::StatusSurvey::Answers& answers) mutable {
+  for (const cluster::Participant& each : others) urls.push_back(each.urls);
+  cluster::StatusSurvey{thread, &parts_.remote, kContactTimeout}.ask(
+      std::move(urls), [this, others, done = std::move(done)](const cluster::StatusSurvey::Answers& answers) mutable {
         holdfastpb::PeersResponse response;
-        response.set_status(startup::to_json(parts_.status()));
+        response.set_status(cluster::to_json(parts_.status()));
         for (size_t i = 0; i < others.size(); ++i) {
           holdfastpb::PeersResponse::Peer& peer = *response.add_peers();
           peer.set_name(others[i].name);
           for (const std::string& url : others[i].urls) peer.add_peer_urls(url);
           peer.set_member_id(others[i].member.value);
           if (answers[i].ok())
-            peer.set_status(startup::to_json(*answers[i]));
+            peer.set_status(cluster::to_json(*answers[i]));
           else if (!absl::IsUnimplemented(answers[i].status()))
             peer.set_error(std::string(message(answers[i].status())));
         }
@@ -310,7 +310,7 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
     to.set_down_ms(static_cast<uint64_t>(parts_.history.time_down(id) / std::chrono::milliseconds(1)));
     const auto found = known.statuses.find(id);
     if (found == known.statuses.end()) continue;
-    const absl::StatusOr<startup::MemberStatus>& status = found->second;
+    const absl::StatusOr<cluster::MemberStatus>& status = found->second;
     const auto& etcd = known.etcd_versions[id];
     to.set_is_holdfast(status.ok() && status->is_running() && status->id == id);
     to.set_contact(to.is_holdfast() || etcd ? Shown::ANSWERS : Shown::SILENT);
@@ -335,13 +335,13 @@ MonitorService::Contacts MonitorService::contacts() {
 
 void MonitorService::refresh_contacts() {
   auto others = parts_.member.cluster()->members_except(parts_.member.member_id());
-  const startup::StatusSurvey survey{parts_.first_thread, &parts_.remote, kContactTimeout};
+  const cluster::StatusSurvey survey{parts_.first_thread, &parts_.remote, kContactTimeout};
   survey.ask_members(
-      others, [this, others, committed = parts_.member.committed()](startup::MemberStatuses statuses) mutable {
-        std::erase_if(others, [&](const auto& member) { return !startup::runs_etcd(statuses.at(member.id)); });
-        const startup::VersionSurvey versions{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout,
+      others, [this, others, committed = parts_.member.committed()](cluster::MemberStatuses statuses) mutable {
+        std::erase_if(others, [&](const auto& member) { return !cluster::runs_etcd(statuses.at(member.id)); });
+        const cluster::VersionSurvey versions{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout,
                                               LogLevel::debug};
-        versions.ask(others, [this, committed, statuses = std::move(statuses)](startup::MemberVersions etcd_versions) {
+        versions.ask(others, [this, committed, statuses = std::move(statuses)](cluster::MemberVersions etcd_versions) {
           const MutexLock lock(mutex_);
           contacts_ = {parts_.first_thread.now(), statuses, std::move(etcd_versions), committed};
           asking_ = false;

@@ -12,6 +12,7 @@
 #include "apply/guarded_lessor.h"
 #include "auth/permissions.h"
 #include "base/mutex.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/metrics.h"
@@ -22,7 +23,6 @@
 #include "server/long_reads.h"
 #include "server/prefix_quotas.h"
 #include "server/shared_runs.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfastpb {
 class InspectResponse;
@@ -41,14 +41,14 @@ class MonitorService {
     WatchService& watch;
     Traffic& traffic;
     env::Executor& first_thread;  // one of Traffic's
-    startup::RemoteCluster& remote;
+    cluster::RemoteCluster& remote;
     Logger& log;
     // Describes the process and its machine. Runs on `inspector`, and may block.
     std::function<void(holdfastpb::InspectResponse&)> inspect;
     env::Executor& inspector;
     consensus::LinearizableReader& reader;
     consensus::MemberOperations& operations;
-    std::function<startup::MemberStatus()> status;
+    std::function<cluster::MemberStatus()> status;
     std::function<Revision(int64_t unix_nanoseconds)> revision_at;
     std::function<std::string()> backup_history;
     server::LongReads& readers;
@@ -65,8 +65,8 @@ class MonitorService {
   // The answers of the other members.
   struct Contacts {
     env::Instant time;
-    startup::MemberStatuses statuses;
-    startup::MemberVersions etcd_versions;  // of the etcd members, which have no status
+    cluster::MemberStatuses statuses;
+    cluster::MemberVersions etcd_versions;  // of the etcd members, which have no status
     Index committed;                        // here, before they were asked
   };
 

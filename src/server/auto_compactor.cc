@@ -12,15 +12,15 @@ constexpr int kSamplesPerInterval = 10;
 constexpr env::Duration kRevisionInterval = std::chrono::minutes(5);
 constexpr env::Duration kLongestInterval = std::chrono::hours(1);
 
-env::Duration interval_of(const startup::AutoCompaction& options) {
-  using Mode = startup::AutoCompaction::Mode;
+env::Duration interval_of(const cluster::AutoCompaction& options) {
+  using Mode = cluster::AutoCompaction::Mode;
   if (options.mode == Mode::periodic) return std::min(options.period, kLongestInterval) / kSamplesPerInterval;
   return options.mode == Mode::off ? env::Duration::zero() : kRevisionInterval;
 }
 
 }  // namespace
 
-AutoCompactor::AutoCompactor(Parts parts, startup::AutoCompaction options)
+AutoCompactor::AutoCompactor(Parts parts, cluster::AutoCompaction options)
     : PeriodicJob(parts.executor, interval_of(options), FirstRun::after_interval),
       parts_(std::move(parts)),
       options_(options),
@@ -29,12 +29,12 @@ AutoCompactor::AutoCompactor(Parts parts, startup::AutoCompaction options)
 
 void AutoCompactor::on_start() {
   last_success_ = parts_.executor.now();
-  if (options_.mode == startup::AutoCompaction::Mode::periodic) sample();
+  if (options_.mode == cluster::AutoCompaction::Mode::periodic) sample();
 }
 
 void AutoCompactor::run() {
   run_after(interval_of(options_));  // never early, or a period would take one sample more
-  if (options_.mode == startup::AutoCompaction::Mode::periodic) {
+  if (options_.mode == cluster::AutoCompaction::Mode::periodic) {
     step_periodic();
     sample();
   } else {

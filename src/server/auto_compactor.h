@@ -10,10 +10,10 @@
 #include <functional>
 
 #include "base/log.h"
+#include "cluster/member_config.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "server/periodic_job.h"
-#include "startup/member_config.h"
 
 namespace holdfast::server {
 
@@ -26,7 +26,7 @@ class AutoCompactor : public PeriodicJob {
     std::function<bool()> is_leader;
     Logger& log;
   };
-  AutoCompactor(Parts parts, startup::AutoCompaction options);
+  AutoCompactor(Parts parts, cluster::AutoCompaction options);
 
  private:
   void on_start() override;
@@ -38,7 +38,7 @@ class AutoCompactor : public PeriodicJob {
   void sample();
 
   Parts parts_;
-  const startup::AutoCompaction options_;
+  const cluster::AutoCompaction options_;
   const env::Duration compact_interval_;  // between two periodic compactions
   bool compacting_ = false;
   std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to

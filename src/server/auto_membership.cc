@@ -21,8 +21,8 @@ constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
 constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
 constexpr int kRoundsOfAProbe = 5;  // for which it counts, if each round waits for a silent machine
 
-raft::ConfChange conf_change_for(const MembershipStep& step) {
-  using enum MembershipStep::Action;
+raft::ConfChange conf_change_for(const cluster::MembershipStep& step) {
+  using enum cluster::MembershipStep::Action;
   const MemberId id = step.member.id;
   if (step.action == remove) return {.type = raft::ConfChangeType::remove_node, .node_id = id};
   if (step.action == add_learner || step.action == update || step.action == probe)
@@ -35,8 +35,8 @@ raft::ConfChange conf_change_for(const MembershipStep& step) {
           .context = SharedBytes(membership::to_json(membership::ConfChangeContext{{.id = id}, /*is_promote=*/true}))};
 }
 
-std::string_view log_text(MembershipStep::Action action) {
-  using enum MembershipStep::Action;
+std::string_view log_text(cluster::MembershipStep::Action action) {
+  using enum cluster::MembershipStep::Action;
   return action == add_learner ? "adding a learner"
          : action == promote   ? "promoting a learner"
          : action == remove    ? "removing a member"
@@ -46,19 +46,19 @@ std::string_view log_text(MembershipStep::Action action) {
 }
 
 // A forced cluster keeps only one of the former members. So one that keeps two has really removed this member.
-bool is_removal_confirmed(const PlanInput& input) {
+bool is_removal_confirmed(const cluster::PlanInput& input) {
   const auto is_known = [&](const membership::MemberRecord& member) {
     return std::ranges::count(input.self.members, member.id, &membership::MemberRecord::id) != 0;
   };
-  return std::ranges::any_of(input.participants, [&](const Participant& each) {
+  return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
     return each.status.ok() && each.status->removed.contains(input.self.id) &&
            std::ranges::count_if(each.status->members, is_known) > 1;
   });
 }
 
-std::string describe_move(const startup::MemberStatus& self, const std::vector<std::string>& advertised) {
+std::string describe_move(const cluster::MemberStatus& self, const std::vector<std::string>& advertised) {
   const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
-  if (own == self.members.end() || startup::overlap(own->peer_urls, advertised)) return "";
+  if (own == self.members.end() || cluster::overlap(own->peer_urls, advertised)) return "";
   return fmt::format("it has moved from {}, and there is no leader to store that", fmt::join(own->peer_urls, ","));
 }
 
@@ -72,9 +72,9 @@ AutoMembership::AutoMembership(Parts parts)
       is_wrongly_removed_(startup::has_marker(parts_.environment.files, parts_.config, startup::Marker::wrongly_removed)
                               .value_or(false)) {}
 
-void AutoMembership::describe(startup::MemberStatus& status) const {
+void AutoMembership::describe(cluster::MemberStatus& status) const {
   status.is_auto = true;
-  status.token = startup::token_digest(parts_.config.initial_cluster_token);
+  status.token = cluster::token_digest(parts_.config.initial_cluster_token);
   status.wanted = wanted_.list();
   if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))
     status.leader_priority = 0;
@@ -95,20 +95,21 @@ void AutoMembership::reload() {
   });
 }
 
-bool AutoMembership::is_as_wanted(const startup::MemberStatus& self) const {
+bool AutoMembership::is_as_wanted(const cluster::MemberStatus& self) const {
   const auto is_there = [&](MemberId id) { return id == self.id || self.connected.contains(id); };
   if (!is_there(self.leader) || self.removed.contains(self.id)) return false;
-  return std::ranges::all_of(list_participants(self.wanted, self.members), [&](const Participant& each) {
-    if (!each.is_wanted) return !parts_.config.read_members_file;
-    const auto member = std::ranges::find(self.members, each.member, &membership::MemberRecord::id);
-    return is_there(each.member) && !member->is_learner && member->name == each.name;
-  });
+  return std::ranges::all_of(
+      cluster::list_participants(self.wanted, self.members), [&](const cluster::Participant& each) {
+        if (!each.is_wanted) return !parts_.config.read_members_file;
+        const auto member = std::ranges::find(self.members, each.member, &membership::MemberRecord::id);
+        return is_there(each.member) && !member->is_learner && member->name == each.name;
+      });
 }
 
 void AutoMembership::run() {
   reload();
   if (is_busy_ || is_retiring_) return;
-  const startup::MemberStatus self = parts_.own_status();
+  const cluster::MemberStatus self = parts_.own_status();
   if (is_as_wanted(self)) {
     probe_.reset();
     set_wrongly_removed(false);
@@ -124,7 +125,7 @@ void AutoMembership::run() {
 }
 
 // An answer that comes after this round counts in the next one.
-void AutoMembership::follow_probe(const startup::MemberStatus& self) {
+void AutoMembership::follow_probe(const cluster::MemberStatus& self) {
   if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
   if (!probe_) return;
   for (const membership::MemberRecord& member : self.members)
@@ -134,21 +135,21 @@ void AutoMembership::follow_probe(const startup::MemberStatus& self) {
 }
 
 void AutoMembership::ask(bool is_current_leader) {
-  PlanInput input{.self = parts_.own_status(),
-                  .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
-                  .max_learners = parts_.config.max_learners,
-                  .advertised = parts_.config.advertise_peer_urls};
-  input.participants = list_participants(input.self.wanted, input.self.members);
+  cluster::PlanInput input{.self = parts_.own_status(),
+                           .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
+                           .max_learners = parts_.config.max_learners,
+                           .advertised = parts_.config.advertise_peer_urls};
+  input.participants = cluster::list_participants(input.self.wanted, input.self.members);
   std::vector<std::vector<std::string>> urls;
   urls.reserve(input.participants.size());
-  for (const Participant& each : input.participants)
+  for (const cluster::Participant& each : input.participants)
     urls.push_back(each.member == input.self.id && each.name == input.self.name ? std::vector<std::string>()
                                                                                 : each.urls);
-  const startup::StatusSurvey survey{parts_.executor, &parts_.remote,
+  const cluster::StatusSurvey survey{parts_.executor, &parts_.remote,
                                      std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
                                      parts_.config.advertise_peer_urls};
   survey.ask(std::move(urls),
-             [this, is_current_leader, input = std::move(input)](startup::StatusSurvey::Answers answers) mutable {
+             [this, is_current_leader, input = std::move(input)](cluster::StatusSurvey::Answers answers) mutable {
                is_busy_ = false;
                for (size_t i = 0; i < answers.size(); ++i) input.participants[i].status = std::move(answers[i]);
                if (!stopped()) conclude(std::move(input), is_current_leader);
@@ -157,34 +158,34 @@ void AutoMembership::ask(bool is_current_leader) {
 
 // A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
 // One that was restored from a snapshot looks the same, but has revisions.
-bool AutoMembership::is_obsolete(const PlanInput& input) const {
-  const startup::MemberStatus& self = input.self;
+bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
+  const cluster::MemberStatus& self = input.self;
   const bool is_unborn =
       !self.leader && parts_.member.store()->current_revision() == Revision(1) &&
       self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
       membership::founded_cluster_id(self.members) == self.cluster &&
       std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
-  return std::ranges::any_of(input.participants, [&](const Participant& each) {
+  return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
     if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) return false;
     if (each.status->cluster == self.cluster) return each.status->removed.contains(self.id);
     return is_unborn && each.status->leads() && each.status->token == self.token &&
-           startup::lists_any(each.status->wanted, parts_.config.advertise_peer_urls);
+           cluster::lists_any(each.status->wanted, parts_.config.advertise_peer_urls);
   });
 }
 
 // A learner that was removed before it got any entry knows no members. If its list has only itself, nobody can tell it.
-bool AutoMembership::is_forgotten(const PlanInput& input) {
+bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
   const bool has_nobody_to_ask = input.self.members.empty() && input.participants.size() <= 1;
   if (!has_nobody_to_ask || input.self.leader || parts_.member.committed() != Index(0))
     in_contact_ = parts_.executor.now();
   return parts_.executor.now() - in_contact_ > kLearnerSilenceMax;
 }
 
-void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
+void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
   if (is_obsolete(input) || is_forgotten(input)) return retire_unless_needed();
   // The answers say nothing about members that were added since, or about another term.
-  const startup::MemberStatus now = parts_.own_status();
+  const cluster::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
       now.wanted != input.self.wanted)
     return;
@@ -195,15 +196,15 @@ void AutoMembership::conclude(PlanInput input, bool is_current_leader) {
   if (!is_current_leader) return;
   if (probe_) input.probe_acks = probe_->acknowledged;
   measure_learners(input);
-  const MembershipStep step = plan_next_step(std::move(input));
-  if (step.action != MembershipStep::Action::probe)
-    publish(step.action == MembershipStep::Action::none ? step.reason : "");
-  if (step.action != MembershipStep::Action::none) take(step);
+  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  if (step.action != cluster::MembershipStep::Action::probe)
+    publish(step.action == cluster::MembershipStep::Action::none ? step.reason : "");
+  if (step.action != cluster::MembershipStep::Action::none) take(step);
 }
 
 // A learner has caught up when it needs little time for the entries that were committed since its last round (Raft paper
 // 4.2.1).
-void AutoMembership::measure_learners(PlanInput& input) {
+void AutoMembership::measure_learners(cluster::PlanInput& input) {
   const env::Instant now = parts_.executor.now();
   // A round takes as long as the timeout while a machine is silent.
   const env::Duration round_max =
@@ -213,7 +214,7 @@ void AutoMembership::measure_learners(PlanInput& input) {
     if (!member.is_learner) continue;
     const Learner next{parts_.member.committed(), now, now};
     Learner& learner = learners[member.id] = learners_.try_emplace(member.id, next).first->second;
-    for (const Participant& each : input.participants) {
+    for (const cluster::Participant& each : input.participants) {
       if (!each.status.ok() || each.status->id != member.id) continue;
       learner.heard = now;
       if (each.status->applied < learner.goal) continue;
@@ -227,22 +228,22 @@ void AutoMembership::measure_learners(PlanInput& input) {
 }
 
 // A leader of etcd, or one without the flag, changes no members by itself.
-void AutoMembership::take_over_if_needed(PlanInput input) {
-  const startup::MemberStatus self = input.self;
-  const auto leader = std::ranges::find(input.participants, self.leader, &Participant::member);
+void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
+  const cluster::MemberStatus self = input.self;
+  const auto leader = std::ranges::find(input.participants, self.leader, &cluster::Participant::member);
   if (!self.leader || leader == input.participants.end() || parts_.member.is_learner() || self.leader_priority == 0 ||
       parts_.executor.now() < next_takeover_)
     return;
   if (leader->status.ok() ? leader->status->is_auto : !absl::IsUnimplemented(leader->status.status())) return;
   measure_learners(input);
-  const MembershipStep step = plan_next_step(std::move(input));
-  if (step.action == MembershipStep::Action::none) return;
+  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  if (step.action == cluster::MembershipStep::Action::none) return;
   parts_.environment.log.info("asking for leadership, to change the members", {{"reason", step.reason}});
   next_takeover_ = parts_.executor.now() + kTakeoverPause;
   parts_.ask_for_leadership();
 }
 
-void AutoMembership::take(const MembershipStep& step) {
+void AutoMembership::take(const cluster::MembershipStep& step) {
   is_busy_ = true;
   probe_.reset();
   parts_.environment.log.info(
@@ -250,7 +251,7 @@ void AutoMembership::take(const MembershipStep& step) {
       {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
   const auto done = [this, action = step.action](const absl::Status& status) {
     is_busy_ = false;
-    if (status.ok() && action == MembershipStep::Action::probe) {
+    if (status.ok() && action == cluster::MembershipStep::Action::probe) {
       const env::Duration round = std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
       probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
       return run_after(kRoundInterval);  // so that all voters can save it
@@ -258,7 +259,7 @@ void AutoMembership::take(const MembershipStep& step) {
     if (status.ok()) return run_now();
     if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
   };
-  if (step.action == MembershipStep::Action::hand_over) {
+  if (step.action == cluster::MembershipStep::Action::hand_over) {
     mark<"server.unwanted_leader_hands_over">();
     return parts_.transfer.transfer_to(parts_.executor, step.member.id, done);
   }

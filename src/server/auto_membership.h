@@ -11,14 +11,14 @@
 #include <string>
 
 #include "base/mutex.h"
+#include "cluster/member_config.h"
+#include "cluster/membership_plan.h"
+#include "cluster/remote_cluster.h"
+#include "cluster/wanted_members.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "server/leader_transfer.h"
-#include "server/membership_plan.h"
 #include "server/periodic_job.h"
-#include "startup/member_config.h"
-#include "startup/remote_cluster.h"
-#include "startup/wanted_members.h"
 
 namespace holdfast::server {
 
@@ -27,11 +27,11 @@ class AutoMembership final : public PeriodicJob {
   struct Parts {
     env::Executor& executor;
     env::Executor& bulk;  // reads and writes files
-    const startup::MemberConfig& config;
-    const startup::Environment& environment;
+    const cluster::MemberConfig& config;
+    const cluster::Environment& environment;
     const consensus::MemberInfo& member;
-    std::function<startup::MemberStatus()> own_status;
-    startup::RemoteCluster& remote;
+    std::function<cluster::MemberStatus()> own_status;
+    cluster::RemoteCluster& remote;
     consensus::ConfChangeProposer& proposer;
     consensus::LinearizableReader& reader;
     consensus::RaftControl& raft;
@@ -41,7 +41,7 @@ class AutoMembership final : public PeriodicJob {
   explicit AutoMembership(Parts parts);
 
   // Adds the list, and what the cluster waits for. An unwanted member has no priority. Any thread.
-  void describe(startup::MemberStatus& status) const;
+  void describe(cluster::MemberStatus& status) const;
   // Reports that another member has applied this one's removal. Any thread.
   void on_removed_by_peers();
 
@@ -57,15 +57,15 @@ class AutoMembership final : public PeriodicJob {
   };
   void run() override;
   void reload();
-  bool is_as_wanted(const startup::MemberStatus& self) const;
-  void follow_probe(const startup::MemberStatus& self);
+  bool is_as_wanted(const cluster::MemberStatus& self) const;
+  void follow_probe(const cluster::MemberStatus& self);
   void ask(bool is_current_leader);
-  void conclude(PlanInput input, bool is_current_leader);
-  bool is_obsolete(const PlanInput& input) const;
-  bool is_forgotten(const PlanInput& input);
-  void measure_learners(PlanInput& input);
-  void take_over_if_needed(PlanInput input);
-  void take(const MembershipStep& step);
+  void conclude(cluster::PlanInput input, bool is_current_leader);
+  bool is_obsolete(const cluster::PlanInput& input) const;
+  bool is_forgotten(const cluster::PlanInput& input);
+  void measure_learners(cluster::PlanInput& input);
+  void take_over_if_needed(cluster::PlanInput input);
+  void take(const cluster::MembershipStep& step);
   void publish(std::string reason);
   void retire_unless_needed();
   void set_wrongly_removed(bool value);
@@ -73,7 +73,7 @@ class AutoMembership final : public PeriodicJob {
   void retire();
 
   const Parts parts_;
-  startup::WantedMembers wanted_;
+  cluster::WantedMembers wanted_;
   env::Instant in_contact_;  // when it last had a leader, or somebody to ask
   bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;

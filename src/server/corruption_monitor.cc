@@ -8,9 +8,9 @@
 #include "backend/damage.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "cluster/remote_cluster.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
@@ -65,7 +65,7 @@ CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const st
   return verdict;
 }
 
-CorruptionMonitor::CorruptionMonitor(Parts parts, startup::CorruptionChecks checks, env::Duration request_timeout)
+CorruptionMonitor::CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout)
     : parts_(parts),
       checks_(checks),
       request_timeout_(request_timeout),
@@ -91,10 +91,10 @@ void CorruptionMonitor::ask_others(Revision revision, WithHashes then) {
   std::vector<membership::MemberRecord> others;
   for (const auto& [id, member] : cluster->members())
     if (id != parts_.member.member_id() && !member.peer_urls.empty()) others.push_back(member);
-  using Survey = startup::MemberSurvey<mvcc::HashResult>;
+  using Survey = cluster::MemberSurvey<mvcc::HashResult>;
   Survey survey{parts_.executor, request_timeout_, nullptr, nullptr};
-  survey.question = [this, revision](const startup::RemoteCluster::Request& request,
-                                     startup::RemoteCluster::Done<mvcc::HashResult> answer) {
+  survey.question = [this, revision](const cluster::RemoteCluster::Request& request,
+                                     cluster::RemoteCluster::Done<mvcc::HashResult> answer) {
     if (parts_.remote == nullptr) return answer(absl::UnavailableError("nobody to ask"));
     parts_.remote->get_hash(request, parts_.member.cluster_id(), revision, std::move(answer));
   };

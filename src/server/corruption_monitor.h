@@ -14,14 +14,14 @@
 #include "base/log.h"
 #include "base/task.h"
 #include "base/types.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
 #include "server/periodic_job.h"
-#include "startup/member_config.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
@@ -68,10 +68,10 @@ class CorruptionMonitor : public BackgroundJob {
     consensus::MemberOperations& operations;
     consensus::Proposer& proposer;
     consensus::LinearizableReader& reader;
-    startup::RemoteCluster* remote;  // null: a cluster of one
+    cluster::RemoteCluster* remote;  // null: a cluster of one
     Logger& log;
   };
-  CorruptionMonitor(Parts parts, startup::CorruptionChecks checks, env::Duration request_timeout);
+  CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout);
 
   // Thread-safe; must be called before start(). Returns DataLoss if another member has different data at the same
   // revision. Returns OK if no other member answers, for example when the whole cluster starts. `done` runs on the
@@ -99,7 +99,7 @@ class CorruptionMonitor : public BackgroundJob {
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
 
   const Parts parts_;
-  const startup::CorruptionChecks checks_;
+  const cluster::CorruptionChecks checks_;
   const env::Duration request_timeout_;
   bool checking_data_ = false;
   bool checking_compactions_ = false;

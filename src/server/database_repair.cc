@@ -29,8 +29,8 @@ DatabaseRepair::DatabaseRepair(Parts parts, std::string advice)
       damaged_structure_(
           parts_.metrics.gauge("holdfast_backend_damaged_structure",
                                "1 if the database has damage that only a new one repairs. 0 otherwise.")),
-      repaired_records_(startup::repairs_counter(parts_.metrics, "record")) {
-  startup::repairs_counter(parts_.metrics, "database");
+      repaired_records_(cluster::repairs_counter(parts_.metrics, "record")) {
+  cluster::repairs_counter(parts_.metrics, "database");
 }
 
 std::vector<membership::MemberRecord> DatabaseRepair::others() const {
@@ -72,7 +72,7 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   next_advice_ = now + kAdviceInterval;
   // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
   if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_handed_over_)
-    parts_.step_down(startup::StepDownReason::corruption,
+    parts_.step_down(cluster::StepDownReason::corruption,
                      [this](const absl::Status& status) { has_handed_over_ = status.ok(); });
   parts_.log.error(
       fmt::format(
@@ -101,16 +101,16 @@ void DatabaseRepair::restart_if_a_member_can_help(absl::Status damage) {
   // Under load, the others are always a little behind the leader.
   const Index needed = std::exchange(applied_before_, parts_.member.applied());
   if (needed == Index(0)) return void(busy_ = false);
-  const startup::RepairRequest request{.cluster = parts_.member.cluster_id(),
+  const cluster::RepairRequest request{.cluster = parts_.member.cluster_id(),
                                        .member = parts_.member.member_id(),
-                                       .kind = startup::RepairRequest::Kind::open,
+                                       .kind = cluster::RepairRequest::Kind::open,
                                        .index = needed};
   parts_.remote->ask_for_repair(
-      {urls[turn / members.size() % urls.size()], kTimeout, &parts_.executor}, startup::encode(request),
+      {urls[turn / members.size() % urls.size()], kTimeout, &parts_.executor}, cluster::encode(request),
       [this, damage = std::move(damage)](const absl::StatusOr<std::string>& bytes) {
-        busy_ = !stopped() && startup::decode_repair_answer(bytes.value_or("")).has_value();
+        busy_ = !stopped() && cluster::decode_repair_answer(bytes.value_or("")).has_value();
         if (!busy_) return;
-        parts_.step_down(startup::StepDownReason::shutdown, [this, damage](const absl::Status&) {
+        parts_.step_down(cluster::StepDownReason::shutdown, [this, damage](const absl::Status&) {
           busy_ = false;
           // A snapshot may have replaced the database meanwhile.
           const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
@@ -128,20 +128,20 @@ void DatabaseRepair::fetch_records(std::vector<std::string> keys) {
   const size_t round = turn / members.size();
   // Records that nobody has must not keep the others waiting.
   std::ranges::rotate(keys,
-                      keys.begin() + static_cast<ptrdiff_t>(round * startup::RepairRequest::kKeysMax % keys.size()));
-  keys.resize(std::min(keys.size(), startup::RepairRequest::kKeysMax));
-  const std::string request = startup::encode(startup::RepairRequest{
-      parts_.member.cluster_id(), parts_.member.member_id(), startup::RepairRequest::Kind::records, keys});
+                      keys.begin() + static_cast<ptrdiff_t>(round * cluster::RepairRequest::kKeysMax % keys.size()));
+  keys.resize(std::min(keys.size(), cluster::RepairRequest::kKeysMax));
+  const std::string request = cluster::encode(cluster::RepairRequest{
+      parts_.member.cluster_id(), parts_.member.member_id(), cluster::RepairRequest::Kind::records, keys});
   parts_.remote->ask_for_repair({member.peer_urls[round % member.peer_urls.size()], kTimeout, &parts_.executor},
                                 request, [this, keys = std::move(keys)](const absl::StatusOr<std::string>& bytes) {
                                   busy_ = false;
-                                  if (auto answer = startup::decode_repair_answer(bytes.value_or(""));
+                                  if (auto answer = cluster::decode_repair_answer(bytes.value_or(""));
                                       answer && !stopped())
                                     repair(keys, *std::move(answer));
                                 });
 }
 
-void DatabaseRepair::repair(const std::vector<std::string>& keys, startup::RepairAnswer answer) {
+void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairAnswer answer) {
   backend::SideBatch side;
   for (auto& [key, value] : answer.records)
     if (std::ranges::count(keys, key) != 0) side.repairs.push_back({backend::Bucket::key, key, std::move(value)});

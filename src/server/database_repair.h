@@ -10,11 +10,11 @@
 #include <string>
 #include <vector>
 
+#include "cluster/remote_cluster.h"
+#include "cluster/repair_messages.h"
 #include "consensus/member_view.h"
 #include "server/leader_transfer.h"
 #include "server/periodic_job.h"
-#include "startup/remote_cluster.h"
-#include "startup/repair_messages.h"
 
 namespace holdfast::server {
 
@@ -24,7 +24,7 @@ class DatabaseRepair : public PeriodicJob {
     env::Executor& executor;
     env::Executor& bulk;
     const consensus::MemberView& member;
-    startup::RemoteCluster* remote;  // null: no member answers
+    cluster::RemoteCluster* remote;  // null: no member answers
     StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
@@ -39,7 +39,7 @@ class DatabaseRepair : public PeriodicJob {
   void report_record(const std::string& key);
   void restart_if_a_member_can_help(absl::Status damage);
   void fetch_records(std::vector<std::string> keys);
-  void repair(const std::vector<std::string>& keys, startup::RepairAnswer answer);
+  void repair(const std::vector<std::string>& keys, cluster::RepairAnswer answer);
 
   const Parts parts_;
   const std::string advice_;

@@ -89,7 +89,7 @@ void Downgrades::cancel(const consensus::CallContext& context, Done done) {
 
 // --- DowngradeMonitor ---
 
-bool all_run(const startup::MemberVersions& versions, const Version& target) {
+bool all_run(const cluster::MemberVersions& versions, const Version& target) {
   return std::all_of(versions.begin(), versions.end(), [&](const auto& entry) {
     const auto version = entry.second ? membership::parse_version(entry.second->server) : std::nullopt;
     return version && version->without_patch() == target.without_patch();
@@ -107,7 +107,7 @@ void DowngradeMonitor::run() {
   const auto target = membership::parse_version(cluster->downgrade().target_version);
   if (!target) return;
   busy_ = true;
-  parts_.ask([this, target = *target](const startup::MemberVersions& versions) {
+  parts_.ask([this, target = *target](const cluster::MemberVersions& versions) {
     busy_ = false;
     if (stopped() || !all_run(versions, target)) return;
     parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});

@@ -66,6 +66,6 @@ class DowngradeMonitor : public PeriodicJob {
 };
 
 // Returns whether every member runs `target`. Ignores patch versions.
-bool all_run(const startup::MemberVersions& versions, const membership::Version& target);
+bool all_run(const cluster::MemberVersions& versions, const membership::Version& target);
 
 }  // namespace holdfast::server

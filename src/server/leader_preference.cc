@@ -13,13 +13,13 @@ namespace {
 // In election timeouts.
 constexpr int kPatienceMin = 3, kPatienceMax = 300;
 
-uint64_t priority_of(const absl::StatusOr<startup::MemberStatus>& status) {
-  if (startup::runs_etcd(status)) return startup::kDefaultLeaderPriority;
+uint64_t priority_of(const absl::StatusOr<cluster::MemberStatus>& status) {
+  if (cluster::runs_etcd(status)) return cluster::kDefaultLeaderPriority;
   return status.ok() && status->is_running() ? status->leader_priority : 0;
 }
 
 // A member that only the leader reaches would be cut off by a takeover.
-bool reaches_as_many(const startup::MemberStatus& self, const startup::MemberStatus& leader) {
+bool reaches_as_many(const cluster::MemberStatus& self, const cluster::MemberStatus& leader) {
   return std::ranges::all_of(self.members, [&](const membership::MemberRecord& member) {
     return member.id == self.id || self.connected.contains(member.id) || !leader.connected.contains(member.id);
   });
@@ -40,17 +40,17 @@ void LeaderPreference::pause(env::Duration time) {
 
 void LeaderPreference::run() {
   if (is_busy_) return;
-  const startup::MemberStatus self = parts_.own_status();
+  const cluster::MemberStatus self = parts_.own_status();
   if (std::exchange(term_, self.term) != self.term) pause(options_.priority == 0 ? env::Duration() : patience_);
   if (!self.leader || parts_.executor.now() < next_attempt_) return;
   const bool has_other_voters = std::ranges::count(self.members, false, &membership::MemberRecord::is_learner) > 1;
   if (options_.priority == 0 && self.leads() && has_other_voters) step_down();
-  if (self.leader_priority > startup::kDefaultLeaderPriority && !self.leads()) take_over(self);
+  if (self.leader_priority > cluster::kDefaultLeaderPriority && !self.leads()) take_over(self);
 }
 
 void LeaderPreference::step_down() {
   is_busy_ = true;
-  parts_.step_down(startup::StepDownReason::zero_priority, [this](const absl::Status& status) {
+  parts_.step_down(cluster::StepDownReason::zero_priority, [this](const absl::Status& status) {
     if (is(status, EtcdError::unhealthy)) return pause(options_.election_timeout);  // no successor yet
     mark<"server.priority_zero_steps_down">();
     if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
@@ -58,7 +58,7 @@ void LeaderPreference::step_down() {
   });
 }
 
-void LeaderPreference::take_over(const startup::MemberStatus& self) {
+void LeaderPreference::take_over(const cluster::MemberStatus& self) {
   const membership::MemberRecord* leader = nullptr;
   size_t voters = 0, connected = 0;
   bool votes = false;
@@ -71,13 +71,13 @@ void LeaderPreference::take_over(const startup::MemberStatus& self) {
   }
   if (leader == nullptr || !votes || connected <= voters / 2) return pause(patience_);
   is_busy_ = true;
-  const startup::StatusSurvey survey{parts_.executor, &parts_.remote, options_.election_timeout};
-  survey.ask({leader->peer_urls}, [this, term = self.term](const startup::StatusSurvey::Answers& answers) {
-    const absl::StatusOr<startup::MemberStatus>& leader = answers.front();
-    const startup::MemberStatus self = parts_.own_status();
+  const cluster::StatusSurvey survey{parts_.executor, &parts_.remote, options_.election_timeout};
+  survey.ask({leader->peer_urls}, [this, term = self.term](const cluster::StatusSurvey::Answers& answers) {
+    const absl::StatusOr<cluster::MemberStatus>& leader = answers.front();
+    const cluster::MemberStatus self = parts_.own_status();
     const bool is_preferred =
-        leader.ok() ? self.applied + startup::kSuccessorLagMax >= leader->applied && reaches_as_many(self, *leader)
-                    : startup::runs_etcd(leader);
+        leader.ok() ? self.applied + cluster::kSuccessorLagMax >= leader->applied && reaches_as_many(self, *leader)
+                    : cluster::runs_etcd(leader);
     if (!is_preferred || priority_of(leader) >= self.leader_priority || self.term != term || stopped())
       return pause(patience_);
     const env::Instant now = parts_.executor.now();

@@ -6,9 +6,9 @@
 #include <functional>
 
 #include "base/log.h"
+#include "cluster/remote_cluster.h"
 #include "server/leader_transfer.h"
 #include "server/periodic_job.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
@@ -16,8 +16,8 @@ class LeaderPreference final : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
-    std::function<startup::MemberStatus()> own_status;
-    startup::RemoteCluster& remote;
+    std::function<cluster::MemberStatus()> own_status;
+    cluster::RemoteCluster& remote;
     StepDown step_down;
     std::function<void()> ask_for_leadership;
     Logger& log;
@@ -32,7 +32,7 @@ class LeaderPreference final : public PeriodicJob {
  private:
   void run() override;
   void step_down();
-  void take_over(const startup::MemberStatus& self);
+  void take_over(const cluster::MemberStatus& self);
   void pause(env::Duration time);
 
   const Parts parts_;

@@ -87,7 +87,7 @@ bool LeaderTransfer::has_failed(MemberId id) const {
   return last_failure_ == std::pair(parts_.member.term(), id);
 }
 
-void LeaderTransfer::step_down(env::Executor& executor, startup::StepDownReason reason, Done done) {
+void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason reason, Done done) {
   const MemberId self = parts_.member.member_id();
   const MemberId leader = parts_.member.leader();
   if (leader != self) {
@@ -104,16 +104,16 @@ void LeaderTransfer::step_down(env::Executor& executor, startup::StepDownReason 
   }
   const std::vector<membership::MemberRecord> voters = connected_voters();
   if (voters.empty()) return done(error(EtcdError::unhealthy));
-  const bool is_urgent = reason == startup::StepDownReason::shutdown || reason == startup::StepDownReason::slow_disk;
-  const startup::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
+  const bool is_urgent = reason == cluster::StepDownReason::shutdown || reason == cluster::StepDownReason::slow_disk;
+  const cluster::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
   survey.ask_members(voters, [this, &executor, reason, voters, applied = parts_.member.applied(),
-                              done = std::move(done)](const startup::MemberStatuses& statuses) mutable {
+                              done = std::move(done)](const cluster::MemberStatuses& statuses) mutable {
     if (!leads()) return done(absl::OkStatus());
-    std::vector<startup::SuccessorCandidate> candidates;
+    std::vector<cluster::SuccessorCandidate> candidates;
     candidates.reserve(voters.size());
     for (const membership::MemberRecord& voter : voters)
       candidates.push_back({voter.id, statuses.at(voter.id), has_failed(voter.id)});
-    const MemberId to = startup::choose_successor(reason, applied, candidates);
+    const MemberId to = cluster::choose_successor(reason, applied, candidates);
     if (!to) return done(error(EtcdError::unhealthy));
     transfer_to(executor, to, std::move(done));
   });

@@ -8,12 +8,12 @@
 #include "auth/permissions.h"
 #include "base/log.h"
 #include "base/mutex.h"
+#include "cluster/remote_cluster.h"
+#include "cluster/successor.h"
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
-#include "startup/remote_cluster.h"
-#include "startup/successor.h"
 
 namespace holdfast::server {
 
@@ -24,7 +24,7 @@ class LeaderTransfer {
     const consensus::MemberInfo& member;
     const auth::Permissions& permissions;
     const consensus::Peers& peers;
-    startup::RemoteCluster* remote;  // null: no member responds
+    cluster::RemoteCluster* remote;  // null: no member responds
     Logger& log;
     api::Auditor* auditor = nullptr;  // null: none
   };
@@ -40,10 +40,10 @@ class LeaderTransfer {
   // Transfers leadership to `to`. Errors: not_leader, bad_leader_transferee, those of auth::Permissions, and
   // leader_transfer_timeout at the caller's deadline or after ReqTimeout, whichever is earlier.
   void move(const consensus::CallContext& context, MemberId to, Done done);
-  // Transfers leadership to the voter that startup::choose_successor() picks. Returns OK without a transfer if this
+  // Transfers leadership to the voter that cluster::choose_successor() picks. Returns OK without a transfer if this
   // member isn't the leader, was removed, or is the only voter. Errors: `unhealthy` if there is no suitable successor or
   // it disconnects, and leader_transfer_timeout after the request timeout.
-  void step_down(env::Executor& executor, startup::StepDownReason reason, Done done);
+  void step_down(env::Executor& executor, cluster::StepDownReason reason, Done done);
   // The same for a caller that has the statuses, and has called choose_successor() itself.
   void transfer_to(env::Executor& executor, MemberId to, Done done);
 
@@ -63,6 +63,6 @@ class LeaderTransfer {
 };
 
 // LeaderTransfer::step_down(), bound to the executor of the job that calls it.
-using StepDown = std::function<void(startup::StepDownReason, LeaderTransfer::Done)>;
+using StepDown = std::function<void(cluster::StepDownReason, LeaderTransfer::Done)>;
 
 }  // namespace holdfast::server

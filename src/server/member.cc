@@ -21,7 +21,7 @@ namespace holdfast::server {
 
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
-  Parts(const startup::MemberConfig& c, const startup::Environment& w, const Executors& e, Network n,
+  Parts(const cluster::MemberConfig& c, const cluster::Environment& w, const Executors& e, Network n,
         startup::StoredLog started)
       : network(n),
         dependencies{c, w, e, n.peers, std::move(started)},
@@ -40,17 +40,17 @@ struct Member::Parts {
   bool hand_over_timed_out = false;  // on the timers' executor
 };
 
-bool Member::has_log(env::FileSystem& files, const startup::MemberConfig& config) {
+bool Member::has_log(env::FileSystem& files, const cluster::MemberConfig& config) {
   return wal::exists(files, config.wal_path()).value_or(true);  // open() looks again, and reports errors
 }
 
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
 Member::~Member() = default;
 
-absl::StatusOr<std::unique_ptr<Member>> Member::open(const startup::MemberConfig& config,
-                                                     const startup::Environment& environment,
-                                                     const Executors& executors, const startup::OpenEngine& open_engine,
-                                                     Network network, std::optional<startup::ClusterOrigin> origin) {
+absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig& config,
+                                                     const cluster::Environment& environment,
+                                                     const Executors& executors, const cluster::OpenEngine& open_engine,
+                                                     Network network, std::optional<cluster::ClusterOrigin> origin) {
   auto origins = startup::find_origins(config, environment, open_engine, std::move(origin));
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
@@ -99,7 +99,7 @@ void Member::hand_over(Task done) {
   timers.post([&p, &timers, done = std::move(done)]() mutable {
     if (p.hand_over_timed_out) return done();
     p.services->transfer.step_down(
-        timers, startup::StepDownReason::shutdown, [&p, done = std::move(done)](const absl::Status& status) mutable {
+        timers, cluster::StepDownReason::shutdown, [&p, done = std::move(done)](const absl::Status& status) mutable {
           p.hand_over_timed_out = is(status, EtcdError::leader_transfer_timeout);
           if (!status.ok())
             p.dependencies.environment.log.warn(
@@ -132,7 +132,7 @@ LongReads& Member::readers() { return parts_->services->readers; }
 LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
-startup::MemberStatus Member::status() const { return parts_->jobs->status(); }
+cluster::MemberStatus Member::status() const { return parts_->jobs->status(); }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
 const std::shared_ptr<watch::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
 consensus::RequestProposer& Member::proposer() { return parts_->services->proposer; }
@@ -160,7 +160,7 @@ consensus::BackupSource Member::backup_source() {
           p.dependencies.log.wal->last_index()};
 }
 
-void Member::publish_load(const startup::MemberLoad& load) { parts_->jobs->publish_load(load); }
+void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publish_load(load); }
 const PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }

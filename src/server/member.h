@@ -13,6 +13,8 @@
 
 #include "absl/status/statusor.h"
 #include "api/services.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/executors.h"
 #include "consensus/peers.h"
 #include "consensus/repair_source.h"
@@ -27,8 +29,6 @@
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
 #include "startup/cluster_finder.h"
-#include "startup/member_config.h"
-#include "startup/remote_cluster.h"
 #include "watch/watch_feed.h"
 
 namespace holdfast::consensus {
@@ -45,7 +45,7 @@ class Member final : public consensus::PeerListener {
   // How the member reaches the others.
   struct Network {
     consensus::Peers& peers;
-    startup::RemoteCluster* remote = nullptr;  // null in a single-member cluster
+    cluster::RemoteCluster* remote = nullptr;  // null in a single-member cluster
     // Sends lease requests to the leader; null in a single-member cluster.
     LeaderLessor* leader_lessor = nullptr;
   };
@@ -53,13 +53,13 @@ class Member final : public consensus::PeerListener {
   // Creates a new member or reopens an existing one. Call it on the apply executor. Nothing runs before start().
   // `origin` is what a ClusterFinder found for a new member; without it, the flags alone must describe a new cluster.
   // It is ignored if the member already has a log.
-  static absl::StatusOr<std::unique_ptr<Member>> open(const startup::MemberConfig& config,
-                                                      const startup::Environment& environment,
+  static absl::StatusOr<std::unique_ptr<Member>> open(const cluster::MemberConfig& config,
+                                                      const cluster::Environment& environment,
                                                       const Executors& executors,
-                                                      const startup::OpenEngine& open_engine, Network network,
-                                                      std::optional<startup::ClusterOrigin> origin = {});
+                                                      const cluster::OpenEngine& open_engine, Network network,
+                                                      std::optional<cluster::ClusterOrigin> origin = {});
   // True if the member already has a log, and so needs no ClusterFinder.
-  static bool has_log(env::FileSystem& files, const startup::MemberConfig& config);
+  static bool has_log(env::FileSystem& files, const cluster::MemberConfig& config);
   ~Member() override;
   Member(const Member&) = delete;
   Member& operator=(const Member&) = delete;
@@ -98,8 +98,8 @@ class Member final : public consensus::PeerListener {
   const auth::Permissions& permissions() const;
   ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
-  startup::MemberStatus status() const;                // thread-safe
-  void publish_load(const startup::MemberLoad& load);  // for status(); thread-safe
+  cluster::MemberStatus status() const;                // thread-safe
+  void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
   const PrefixQuotas& prefix_quotas() const;
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<watch::WatchFeed>& watch_feed();

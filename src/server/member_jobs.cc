@@ -147,14 +147,14 @@ std::function<void()> MemberJobs::leadership_request() const {
 }
 
 StepDown MemberJobs::step_down_on(env::Executor& executor) const {
-  return [&transfer = services_.transfer, &executor](startup::StepDownReason reason, LeaderTransfer::Done done) {
+  return [&transfer = services_.transfer, &executor](cluster::StepDownReason reason, LeaderTransfer::Done done) {
     transfer.step_down(executor, reason, std::move(done));
   };
 }
 
-startup::MemberStatus MemberJobs::status() const {
+cluster::MemberStatus MemberJobs::status() const {
   const consensus::MemberView& view = shared_.view;
-  startup::MemberStatus status{.id = view.member_id(),
+  cluster::MemberStatus status{.id = view.member_id(),
                                .name = dependencies_.config.name,
                                .cluster = view.cluster_id(),
                                .leader = view.leader(),
@@ -183,7 +183,7 @@ startup::MemberStatus MemberJobs::status() const {
   return status;
 }
 
-void MemberJobs::publish_load(const startup::MemberLoad& load) {
+void MemberJobs::publish_load(const cluster::MemberLoad& load) {
   const MutexLock lock(mutex_);
   load_ = load;
 }
@@ -217,7 +217,7 @@ void MemberJobs::listen(Member::Events events) {
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
-  if (config.leader_priority != startup::kDefaultLeaderPriority && remote_ != nullptr)
+  if (config.leader_priority != cluster::kDefaultLeaderPriority && remote_ != nullptr)
     add(std::make_unique<LeaderPreference>(
         LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_, step_down_on(executors.timers),
                                 leadership_request(), environment.log},
@@ -267,8 +267,8 @@ void MemberJobs::listen(Member::Events events) {
 void MemberJobs::add_disk_monitors() {
   const auto& [config, environment, executors, peers, log] = dependencies_;
   consensus::MemberView& view = shared_.view;
-  const startup::StatusSurvey survey{executors.timers, remote_, config.election_timeout()};
-  const auto get_statuses = [&view, survey](UniqueFunction<void(startup::MemberStatuses)> done) {
+  const cluster::StatusSurvey survey{executors.timers, remote_, config.election_timeout()};
+  const auto get_statuses = [&view, survey](UniqueFunction<void(cluster::MemberStatuses)> done) {
     survey.ask_members(view.cluster()->members_except(view.member_id()), std::move(done));
   };
   if (config.space_check_interval > env::Duration::zero())

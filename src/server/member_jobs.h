@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "cluster/remote_cluster.h"
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/replicated_state.h"
@@ -18,7 +19,6 @@
 #include "server/member_services.h"
 #include "server/prefix_quotas.h"
 #include "server/revision_timeline.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
@@ -36,12 +36,12 @@ class MemberJobs {
   // Any thread.
   void start();
   void stop();
-  startup::MemberStatus status() const;
+  cluster::MemberStatus status() const;
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
   const PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
   LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
-  void publish_load(const startup::MemberLoad& load);
+  void publish_load(const cluster::MemberLoad& load);
 
   std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
   RevisionTimeline timeline;
@@ -55,7 +55,7 @@ class MemberJobs {
   template <class C>
   C& add(std::unique_ptr<C> job);
 
-  startup::RemoteCluster* const remote_;  // null in a single-member cluster
+  cluster::RemoteCluster* const remote_;  // null in a single-member cluster
   const consensus::MemberDependencies& dependencies_;
   consensus::MemberShared& shared_;
   consensus::ReplicatedState& state_;
@@ -68,7 +68,7 @@ class MemberJobs {
   AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
   mutable Mutex mutex_;
-  startup::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
+  cluster::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::server

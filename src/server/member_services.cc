@@ -11,7 +11,7 @@ std::vector<env::Executor*> password_workers(const consensus::Executors& executo
 }
 
 // AUT-21.
-int bcrypt_cost(const startup::MemberConfig& config, Logger& log) {
+int bcrypt_cost(const cluster::MemberConfig& config, Logger& log) {
   if (config.bcrypt_cost >= auth::kMinBcryptCost && config.bcrypt_cost <= auth::kMaxBcryptCost)
     return config.bcrypt_cost;
   log.warn("use default bcrypt cost instead of the invalid given cost", {{"min-cost", auth::kMinBcryptCost},

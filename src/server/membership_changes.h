@@ -14,6 +14,7 @@
 
 #include "auth/permissions.h"
 #include "base/log.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
 #include "consensus/read_index.h"
@@ -23,7 +24,6 @@
 #include "membership/cluster.h"
 #include "server/downgrades.h"
 #include "server/leader_transfer.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
@@ -37,7 +37,7 @@ class MembershipChanges {
     consensus::RaftControl& raft;
     consensus::AppliedWaits& applied;
     const consensus::Peers& peers;
-    startup::RemoteCluster* remote;  // null in a single-member cluster
+    cluster::RemoteCluster* remote;  // null in a single-member cluster
     const env::Clock& clock;
     env::Metrics& metrics;
     Logger& log;

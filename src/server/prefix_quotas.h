@@ -8,12 +8,12 @@
 #include <vector>
 
 #include "base/mutex.h"
+#include "cluster/member_config.h"
 #include "consensus/member_info.h"
 #include "consensus/raft_owner.h"
 #include "limits/prefix_rules.h"
 #include "server/auth_precheck.h"
 #include "server/periodic_job.h"
-#include "startup/member_config.h"
 
 namespace holdfast::server {
 
@@ -21,7 +21,7 @@ class PrefixQuotas final : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;  // may block
-    const startup::MemberConfig& config;
+    const cluster::MemberConfig& config;
     const consensus::MemberInfo& member;
     consensus::RaftOwner& raft;
     consensus::WaitTable& waits;

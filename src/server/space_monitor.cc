@@ -50,7 +50,7 @@ void SpaceMonitor::run() {
     if (alarm && has_room_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
-    parts_.get_statuses([this](const startup::MemberStatuses& statuses) {
+    parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
       busy_ = false;
       if (!stopped() && disk_was_full_) decide_about_full_disk(statuses);
     });
@@ -58,12 +58,12 @@ void SpaceMonitor::run() {
 }
 
 // Each member publishes its own state before it asks, so two of them can't both count on the other.
-void SpaceMonitor::decide_about_full_disk(const startup::MemberStatuses& statuses) {
+void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuses) {
   const std::vector<MemberId> voters = parts_.member.cluster()->voters();
   size_t holdfast_with_space = 0, etcd = 0, silent = 0;
   for (const auto& [id, status] : statuses) {
     if (std::ranges::count(voters, id) == 0) continue;
-    if (startup::runs_etcd(status))
+    if (cluster::runs_etcd(status))
       ++etcd;
     else if (!status.ok() || !status->is_running() || status->id != id)
       ++silent;
@@ -92,7 +92,7 @@ void SpaceMonitor::raise() {
 
 void SpaceMonitor::step_down() {
   busy_ = true;
-  parts_.step_down(startup::StepDownReason::full_disk, [this](const absl::Status& status) {
+  parts_.step_down(cluster::StepDownReason::full_disk, [this](const absl::Status& status) {
     busy_ = false;
     gave_up_leadership_ = gave_up_leadership_ || status.ok();
   });
@@ -157,14 +157,14 @@ bool SpaceMonitor::has_alarm() const {
 void SpaceMonitor::clear_alarm_without_etcd() {
   if (parts_.executor.now() < ask_again_) return;
   busy_ = true;
-  parts_.get_statuses([this](const startup::MemberStatuses& statuses) {
+  parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
     busy_ = false;
     if (stopped()) return;
     // A member that doesn't answer stays what it was.
     for (const auto& [id, status] : statuses)
       if (status.ok())
         etcd_members_.erase(id);
-      else if (startup::runs_etcd(status))
+      else if (cluster::runs_etcd(status))
         etcd_members_.insert(id);
     std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
     if (etcd_members_.empty()) return clear_alarm();

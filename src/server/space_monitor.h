@@ -36,7 +36,7 @@ class SpaceMonitor : public PeriodicJob {
     env::FileSystem& files;
     env::Process& process;
     // Gets the status of all other members. The callback runs on the executor.
-    std::function<void(UniqueFunction<void(startup::MemberStatuses)>)> get_statuses;
+    std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)> get_statuses;
     // For the other members, and for this one's clients: their puts would use up the reserve as soon as the alarm is
     // disarmed.
     std::function<void(bool has_low_disk, bool stops_puts)> publish;
@@ -57,7 +57,7 @@ class SpaceMonitor : public PeriodicJob {
   bool has_room_again(double used) const;
   void warn_about_quota(double used);
   bool is_disk_full();
-  void decide_about_full_disk(const startup::MemberStatuses& statuses);
+  void decide_about_full_disk(const cluster::MemberStatuses& statuses);
   void raise();
   void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }

@@ -66,7 +66,7 @@ void StallMonitor::step_down() {
                    {"committed-index", parts_.member.committed()},
                    {"waited", go_duration(options_.patience)}});
   trying_ = true;
-  parts_.step_down(startup::StepDownReason::slow_disk, [this](const absl::Status& status) {
+  parts_.step_down(cluster::StepDownReason::slow_disk, [this](const absl::Status& status) {
     const bool lacks_successor = is(status, EtcdError::unhealthy);
     if (!status.ok())
       parts_.log.warn("leadership transfer failed",

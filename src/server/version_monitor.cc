@@ -18,22 +18,22 @@ const Version kFirstVersion{3, 0, 0, {}};
 absl::Status invalid_target() { return make_status(absl::StatusCode::kFailedPrecondition, "invalid downgrade target"); }
 }  // namespace
 
-AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey,
+AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
                                       std::string max_cluster_version) {
-  return [&member, survey, limit = std::move(max_cluster_version)](UniqueFunction<void(startup::MemberVersions)> done) {
+  return [&member, survey, limit = std::move(max_cluster_version)](UniqueFunction<void(cluster::MemberVersions)> done) {
     const auto cluster = member.cluster();
     const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
-    const startup::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
+    const cluster::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
                                                true};
     survey.ask(cluster->members_except(member.member_id()),
-               [self = member.member_id(), own, done = std::move(done)](startup::MemberVersions versions) mutable {
+               [self = member.member_id(), own, done = std::move(done)](cluster::MemberVersions versions) mutable {
                  versions[self] = own;
                  done(std::move(versions));
                });
   };
 }
 
-std::optional<Version> lowest_version(const startup::MemberVersions& versions) {
+std::optional<Version> lowest_version(const cluster::MemberVersions& versions) {
   std::optional<Version> lowest;
   for (const auto& [id, version] : versions) {
     const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;
@@ -72,13 +72,13 @@ void VersionMonitor::check_soon() {
 void VersionMonitor::run() {
   if (busy_ || parts_.member.leader() != parts_.member.member_id()) return;
   busy_ = true;
-  parts_.ask([this](startup::MemberVersions versions) {
+  parts_.ask([this](cluster::MemberVersions versions) {
     busy_ = false;
     if (!stopped()) decide(versions);
   });
 }
 
-void VersionMonitor::decide(const startup::MemberVersions& versions) {
+void VersionMonitor::decide(const cluster::MemberVersions& versions) {
   const Version own = membership::own_version();
   for (const auto& [id, version] : versions) {
     const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;

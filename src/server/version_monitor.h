@@ -13,19 +13,19 @@
 
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
 #include "membership/cluster.h"
 #include "server/periodic_job.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::server {
 
 // Returns the versions of all members, including this one. The callback runs on the executor of the `survey`. A member
 // with --max-cluster-version counts as one that runs that version, or the cluster's if that is higher.
-using AskMemberVersions = std::function<void(UniqueFunction<void(startup::MemberVersions)>)>;
-AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, startup::VersionSurvey survey,
+using AskMemberVersions = std::function<void(UniqueFunction<void(cluster::MemberVersions)>)>;
+AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
                                       std::string max_cluster_version = {});
 
 class VersionMonitor : public PeriodicJob {
@@ -44,7 +44,7 @@ class VersionMonitor : public PeriodicJob {
 
  private:
   void run() override;
-  void decide(const startup::MemberVersions& versions);
+  void decide(const cluster::MemberVersions& versions);
   void propose(const membership::Version& version);
 
   Parts parts_;
@@ -53,7 +53,7 @@ class VersionMonitor : public PeriodicJob {
 };
 
 // Returns the lowest server version; nullopt if one is missing or malformed.
-std::optional<membership::Version> lowest_version(const startup::MemberVersions& versions);
+std::optional<membership::Version> lowest_version(const cluster::MemberVersions& versions);
 // Returns the version that the cluster must change to; nullopt if it stays. FailedPrecondition if a downgrade's target
 // is invalid.
 absl::StatusOr<std::optional<membership::Version>> next_cluster_version(

@@ -16,7 +16,7 @@ namespace holdfast::startup {
 namespace {
 
 using membership::MemberRecord;
-using State = MemberStatus::State;
+using State = cluster::MemberStatus::State;
 
 constexpr env::Duration kRoundPause = std::chrono::milliseconds(250);
 constexpr env::Duration kTimeoutMin = std::chrono::seconds(2);
@@ -29,27 +29,27 @@ constexpr size_t kCallersMax = 16, kUrlBytesMax = 300, kReasonBytesMax = 4000;
 
 Prospect waiting(std::string reason) { return {.waits_for = std::move(reason)}; }
 
-Prospect join(const MemberStatus& self, const MemberStatus& other) {
+Prospect join(const cluster::MemberStatus& self, const cluster::MemberStatus& other) {
   NullLogger quiet;
   if (!other.cluster_version.empty() &&
-      !is_compatible({{other.id, RemoteCluster::Versions{.cluster = other.cluster_version}}}, other.is_downgrading,
-                     quiet))
+      !is_compatible({{other.id, cluster::RemoteCluster::Versions{.cluster = other.cluster_version}}},
+                     other.is_downgrading, quiet))
     return waiting(fmt::format("this server can't join the cluster of {}, whose version is {}{}", other.name,
                                other.cluster_version, other.is_downgrading ? " and which is being downgraded" : ""));
-  ClusterOrigin origin{.self = self.id, .cluster = other.cluster, .members = other.members};
+  cluster::ClusterOrigin origin{.self = self.id, .cluster = other.cluster, .members = other.members};
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
   // Before the first election, its records are those of the founding entries. With these entries, this member can be
   // elected if the first founder is lost.
   if (other.term == Term(1) && membership::founded_cluster_id(other.members) == other.cluster)
     return {.origin = std::move(origin)};
-  origin.kind = ClusterOrigin::Kind::joined;
+  origin.kind = cluster::ClusterOrigin::Kind::joined;
   origin.remotes = other.members;
   for (MemberRecord& member : origin.members) member.is_learner = false;  // the log will set it
   return {.origin = std::move(origin)};
 }
 
-// Says why the leader hasn't added this member. These are the conditions of server::plan_next_step().
-std::string wait_for_leader(const MemberStatus& self, const MemberStatus& leader) {
+// Says why the leader hasn't added this member. These are the conditions of cluster::plan_next_step().
+std::string wait_for_leader(const cluster::MemberStatus& self, const cluster::MemberStatus& leader) {
   if (leader.is_auto && leader.token != self.token)
     return fmt::format("the leader {} has another --initial-cluster-token", leader.name);
   if (leader.is_auto && !leader.wanted.contains(self.name))
@@ -63,19 +63,20 @@ std::string wait_for_leader(const MemberStatus& self, const MemberStatus& leader
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
 }
 
-Prospect find_among_running(const MemberStatus& self, const std::vector<const MemberStatus*>& running) {
-  const MemberStatus& first = *running.front();
-  for (const MemberStatus* other : running) {
+Prospect find_among_running(const cluster::MemberStatus& self,
+                            const std::vector<const cluster::MemberStatus*>& running) {
+  const cluster::MemberStatus& first = *running.front();
+  for (const cluster::MemberStatus* other : running) {
     if (first.leader && !other->leader && other->cluster != first.cluster) continue;  // it may never get one
     const auto own = std::ranges::find(other->members, self.id, &MemberRecord::id);
     const bool is_listed = own != other->members.end();
     if (other->removed.contains(self.id) || (is_listed && !own->client_urls.empty())) return {.needs_new_id = true};
     if (is_listed) return join(self, *other);
   }
-  for (const MemberStatus* other : running)
+  for (const cluster::MemberStatus* other : running)
     if (other->leader && other->cluster != first.cluster)
       return waiting(fmt::format("{} and {} belong to different clusters", first.name, other->name));
-  for (const MemberStatus* other : running)
+  for (const cluster::MemberStatus* other : running)
     if (other->leads()) return waiting(wait_for_leader(self, *other));
   if (!first.leader)
     return waiting(
@@ -90,14 +91,14 @@ Prospect find_among_running(const MemberStatus& self, const std::vector<const Me
           : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
 }
 
-Prospect find_in_own_cluster(const MemberStatus& self, const DataOwner& owner,
-                             std::vector<const MemberStatus*> running) {
+Prospect find_in_own_cluster(const cluster::MemberStatus& self, const DataOwner& owner,
+                             std::vector<const cluster::MemberStatus*> running) {
   // The member that knows most comes first.
-  std::ranges::stable_sort(running, std::greater(), [](const MemberStatus* other) {
+  std::ranges::stable_sort(running, std::greater(), [](const cluster::MemberStatus* other) {
     return std::pair(static_cast<bool>(other->leader), other->applied);
   });
-  const MemberStatus& first = *running.front();
-  std::erase_if(running, [&](const MemberStatus* other) { return !owner.matches(*other); });
+  const cluster::MemberStatus& first = *running.front();
+  std::erase_if(running, [&](const cluster::MemberStatus* other) { return !owner.matches(*other); });
   if (running.empty()) return waiting(owner.explain_mismatch(first));
   Prospect prospect = find_among_running(self, running);
   prospect.is_own_cluster = true;
@@ -105,7 +106,8 @@ Prospect find_in_own_cluster(const MemberStatus& self, const DataOwner& owner,
 }
 
 // Returns why `other` can't be a founder together with this member, or an empty text.
-std::string objection_to(const MemberStatus& self, const std::string& name, const absl::StatusOr<MemberStatus>& other) {
+std::string objection_to(const cluster::MemberStatus& self, const std::string& name,
+                         const absl::StatusOr<cluster::MemberStatus>& other) {
   if (absl::IsUnimplemented(other.status()))
     return fmt::format(
         "{} runs etcd (or its URL is a client port), and only a member with --initial-cluster-state=auto adds others",
@@ -123,26 +125,26 @@ std::string objection_to(const MemberStatus& self, const std::string& name, cons
 
 }  // namespace
 
-void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines,
+void ask_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
                  UniqueFunction<void(NamedStatuses)> done) {
   std::vector<std::vector<std::string>> urls;
   urls.reserve(machines.size());
   for (const auto& [name, each] : machines) urls.push_back(each);
   survey.ask(std::move(urls),
-             [machines = std::move(machines), done = std::move(done)](StatusSurvey::Answers answers) mutable {
+             [machines = std::move(machines), done = std::move(done)](cluster::StatusSurvey::Answers answers) mutable {
                NamedStatuses statuses;
                for (const auto& [name, each] : machines) statuses.emplace(name, std::move(answers[statuses.size()]));
                done(std::move(statuses));
              });
 }
 
-Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const NamedStatuses& others) {
-  std::vector<const MemberStatus*> running;
+Prospect find_prospect(const cluster::MemberStatus& self, const DataOwner& owner, const NamedStatuses& others) {
+  std::vector<const cluster::MemberStatus*> running;
   for (const auto& [name, other] : others)
     if (other.ok() && other->is_running()) running.push_back(&*other);
   if (!running.empty()) return find_in_own_cluster(self, owner, std::move(running));
 
-  ClusterOrigin origin{.self = self.id};
+  cluster::ClusterOrigin origin{.self = self.id};
   std::vector<std::string> objections;
   for (const auto& [name, other] : others)
     if (std::string objection = objection_to(self, name, other); !objection.empty()) {
@@ -164,7 +166,7 @@ Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const N
   return {.origin = std::move(origin), .is_first = true};
 }
 
-AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable, DataOwner owner)
+AutoFinder::AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, DataOwner owner)
     : parts_(std::move(parts)),
       config_(config),
       unusable_(std::move(unusable)),
@@ -174,10 +176,10 @@ AutoFinder::AutoFinder(Parts parts, const MemberConfig& config, absl::Status unu
       status_{.state = State::starting,
               .name = config.name,
               .is_auto = true,
-              .token = token_digest(config.initial_cluster_token),
+              .token = cluster::token_digest(config.initial_cluster_token),
               .restores = config.restore_from_backup} {}
 
-MemberStatus AutoFinder::status() const {
+cluster::MemberStatus AutoFinder::status() const {
   const MutexLock lock(mutex_);
   return status_;
 }
@@ -233,7 +235,7 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   if (!list.contains(config_.name))
     return failed_precondition(fmt::format("{} isn't in its own list of wanted members", config_.name));
   if (list == checked_) return absl::OkStatus();
-  MemberConfig listed = config_;
+  cluster::MemberConfig listed = config_;
   listed.initial_cluster = list;
   if (const absl::Status status = verify_founding(parts_.names, listed); !status.ok())
     return config_.read_members_file
@@ -253,7 +255,7 @@ void AutoFinder::ask() {
     status_.wanted = entry.ok() && !may_be_foreign_ ? asked : membership::InitialCluster();
     std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });
     for (const auto& [url, time] : callers_)
-      if (!lists_any(asked, {url})) asked[url] = {url};
+      if (!cluster::lists_any(asked, {url})) asked[url] = {url};
   }
   if (!entry.ok()) {
     candidate_.reset();
@@ -272,10 +274,10 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   // A disk may fail for a moment, or be mounted late.
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", kNeedsNewId));
-  const MemberStatus self = status();
+  const cluster::MemberStatus self = status();
   Prospect prospect = find_prospect(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
-  const std::optional<ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
+  const std::optional<cluster::ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
   if (prospect.needs_new_id) {
     mark<"startup.next_id_refused">();
     if (absl::Status status = prepare(self.id); !status.ok()) return done_(std::move(status));
@@ -284,7 +286,7 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   if (!prospect.origin) return wait(std::move(prospect.waits_for));
   if (prospect.is_first && !may_found(*prospect.origin, before))
     return wait("all members are empty, and will found a cluster unless one calls");
-  ClusterOrigin origin = *std::move(prospect.origin);
+  cluster::ClusterOrigin origin = *std::move(prospect.origin);
   if (prospect.is_first && !self.restores.empty()) {
     std::erase_if(origin.members, [&](const MemberRecord& member) { return member.id != self.id; });
     origin.cluster = membership::founded_cluster_id(origin.members);
@@ -293,7 +295,8 @@ void AutoFinder::conclude(const NamedStatuses& others) {
 }
 
 // Two equal rounds show that there was a moment at which all were empty. The answers of one round may be of any age.
-bool AutoFinder::may_found(const ClusterOrigin& origin, const std::optional<ClusterOrigin>& before) const {
+bool AutoFinder::may_found(const cluster::ClusterOrigin& origin,
+                           const std::optional<cluster::ClusterOrigin>& before) const {
   const MutexLock lock(mutex_);
   return before && before->members == origin.members && callers_.empty() && wanted_.file_error().ok() &&
          parts_.executor.now() - began_ >= kListening;
@@ -319,7 +322,7 @@ void AutoFinder::wait(std::string reason) {
   parts_.executor.post_after(kRoundPause, [this] { ask(); });
 }
 
-void AutoFinder::finish(ClusterOrigin origin) {
+void AutoFinder::finish(cluster::ClusterOrigin origin) {
   {
     const MutexLock lock(mutex_);
     status_.state = State::starting;
@@ -335,7 +338,7 @@ void AutoFinder::finish(ClusterOrigin origin) {
     parts_.log.warn("set the unusable data aside; it can be deleted when this member is healthy",
                     {{"folder", *folder}, {"error", message(unusable_)}});
   }
-  parts_.log.info(origin.kind == ClusterOrigin::Kind::founded ? "founding a cluster" : "joining the cluster",
+  parts_.log.info(origin.kind == cluster::ClusterOrigin::Kind::founded ? "founding a cluster" : "joining the cluster",
                   {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
   done_(std::move(origin));
 }

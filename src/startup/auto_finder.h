@@ -16,34 +16,34 @@
 #include <vector>
 
 #include "base/mutex.h"
+#include "cluster/member_status.h"
+#include "cluster/wanted_members.h"
 #include "startup/cluster_finder.h"
 #include "startup/data_owner.h"
-#include "startup/member_status.h"
-#include "startup/wanted_members.h"
 
 namespace holdfast::startup {
 
 // What the other machines have said in one round, by name.
-using NamedStatuses = std::map<std::string, absl::StatusOr<MemberStatus>>;
-void ask_by_name(const StatusSurvey& survey, membership::InitialCluster machines,
+using NamedStatuses = std::map<std::string, absl::StatusOr<cluster::MemberStatus>>;
+void ask_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
                  UniqueFunction<void(NamedStatuses)> done);
 
 // What a waiting member concludes from one round.
 struct Prospect {
-  std::optional<ClusterOrigin> origin = {};
+  std::optional<cluster::ClusterOrigin> origin = {};
   bool is_first = false;        // nobody has founded `origin` yet
   bool needs_new_id = false;    // a cluster has removed the member's ID, or has seen it run
   bool is_own_cluster = false;  // the cluster that answers is that of the member's data, if it has any
   std::string waits_for = {};
 };
 // `self` is the member's own status, and `owner` that of its unusable data. Pure.
-Prospect find_prospect(const MemberStatus& self, const DataOwner& owner, const NamedStatuses& others);
+Prospect find_prospect(const cluster::MemberStatus& self, const DataOwner& owner, const NamedStatuses& others);
 
 class AutoFinder {
  public:
   struct Parts {
     env::Executor& executor;  // may block on the disk and on DNS
-    RemoteCluster& remote;
+    cluster::RemoteCluster& remote;
     env::NameResolver& names;
     env::FileSystem& files;
     env::RandomSource& random;
@@ -53,7 +53,7 @@ class AutoFinder {
   };
   // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id(). Such data is only set
   // aside for a cluster that `owner` matches.
-  AutoFinder(Parts parts, const MemberConfig& config, absl::Status unusable, DataOwner owner);
+  AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, DataOwner owner);
 
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
   // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
@@ -62,7 +62,7 @@ class AutoFinder {
   void confirm_empty(UniqueFunction<void(absl::Status)> done);
 
   // Any thread.
-  MemberStatus status() const;
+  cluster::MemberStatus status() const;
   // Reports that a running member with these peer URLs has called, which shows that a cluster exists. Any thread.
   void on_call_from(const std::vector<std::string>& urls);
 
@@ -71,24 +71,24 @@ class AutoFinder {
   absl::Status check_own_entry(const membership::InitialCluster& list);
   void ask();
   void conclude(const NamedStatuses& others);
-  bool may_found(const ClusterOrigin& origin, const std::optional<ClusterOrigin>& before) const;
+  bool may_found(const cluster::ClusterOrigin& origin, const std::optional<cluster::ClusterOrigin>& before) const;
   void wait(std::string reason);
-  void finish(ClusterOrigin origin);
+  void finish(cluster::ClusterOrigin origin);
 
   const Parts parts_;
-  const MemberConfig& config_;
+  const cluster::MemberConfig& config_;
   const absl::Status unusable_;
   const DataOwner owner_;
   bool may_be_foreign_;  // it has data, and the last round hasn't shown whose
-  WantedMembers wanted_;
+  cluster::WantedMembers wanted_;
   ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty
   membership::InitialCluster checked_;
-  std::optional<ClusterOrigin> candidate_;  // of the last round
+  std::optional<cluster::ClusterOrigin> candidate_;  // of the last round
   env::Instant began_, leader_seen_, next_warning_;
 
   mutable Mutex mutex_;
-  MemberStatus status_ ABSL_GUARDED_BY(mutex_);
+  cluster::MemberStatus status_ ABSL_GUARDED_BY(mutex_);
   std::map<std::string, env::Instant> callers_ ABSL_GUARDED_BY(mutex_);  // the last call from each URL
 };
 

@@ -39,7 +39,7 @@ absl::Status touch_directory(env::FileSystem& files, const std::string& path) {
 }
 
 // Syncs the directory entries. Otherwise a power failure could remove a directory together with the synced files in it.
-absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
+absl::Status sync_names(env::FileSystem& files, const cluster::MemberConfig& config) {
   for (const std::string& directory : {config.snap_dir(), config.member_dir(), config.data_dir})
     RETURN_IF_ERROR(files.sync_directory(directory));
   // The parent of the data directory may not be readable for this process.
@@ -49,7 +49,7 @@ absl::Status sync_names(env::FileSystem& files, const MemberConfig& config) {
 
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { return files.exists(path); }
 
-absl::Status database_without_log(const MemberConfig& config) {
+absl::Status database_without_log(const cluster::MemberConfig& config) {
   return make_needs_new_id(failed_precondition(
       fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
                   "member and add it "
@@ -58,7 +58,8 @@ absl::Status database_without_log(const MemberConfig& config) {
 }
 
 // A crash during the first start may leave a database to which nothing was applied.
-absl::Status refuse_database_without_log(env::FileSystem& files, const MemberConfig& config, const std::string& path) {
+absl::Status refuse_database_without_log(env::FileSystem& files, const cluster::MemberConfig& config,
+                                         const std::string& path) {
   if (backend::format_of(files, path).value_or(backend::FileFormat::unknown) == backend::FileFormat::empty)
     return absl::OkStatus();
   const auto database = backend::open_database_file(files, path);
@@ -71,14 +72,14 @@ absl::Status refuse_database_without_log(env::FileSystem& files, const MemberCon
 
 }  // namespace
 
-wal::WalOptions wal_options(const MemberConfig& config) {
+wal::WalOptions wal_options(const cluster::MemberConfig& config) {
   return {.segment_bytes = config.wal_segment_bytes,
           .zero_ahead_bytes = config.wal_zero_ahead_bytes,
           .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes,
           .buffered_bytes_max = config.thresholds.wal_buffered_bytes};
 }
 
-absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const MemberConfig& config) {
+absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {
   const auto has_member = exists(files, config.member_dir());
   const auto has_proxy = exists(files, config.data_dir + "/proxy");
   if (!has_member.ok()) return with_prefix("cannot access data directory", has_member.status());
@@ -103,8 +104,8 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
   return found;
 }
 
-absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
-  if (config.initial_cluster_state != ClusterState::fresh)
+absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConfig& config) {
+  if (config.initial_cluster_state != cluster::ClusterState::fresh)
     return failed_precondition("the members of an existing cluster must be asked before this one can join it");
   auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
   if (!members.ok()) return members.status();
@@ -113,17 +114,18 @@ absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config) {
   if (self == members->end())
     return failed_precondition(
         fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
-  return ClusterOrigin{.self = self->id, .cluster = membership::founded_cluster_id(*members), .members = *members};
+  return cluster::ClusterOrigin{
+      .self = self->id, .cluster = membership::founded_cluster_id(*members), .members = *members};
 }
 
-absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                    const ClusterOrigin& origin) {
+absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                    const cluster::ClusterOrigin& origin) {
   StoredLog log;
   log.member = origin.self;
   log.cluster = origin.cluster;
   log.known_members = origin.members;
   log.remotes = origin.remotes;
-  if (origin.kind == ClusterOrigin::Kind::founded) {
+  if (origin.kind == cluster::ClusterOrigin::Kind::founded) {
     for (const membership::MemberRecord& member : origin.members) log.founders.push_back(member.id);
     log.contents.entries = membership::founding_entries(origin.members);
     log.contents.hard_state = {.term = log.contents.entries.back().term, .commit = log.contents.entries.back().index};
@@ -143,7 +145,7 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   return log;
 }
 
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   auto opened = wal::Wal::open_newest(environment, wal_options(config), config.wal_path(),
                                       wal::newest_snapshot_file(environment.files, config.snap_dir()));
   if (!opened.ok()) {
@@ -281,8 +283,9 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
   return storage;
 }
 
-absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
-                                           const OpenEngine& open_engine, std::optional<ClusterOrigin> origin) {
+absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, const cluster::Environment& environment,
+                                           const cluster::OpenEngine& open_engine,
+                                           std::optional<cluster::ClusterOrigin> origin) {
   if (!origin && config.is_auto() && !config.force_new_cluster)
     RETURN_IF_ERROR(check_markers(environment.files, config));
   auto directory = prepare_data_directory(environment.files, config);
@@ -296,7 +299,7 @@ absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Env
   absl::StatusOr<StoredLog> log;
   const auto open_log = [&] {
     log = directory->has_log ? reopen_log(wal_environment, config)
-                             : begin_log(wal_environment, config, origin.value_or(ClusterOrigin()));
+                             : begin_log(wal_environment, config, origin.value_or(cluster::ClusterOrigin()));
     return log.status();
   };
   if (directory->has_etcd_database)

@@ -19,12 +19,12 @@
 #include "absl/status/statusor.h"
 #include "backend/engine.h"
 #include "base/log.h"
+#include "cluster/cluster_origin.h"
+#include "cluster/member_config.h"
 #include "env/file_system.h"
 #include "membership/cluster.h"
 #include "raft/raftpb.h"
 #include "raft/storage.h"
-#include "startup/cluster_finder.h"
-#include "startup/member_config.h"
 #include "wal/wal.h"
 
 namespace holdfast::startup {
@@ -36,7 +36,7 @@ struct DataDirectory {
   std::string backend;             // path of Holdfast's database; empty if there is none
   bool has_etcd_database = false;  // must be converted first, see startup/takeover.h
 };
-absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const MemberConfig& config);
+absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // Step 2, before the backend is read: opens the log and determines the ids of the member and the cluster. A new member
 // takes them from `origin`, an existing one from the log (MEM-13). A torn tail of the log is repaired; afterwards the
@@ -54,13 +54,13 @@ struct StoredLog {
 };
 // Returns the new cluster that the flags describe, without contacting other members. FailedPrecondition if the cluster
 // exists already, because its members must be contacted, or if the flags don't name this member.
-absl::StatusOr<ClusterOrigin> origin_by_flags(const MemberConfig& config);
+absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConfig& config);
 // The log of a founding member appears together with its founding entries, so a crash can't leave it without members.
-absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                    const ClusterOrigin& origin);
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                    const cluster::ClusterOrigin& origin);
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
-wal::WalOptions wal_options(const MemberConfig& config);
+wal::WalOptions wal_options(const cluster::MemberConfig& config);
 // Returns the members in the configuration after the conf changes in `entries` are applied.
 std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vector<raft::Entry>& entries);
 
@@ -88,8 +88,9 @@ struct MemberOrigins {
 
 // Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If it
 // backend::is_damage(), DatabaseFetcher can help.
-absl::StatusOr<MemberOrigins> find_origins(const MemberConfig& config, const Environment& environment,
-                                           const OpenEngine& open_engine, std::optional<ClusterOrigin> origin);
+absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, const cluster::Environment& environment,
+                                           const cluster::OpenEngine& open_engine,
+                                           std::optional<cluster::ClusterOrigin> origin);
 
 // defragment_at_start() rewrites a backend with much free space before the member serves requests
 // (--bootstrap-defrag-threshold-megabytes; etcd server/etcdserver/bootstrap.go maybeDefragBackend; F-101). Defragments

@@ -32,7 +32,7 @@ bool has_duplicate_url(const membership::InitialCluster& cluster) {
   return false;
 }
 
-absl::Status check_initial_cluster(const MemberConfig& config) {
+absl::Status check_initial_cluster(const cluster::MemberConfig& config) {
   if (!config.initial_cluster.contains(config.name))
     return failed_precondition(
         fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
@@ -43,7 +43,7 @@ absl::Status check_initial_cluster(const MemberConfig& config) {
 }
 
 // Returns the error for an --initial-advertise-peer-urls that differs from this member's URLs in --initial-cluster.
-absl::Status not_advertised(const MemberConfig& config, const absl::Status& why) {
+absl::Status not_advertised(const cluster::MemberConfig& config, const absl::Status& why) {
   const std::vector<std::string>& cluster = config.initial_cluster.at(config.name);
   const std::vector<std::string>& advertised = config.advertise_peer_urls;
   const auto missing = [](const auto& from, const auto& in) {
@@ -106,7 +106,7 @@ absl::Status urls_equal(env::NameResolver& names, std::vector<std::string> a, st
 }
 
 // Formats the cluster as Go prints etcd's RaftCluster.
-std::string describe(const RemoteCluster::Membership& cluster) {
+std::string describe(const cluster::RemoteCluster::Membership& cluster) {
   std::map<MemberId, std::string> ordered;
   for (const membership::MemberRecord& member : cluster.members)
     ordered[member.id] =
@@ -121,13 +121,13 @@ std::string describe(const RemoteCluster::Membership& cluster) {
 
 }  // namespace
 
-absl::Status verify_founding(env::NameResolver& names, const MemberConfig& config) {
+absl::Status verify_founding(env::NameResolver& names, const cluster::MemberConfig& config) {
   RETURN_IF_ERROR(check_initial_cluster(config));
   absl::Status equal = urls_equal(names, config.advertise_peer_urls, config.initial_cluster.at(config.name));
   return equal.ok() ? equal : not_advertised(config, equal);
 }
 
-ClusterFinder::ClusterFinder(Parts parts, const MemberConfig& config) : parts_(parts), config_(config) {}
+ClusterFinder::ClusterFinder(Parts parts, const cluster::MemberConfig& config) : parts_(parts), config_(config) {}
 
 void ClusterFinder::find(Done done) {
   parts_.executor.post([this, done = std::move(done)]() mutable {
@@ -136,12 +136,14 @@ void ClusterFinder::find(Done done) {
     auto members = membership::founding_members(config_.initial_cluster, config_.initial_cluster_token);
     if (!members.ok()) return finish(members.status());
     members_ = *std::move(members);
-    if (config_.initial_cluster_state == ClusterState::existing) return join();
+    if (config_.initial_cluster_state == cluster::ClusterState::existing) return join();
     found();
   });
 }
 
-void ClusterFinder::finish(absl::StatusOr<ClusterOrigin> origin) { std::exchange(done_, nullptr)(std::move(origin)); }
+void ClusterFinder::finish(absl::StatusOr<cluster::ClusterOrigin> origin) {
+  std::exchange(done_, nullptr)(std::move(origin));
+}
 
 const membership::MemberRecord& ClusterFinder::self() const {
   return *std::find_if(members_.begin(), members_.end(),
@@ -163,14 +165,14 @@ std::vector<std::string> ClusterFinder::urls_of_others() const {
 }
 
 void ClusterFinder::ask_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
-                                UniqueFunction<void(absl::StatusOr<RemoteCluster::Membership>)> done) {
+                                UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done) {
   if (parts_.remote == nullptr || next >= urls.size())
     return done(failed_precondition("could not retrieve cluster information from the given URLs"));
-  const RemoteCluster::Request request{urls[next], timeout, &parts_.executor};
+  const cluster::RemoteCluster::Request request{urls[next], timeout, &parts_.executor};
   parts_.remote->get_members(request, [this, urls = std::move(urls), next, timeout, done = std::move(done)](
-                                          absl::StatusOr<RemoteCluster::Membership> cluster) mutable {
+                                          absl::StatusOr<cluster::RemoteCluster::Membership> cluster) mutable {
     if (!cluster.ok()) {
-      if (config_.initial_cluster_state == ClusterState::existing)
+      if (config_.initial_cluster_state == cluster::ClusterState::existing)
         parts_.log.warn("failed to get cluster response",
                         {{"address", urls[next] + "/members"}, {"error", message(cluster.status())}});
       return ask_members(std::move(urls), next + 1, timeout, std::move(done));
@@ -205,26 +207,29 @@ void ClusterFinder::found() {
 
 // MEM-12: a member that lost its disk must not found the cluster again, because it may already have voted.
 void ClusterFinder::ask_bootstrapped() {
-  ask_members(urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
-    if (!cluster.ok()) return discover();
-    for (const membership::MemberRecord& member : cluster->members)
-      if (member.id == self().id && !member.client_urls.empty())
-        return finish(
-            failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
-    const VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout, LogLevel::debug};
-    survey.ask(others(), [this](const MemberVersions& versions) {
-      if (absl::Status status = check_none_too_old(versions); !status.ok()) return finish(std::move(status));
-      discover();
-    });
-  });
+  ask_members(
+      urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
+        if (!cluster.ok()) return discover();
+        for (const membership::MemberRecord& member : cluster->members)
+          if (member.id == self().id && !member.client_urls.empty())
+            return finish(
+                failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
+        const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout,
+                                            LogLevel::debug};
+        survey.ask(others(), [this](const cluster::MemberVersions& versions) {
+          if (absl::Status status = cluster::check_none_too_old(versions); !status.ok())
+            return finish(std::move(status));
+          discover();
+        });
+      });
 }
 
 void ClusterFinder::discover() {
   const auto found_with = [this](MemberId own) {
-    finish(ClusterOrigin{.kind = ClusterOrigin::Kind::founded,
-                         .self = own,
-                         .cluster = membership::founded_cluster_id(members_),
-                         .members = members_});
+    finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::founded,
+                                  .self = own,
+                                  .cluster = membership::founded_cluster_id(members_),
+                                  .members = members_});
   };
   const MemberId own = self().id;
   if (parts_.discovery == nullptr) return found_with(own);
@@ -255,7 +260,7 @@ void ClusterFinder::join() {
 }
 
 void ClusterFinder::ask_membership() {
-  ask_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<RemoteCluster::Membership> cluster) {
+  ask_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
     if (!cluster.ok())
       return finish(
           failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
@@ -305,9 +310,9 @@ void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
 void ClusterFinder::check_compatible() {
   std::sort(members_.begin(), members_.end(),
             [](const membership::MemberRecord& a, const membership::MemberRecord& b) { return a.id < b.id; });
-  const VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
-  survey.ask(others(), [this](MemberVersions versions) {
-    if (absl::Status status = check_none_too_old(versions); !status.ok()) return finish(std::move(status));
+  const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
+  survey.ask(others(), [this](cluster::MemberVersions versions) {
+    if (absl::Status status = cluster::check_none_too_old(versions); !status.ok()) return finish(std::move(status));
     versions_ = std::move(versions);
     ask_downgrading(0);
   });
@@ -330,14 +335,14 @@ void ClusterFinder::check_versions(bool downgrading) {
                                       [](const membership::MemberRecord& m) { return m.is_learner; });
   if (learners > config_.max_learners)
     return finish(failed_precondition("membership: too many learner members in cluster"));
-  finish(ClusterOrigin{.kind = ClusterOrigin::Kind::joined,
-                       .self = self().id,
-                       .cluster = existing_.cluster,
-                       .members = members_,
-                       .remotes = existing_.members});
+  finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::joined,
+                                .self = self().id,
+                                .cluster = existing_.cluster,
+                                .members = members_,
+                                .remotes = existing_.members});
 }
 
-bool is_compatible(const MemberVersions& versions, bool downgrading, Logger& log) {
+bool is_compatible(const cluster::MemberVersions& versions, bool downgrading, Logger& log) {
   Version lowest{3, 0, 0, {}};
   Version highest = membership::own_version().without_patch();
   if (downgrading) lowest = highest = Version{highest.major, highest.minor + 1, 0, {}};

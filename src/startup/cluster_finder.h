@@ -13,25 +13,14 @@
 
 #include "absl/status/statusor.h"
 #include "base/log.h"
+#include "cluster/cluster_origin.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
 #include "env/executor.h"
 #include "env/process.h"
 #include "membership/cluster.h"
-#include "startup/member_config.h"
-#include "startup/remote_cluster.h"
 
 namespace holdfast::startup {
-
-struct ClusterOrigin {
-  enum class Kind : uint8_t { founded, joined };
-  Kind kind = Kind::founded;
-  MemberId self;
-  ClusterId cluster;
-  // Sorted by id. Founded: the first members of the cluster. Joined: the members from the flags, with the ids that the
-  // cluster gave them.
-  std::vector<membership::MemberRecord> members;
-  // Joined: the members as the cluster reports them. This member may have to contact them before its log lists them.
-  std::vector<membership::MemberRecord> remotes;
-};
 
 // Interface of the discovery service, through which members that only share a token form a cluster (etcd
 // v3discovery.JoinCluster).
@@ -47,17 +36,17 @@ class Discovery {
 class ClusterFinder {
  public:
   struct Parts {
-    env::Executor& executor;  // also resolves names, which may block it for seconds
-    RemoteCluster* remote;    // null: other members can't be contacted
+    env::Executor& executor;         // also resolves names, which may block it for seconds
+    cluster::RemoteCluster* remote;  // null: other members can't be contacted
     env::NameResolver& names;
     Discovery* discovery;  // null: the members come from --initial-cluster
     Logger& log;
   };
-  ClusterFinder(Parts parts, const MemberConfig& config);
+  ClusterFinder(Parts parts, const cluster::MemberConfig& config);
 
   // Must be called once, on any thread. `done` runs on the executor; the finder must live until then.
   // FailedPrecondition, with etcd's text, if this member can't found or join the cluster.
-  using Done = UniqueFunction<void(absl::StatusOr<ClusterOrigin>)>;
+  using Done = UniqueFunction<void(absl::StatusOr<cluster::ClusterOrigin>)>;
   void find(Done done);
 
  private:
@@ -75,29 +64,29 @@ class ClusterFinder {
 
   // Requests the member list from the URLs, one after the other, until one answers.
   void ask_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
-                   UniqueFunction<void(absl::StatusOr<RemoteCluster::Membership>)> done);
+                   UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
   // while a name can't be resolved.
   void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline, Next next);
   Members others() const;
   std::vector<std::string> urls_of_others() const;
   const membership::MemberRecord& self() const;
-  void finish(absl::StatusOr<ClusterOrigin> origin);
+  void finish(absl::StatusOr<cluster::ClusterOrigin> origin);
 
   const Parts parts_;
-  const MemberConfig& config_;
+  const cluster::MemberConfig& config_;
   Done done_;
   Members members_;  // from the flags
-  RemoteCluster::Membership existing_;
-  MemberVersions versions_;
+  cluster::RemoteCluster::Membership existing_;
+  cluster::MemberVersions versions_;
 };
 
 // Checks whether the flags allow this member to found a cluster. Resolves names without retries (etcd config.go
 // VerifyBootstrap).
-absl::Status verify_founding(env::NameResolver& names, const MemberConfig& config);
+absl::Status verify_founding(env::NameResolver& names, const cluster::MemberConfig& config);
 
 // Returns whether this server may join members with these cluster versions; false if no version is known (VER-09; etcd
 // isCompatibleWithVers).
-bool is_compatible(const MemberVersions& versions, bool downgrading, Logger& log);
+bool is_compatible(const cluster::MemberVersions& versions, bool downgrading, Logger& log);
 
 }  // namespace holdfast::startup

@@ -25,7 +25,7 @@ uint64_t number_of(const std::optional<std::string>& bytes) {
   return bytes && bytes->size() == sizeof(uint64_t) ? wire::read_be64(bytes->data()) : 0;
 }
 
-bool is_log_locked(const wal::WalEnvironment& environment, const MemberConfig& config) {
+bool is_log_locked(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto segments = wal::list_segments(environment.files, environment.logger, config.wal_path());
   if (!segments.ok()) return false;
   const auto file = environment.files.open(config.wal_path() + "/" + segments->back().text(), env::OpenMode::read);
@@ -33,7 +33,7 @@ bool is_log_locked(const wal::WalEnvironment& environment, const MemberConfig& c
 }
 
 // Reads the log like reopen_log(), but without repairing or locking it.
-absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!from.ok()) return from.status();
   auto state = wal::verify(environment, config.wal_path(), *from);
@@ -82,8 +82,9 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
 }
 
 // Reads the database that a start would use, and describes it in `check`.
-absl::Status read_database(const wal::WalEnvironment& environment, const MemberConfig& config,
-                           const OpenBackendFile& open_backend, const DataDirectory& directory, DataCheck& check) {
+absl::Status read_database(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                           const cluster::OpenBackendFile& open_backend, const DataDirectory& directory,
+                           DataCheck& check) {
   if (!directory.backend.empty()) {
     const auto ours = open_backend(directory.backend);
     if (!ours.ok()) return ours.status();
@@ -108,18 +109,18 @@ absl::Status read_database(const wal::WalEnvironment& environment, const MemberC
   return absl::OkStatus();
 }
 
-absl::Status no_log(const MemberConfig& config) {
+absl::Status no_log(const cluster::MemberConfig& config) {
   return absl::NotFoundError(fmt::format(
       "there is no write-ahead log in {}, so this isn't the data directory of a member", config.wal_path()));
 }
 
-absl::Status no_database(const MemberConfig& config) {
+absl::Status no_database(const cluster::MemberConfig& config) {
   return backend::damage_error(fmt::format("database file ({}) of the backend is missing", config.backend_path()));
 }
 
 }  // namespace
 
-absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config) {
+absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const cluster::MemberConfig& config) {
   using backend::FileFormat;
   RETURN_IF_ERROR(check_data_format(files, config));
   const auto has_interim = files.exists(config.interim_backend_path());
@@ -137,7 +138,7 @@ absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const M
   return found;
 }
 
-absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const MemberConfig& config) {
+absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {
   auto result = look_for_databases(files, config);
   if (!result.ok()) return result;
   const auto has_log = wal::exists(files, config.wal_path());
@@ -175,16 +176,18 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
   return log.reopened ? check_log_reaches(last_index(log), consistent_index) : absl::OkStatus();
 }
 
-absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                               const OpenBackendFile& open_backend) {
+absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
+                                               const cluster::MemberConfig& config,
+                                               const cluster::OpenBackendFile& open_backend) {
   const auto directory = look_at_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log) return no_log(config);
   return read_data_directory(environment, config, open_backend);
 }
 
-absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const OpenBackendFile& open_backend) {
+absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
+                                              const cluster::MemberConfig& config,
+                                              const cluster::OpenBackendFile& open_backend) {
   RETURN_IF_ERROR(check_same_cluster(environment, config));
   RETURN_IF_ERROR(check_data_format(environment.files, config));
   auto directory = look_for_databases(environment.files, config);
@@ -223,8 +226,8 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   return check;
 }
 
-absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const std::string& path) {
+absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment,
+                                              const cluster::MemberConfig& config, const std::string& path) {
   const auto database = backend::open_database_file(environment.files, path);
   if (!database.ok()) return database.status();
   auto all = read_members(**database);

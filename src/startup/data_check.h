@@ -8,19 +8,19 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "cluster/member_config.h"
 #include "membership/version.h"
 #include "raft/raftpb.h"
 #include "startup/bootstrap.h"
-#include "startup/member_config.h"
 #include "wal/wal.h"
 
 namespace holdfast::startup {
 
 // Returns which databases a data directory contains, but doesn't look for the log. FailedPrecondition if it has two of
 // Holdfast.
-absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const MemberConfig& config);
+absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const cluster::MemberConfig& config);
 // Also looks for the log. DataLoss if there is one, but no database.
-absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const MemberConfig& config);
+absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // Returns the index of the log's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
@@ -61,11 +61,13 @@ struct DataCheck {
 
 // Reads the log and the whole database, also while a member runs. Only `data_dir` and `wal_dir` of the configuration
 // matter. NotFound if no member has run there, FailedPrecondition if log and database belong to different clusters.
-absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                               const OpenBackendFile& open_backend);
+absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
+                                               const cluster::MemberConfig& config,
+                                               const cluster::OpenBackendFile& open_backend);
 // The same, but a missing log or a missing database counts as damage. NotFound if both are missing.
-absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const OpenBackendFile& open_backend);
+absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
+                                              const cluster::MemberConfig& config,
+                                              const cluster::OpenBackendFile& open_backend);
 
 // What the database says about the other members, so that they can be asked before anything is changed.
 struct StoredPeers {
@@ -73,7 +75,7 @@ struct StoredPeers {
   std::vector<membership::MemberRecord> members;  // without this one
 };
 // Returns the members of --initial-cluster if the database doesn't list this one, as after a restore by etcdctl 3.4.
-absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                              const std::string& path);
+absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment,
+                                              const cluster::MemberConfig& config, const std::string& path);
 
 }  // namespace holdfast::startup

@@ -6,7 +6,7 @@
 
 namespace holdfast::startup {
 
-absl::Status check_data_format(env::FileSystem& files, const MemberConfig& config) {
+absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
   // Whoever uses the directory next reports it if it can't be read.
   for (const std::string& name : files.list(config.member_dir()).value_or(std::vector<std::string>())) {
     if (!name.starts_with(kDataFormatPrefix)) continue;
@@ -20,7 +20,7 @@ absl::Status check_data_format(env::FileSystem& files, const MemberConfig& confi
   return absl::OkStatus();
 }
 
-absl::Status store_data_format(env::FileSystem& files, const MemberConfig& config) {
+absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
   const std::string path = fmt::format("{}/{}{}", config.member_dir(), kDataFormatPrefix, kDataFormat);
   if (files.exists(path).value_or(false)) return absl::OkStatus();
   RETURN_IF_ERROR(files.open(path, env::OpenMode::create_or_open).status());

@@ -8,8 +8,8 @@
 #include <string_view>
 
 #include "absl/status/status.h"
+#include "cluster/member_config.h"
 #include "env/file_system.h"
-#include "startup/member_config.h"
 
 namespace holdfast::startup {
 
@@ -17,7 +17,7 @@ inline constexpr int kDataFormat = 1;
 inline constexpr std::string_view kDataFormatPrefix = "format-";
 
 // Returns FailedPrecondition if the directory has a newer or an unknown format.
-absl::Status check_data_format(env::FileSystem& files, const MemberConfig& config);
-absl::Status store_data_format(env::FileSystem& files, const MemberConfig& config);
+absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
+absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
 
 }  // namespace holdfast::startup

@@ -18,23 +18,23 @@ bool has_no_keys(backend::DatabaseFile& database) {
   return database.for_each(backend::Bucket::key, [](const auto&) { return absl::CancelledError(); }).ok();
 }
 
-std::string cluster_path(const MemberConfig& config, ClusterId cluster) {
+std::string cluster_path(const cluster::MemberConfig& config, ClusterId cluster) {
   return fmt::format("{}/{}{:x}", config.snap_dir(), kClusterFilePrefix, cluster.value);
 }
 
-ClusterId read_cluster_of_database(env::FileSystem& files, const MemberConfig& config) {
+ClusterId read_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config) {
   for (const std::string& name : files.list(config.snap_dir()).value_or(std::vector<std::string>()))
     if (const ClusterId cluster = cluster_of_file(name)) return cluster;
   return {};
 }
 
-wal::Metadata read_identity(const wal::WalEnvironment& environment, const MemberConfig& config) {
+wal::Metadata read_identity(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   return wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
 }
 
 }  // namespace
 
-bool DataOwner::matches(const MemberStatus& other) const {
+bool DataOwner::matches(const cluster::MemberStatus& other) const {
   const auto is_known = [&](MemberId id) {
     return other.removed.contains(id) || std::ranges::count(other.members, id, &membership::MemberRecord::id) != 0;
   };
@@ -43,14 +43,14 @@ bool DataOwner::matches(const MemberStatus& other) const {
          (members.empty() || std::ranges::any_of(members, is_known));
 }
 
-std::string DataOwner::explain_mismatch(const MemberStatus& other) const {
+std::string DataOwner::explain_mismatch(const cluster::MemberStatus& other) const {
   return fmt::format(
       "this member's {} belongs to another cluster than {} does, and is left alone (check --data-dir and --wal-dir; "
       "if the cluster was recovered or restored, move the old data away)",
       cluster && cluster != other.cluster ? "log" : "database", other.name);
 }
 
-DataOwner read_data_owner(const wal::WalEnvironment& environment, const MemberConfig& config) {
+DataOwner read_data_owner(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const wal::Metadata log = read_identity(environment, config);
   DataOwner owner{.cluster = log.cluster_id,
                   .cluster_of_database = read_cluster_of_database(environment.files, config)};
@@ -71,7 +71,7 @@ ClusterId cluster_of_file(std::string_view name) {
   return ClusterId(membership::parse_member_key(name.substr(kClusterFilePrefix.size())).value_or(MemberId()).value);
 }
 
-absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfig& config, ClusterId cluster) {
+absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster) {
   const ClusterId stored = read_cluster_of_database(files, config);
   if (stored == cluster) return absl::OkStatus();
   if (stored) RETURN_IF_ERROR(files.remove(cluster_path(config, stored)));  // of a database that was deleted
@@ -79,7 +79,7 @@ absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfi
   return files.sync_directory(config.snap_dir());
 }
 
-absl::Status check_same_cluster(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const ClusterId of_database = read_cluster_of_database(environment.files, config);
   const ClusterId of_log = of_database ? read_identity(environment, config).cluster_id : ClusterId();
   if (!of_log || of_log == of_database) return absl::OkStatus();

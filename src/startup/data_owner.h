@@ -7,8 +7,8 @@
 #include <string>
 
 #include "base/types.h"
-#include "startup/member_config.h"
-#include "startup/member_status.h"
+#include "cluster/member_config.h"
+#include "cluster/member_status.h"
 #include "wal/wal.h"
 
 namespace holdfast::startup {
@@ -20,20 +20,20 @@ struct DataOwner {
   ClusterId cluster_of_database = {};  // according to store_cluster_of_database(); 0: unknown
 
   // Returns true if `other` runs, and nothing that is known about the data contradicts its cluster.
-  bool matches(const MemberStatus& other) const;
+  bool matches(const cluster::MemberStatus& other) const;
   // Says for an operator that the data isn't that of the cluster of `other`.
-  std::string explain_mismatch(const MemberStatus& other) const;
+  std::string explain_mismatch(const cluster::MemberStatus& other) const;
 };
 
 // Reads what damage has left readable, and changes nothing. A retired member that never had a key has no owner, because
 // its cluster may never have run.
-DataOwner read_data_owner(const wal::WalEnvironment& environment, const MemberConfig& config);
+DataOwner read_data_owner(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 // A database doesn't contain its cluster's ID, so an empty file beside it has that in its name. 0 removes the file.
-absl::Status store_cluster_of_database(env::FileSystem& files, const MemberConfig& config, ClusterId cluster);
+absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster);
 // Returns the cluster if `name` is that of such a file, and otherwise 0.
 ClusterId cluster_of_file(std::string_view name);
 // Returns an error that needs_new_id() if that file names another cluster than the log does.
-absl::Status check_same_cluster(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 }  // namespace holdfast::startup

@@ -33,7 +33,7 @@ constexpr int kPieceRetries = 3;
 
 }  // namespace
 
-std::string advice_without_peers(const MemberConfig& config) {
+std::string advice_without_peers(const cluster::MemberConfig& config) {
   return fmt::format(
       "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds a young database from the "
       "log; with --drop-damaged, it keeps the readable records",
@@ -41,7 +41,8 @@ std::string advice_without_peers(const MemberConfig& config) {
 }
 
 // The log says who the members are. Their URLs come from wherever they can still be read.
-absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
+                                                  const cluster::MemberConfig& config) {
   const auto self = wal::read_metadata(environment, config.wal_path());
   const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   RETURN_IF_ERROR(self.status());
@@ -108,14 +109,16 @@ void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Statu
   });
 }
 
-void DatabaseFetcher::ask(RepairRequest request, absl::Status (DatabaseFetcher::*take)(const RepairAnswer&)) {
+void DatabaseFetcher::ask(cluster::RepairRequest request,
+                          absl::Status (DatabaseFetcher::*take)(const cluster::RepairAnswer&)) {
   request.cluster = sources_.self.cluster_id;
   request.member = sources_.self.node_id;
   parts_.remote.ask_for_repair(
-      {url_, kTimeout, &parts_.executor}, encode(request), [this, take](const absl::StatusOr<std::string>& bytes) {
+      {url_, kTimeout, &parts_.executor}, cluster::encode(request),
+      [this, take](const absl::StatusOr<std::string>& bytes) {
         if (!bytes.ok() && file_ != nullptr && retries_left_-- > 0) return ask_for_piece();
         if (!bytes.ok()) return on_failure(bytes.status());
-        const std::optional<RepairAnswer> answer = decode_repair_answer(*bytes);
+        const std::optional<cluster::RepairAnswer> answer = cluster::decode_repair_answer(*bytes);
         absl::Status status = answer ? (this->*take)(*answer) : absl::DataLossError("the answer is malformed");
         retries_left_ = kPieceRetries;
         if (status.ok() && written_ < bytes_) return ask_for_piece();
@@ -131,12 +134,12 @@ void DatabaseFetcher::ask_next_peer() {
     if (!versions.ok()) return on_failure(versions.status());
     if (!versions->is_holdfast)
       return on_failure(absl::UnimplementedError("it runs etcd, which can't send its database"));
-    ask({.kind = RepairRequest::Kind::open, .index = sources_.needed}, &DatabaseFetcher::take_snapshot);
+    ask({.kind = cluster::RepairRequest::Kind::open, .index = sources_.needed}, &DatabaseFetcher::take_snapshot);
   });
 }
 
 void DatabaseFetcher::ask_for_piece() {
-  ask({.kind = RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = written_},
+  ask({.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = written_},
       &DatabaseFetcher::take_piece);
 }
 
@@ -166,7 +169,7 @@ absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
   return absl::OkStatus();
 }
 
-absl::Status DatabaseFetcher::take_snapshot(const RepairAnswer& answer) {
+absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairAnswer& answer) {
   auto snapshot = raft::decode_snapshot(answer.snapshot);
   if (!snapshot.ok()) return snapshot.status();
   if (snapshot->metadata.index < sources_.needed) return absl::DataLossError("its database is too old");
@@ -181,7 +184,7 @@ absl::Status DatabaseFetcher::take_snapshot(const RepairAnswer& answer) {
   return absl::OkStatus();
 }
 
-absl::Status DatabaseFetcher::take_piece(const RepairAnswer& answer) {
+absl::Status DatabaseFetcher::take_piece(const cluster::RepairAnswer& answer) {
   if (answer.piece.empty() || answer.piece.size() > bytes_ - written_)
     return absl::DataLossError("its database has another size than it has announced");
   return env::write_gradually(*file_, std::exchange(written_, written_ + answer.piece.size()), answer.piece);
@@ -245,7 +248,7 @@ absl::Status DatabaseFetcher::replace_database() {
   RETURN_IF_ERROR(environment.files.open(config_.backend_path(), env::OpenMode::create).status());
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
   mark<"startup.database_fetched">();
-  repairs_counter(environment.metrics, "database").increment();
+  cluster::repairs_counter(environment.metrics, "database").increment();
   environment.logger.warn("replaced the damaged database by another member's",
                           {{"peer-url", url_},
                            {"snapshot-index", at.index},

@@ -11,17 +11,17 @@
 
 #include "absl/status/statusor.h"
 #include "base/task.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
+#include "cluster/repair_messages.h"
 #include "env/executor.h"
 #include "raft/raftpb.h"
-#include "startup/member_config.h"
-#include "startup/remote_cluster.h"
-#include "startup/repair_messages.h"
 #include "wal/wal.h"
 
 namespace holdfast::startup {
 
 // What an operator can do about damage that no other member can repair.
-std::string advice_without_peers(const MemberConfig& config);
+std::string advice_without_peers(const cluster::MemberConfig& config);
 
 // What the log says about a repair.
 struct RepairSources {
@@ -30,17 +30,18 @@ struct RepairSources {
   std::vector<std::string> urls = {};  // of the other members
 };
 // Changes nothing. Fails if the log can't be read.
-absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
+                                                  const cluster::MemberConfig& config);
 
 // Runs on `executor`, which may block on the disk. Must be destroyed there, or after it has stopped.
 class DatabaseFetcher {
  public:
   struct Parts {
     env::Executor& executor;
-    RemoteCluster& remote;
+    cluster::RemoteCluster& remote;
     wal::WalEnvironment environment;
   };
-  DatabaseFetcher(Parts parts, MemberConfig config) : parts_(parts), config_(std::move(config)) {}
+  DatabaseFetcher(Parts parts, cluster::MemberConfig config) : parts_(parts), config_(std::move(config)) {}
 
   // `damage` is the error of Member::open(). Asks the other members in turns until one sends its database, and then
   // calls `done` with OK; the member can be opened again. If there are no others, `done` gets `damage` with advice. Any
@@ -48,11 +49,11 @@ class DatabaseFetcher {
   void fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done);
 
  private:
-  void ask(RepairRequest request, absl::Status (DatabaseFetcher::*take)(const RepairAnswer&));
+  void ask(cluster::RepairRequest request, absl::Status (DatabaseFetcher::*take)(const cluster::RepairAnswer&));
   void ask_next_peer();
   void ask_for_piece();
-  absl::Status take_snapshot(const RepairAnswer& answer);
-  absl::Status take_piece(const RepairAnswer& answer);
+  absl::Status take_snapshot(const cluster::RepairAnswer& answer);
+  absl::Status take_piece(const cluster::RepairAnswer& answer);
   void on_failure(const absl::Status& status);
   absl::Status place_download();
   absl::Status replace_database();
@@ -60,7 +61,7 @@ class DatabaseFetcher {
   std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
 
   const Parts parts_;
-  const MemberConfig config_;
+  const cluster::MemberConfig config_;
   absl::Status damage_;
   UniqueFunction<void(absl::Status)> done_;
   RepairSources sources_;

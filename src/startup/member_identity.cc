@@ -4,11 +4,11 @@
 
 #include "absl/strings/cord.h"
 #include "base/errors.h"
+#include "cluster/wanted_members.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
 #include "startup/data_format.h"
 #include "startup/data_owner.h"
-#include "startup/wanted_members.h"
 #include "wal/record.h"
 #include "wal/replay.h"
 
@@ -19,9 +19,9 @@ namespace {
 constexpr std::string_view kSetAside = "set-aside-";
 constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
 
-std::string next_id_path(const MemberConfig& config) { return config.data_dir + "/next-member-id"; }
+std::string next_id_path(const cluster::MemberConfig& config) { return config.data_dir + "/next-member-id"; }
 
-MemberId read_next_id(env::FileSystem& files, const MemberConfig& config) {
+MemberId read_next_id(env::FileSystem& files, const cluster::MemberConfig& config) {
   constexpr size_t kDigits = 16;
   const std::string stored = env::read_file(files, next_id_path(config), kDigits).value_or("");
   return stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
@@ -77,22 +77,22 @@ absl::Status move_log(env::FileSystem& files, const std::string& from, const std
 
 }  // namespace
 
-std::string marker_path(const MemberConfig& config, Marker marker) {
+std::string marker_path(const cluster::MemberConfig& config, Marker marker) {
   return config.member_dir() + "/" + std::string(kMarkerNames[static_cast<size_t>(marker)]);
 }
 
-absl::StatusOr<bool> has_marker(env::FileSystem& files, const MemberConfig& config, Marker marker) {
+absl::StatusOr<bool> has_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker) {
   return files.exists(marker_path(config, marker));
 }
 
-absl::Status set_marker(env::FileSystem& files, const MemberConfig& config, Marker marker, bool present) {
+absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker, bool present) {
   const std::string path = marker_path(config, marker);
   if (!present) return remove_durably(files, path);
   RETURN_IF_ERROR(files.open(path, env::OpenMode::create_or_open).status());
   return files.sync_directory(config.member_dir());
 }
 
-absl::Status check_markers(env::FileSystem& files, const MemberConfig& config) {
+absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config) {
   for (const auto& [marker, text] :
        {std::pair(Marker::retired, "the cluster has removed this member"),
         {Marker::lacks_entries, "the log lacks entries that this member has acknowledged"}}) {
@@ -103,9 +103,9 @@ absl::Status check_markers(env::FileSystem& files, const MemberConfig& config) {
   return absl::OkStatus();
 }
 
-absl::Status check_not_copied(const MemberConfig& config, const membership::MemberRecord* stored) {
+absl::Status check_not_copied(const cluster::MemberConfig& config, const membership::MemberRecord* stored) {
   if (stored == nullptr || !stored->is_started() || stored->name == config.name ||
-      overlap(stored->peer_urls, config.advertise_peer_urls))
+      cluster::overlap(stored->peer_urls, config.advertise_peer_urls))
     return absl::OkStatus();
   return make_needs_new_id(failed_precondition(
       fmt::format("it is a copy of the data of {} at {} (if that member has moved, start it with its former name)",
@@ -122,7 +122,7 @@ absl::Status make_needs_new_id(absl::Status status) {
   return status;
 }
 
-absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const MemberConfig& config,
+absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const cluster::MemberConfig& config,
                                  MemberId refused) {
   const std::string path = next_id_path(config);
   // Any error will do as a reason for a new ID: the cluster replaces one that it has added already.
@@ -141,11 +141,11 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
   return id;
 }
 
-absl::Status forget_next_id(env::FileSystem& files, const MemberConfig& config) {
+absl::Status forget_next_id(env::FileSystem& files, const cluster::MemberConfig& config) {
   return remove_durably(files, next_id_path(config));
 }
 
-absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   env::FileSystem& files = environment.files;
   if (!has_marker(files, config, Marker::restoring).value_or(false)) return absl::OkStatus();
   const bool has_log =
@@ -163,7 +163,7 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
   return set_marker(files, config, Marker::restoring, false);
 }
 
-absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberConfig& config, MemberId next) {
+absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next) {
   const std::string name = fmt::format("{}{:x}", kSetAside, next.value);
   std::string folder = config.data_dir + "/" + name;
   if (files.exists(folder + "/member").value_or(false)) return folder;
@@ -179,7 +179,7 @@ absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const MemberC
   return folder;
 }
 
-absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const MemberConfig& config) {
+absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config) {
   const auto names = files.list(config.data_dir);
   RETURN_IF_ERROR(names.status());
   const auto found = std::ranges::find_if(*names, [](const std::string& name) { return name.starts_with(kSetAside); });

@@ -128,7 +128,7 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
 }
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
-                                                                          const MemberConfig& config,
+                                                                          const cluster::MemberConfig& config,
                                                                           const raft::SnapshotMetadata& snapshot,
                                                                           std::unique_ptr<backend::Engine> engine,
                                                                           Logger& log) {

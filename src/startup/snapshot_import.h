@@ -13,9 +13,9 @@
 #include "backend/engine.h"
 #include "base/log.h"
 #include "base/thresholds.h"
+#include "cluster/member_config.h"
 #include "env/file_system.h"
 #include "raft/raftpb.h"
-#include "startup/member_config.h"
 
 namespace holdfast::startup {
 
@@ -44,7 +44,7 @@ Index consistent_index_of(backend::Engine& engine);
 // (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the log's snapshot and the received file exists,
 // returns a new backend with the file's state. Otherwise returns `engine`.
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
-                                                                          const MemberConfig& config,
+                                                                          const cluster::MemberConfig& config,
                                                                           const raft::SnapshotMetadata& snapshot,
                                                                           std::unique_ptr<backend::Engine> engine,
                                                                           Logger& log);

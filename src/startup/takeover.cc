@@ -27,14 +27,14 @@ namespace {
 using backend::Bucket;
 using backend::DatabaseFile;
 
-absl::Status refused(const MemberConfig& config, std::string_view why) {
+absl::Status refused(const cluster::MemberConfig& config, std::string_view why) {
   return make_status(
       absl::StatusCode::kFailedPrecondition,
       fmt::format("data directory {} was written by etcd and can't be taken over: {}. Nothing was changed.",
                   config.data_dir, why));
 }
 
-absl::Status check_versions(DatabaseFile& database, const MemberConfig& config) {
+absl::Status check_versions(DatabaseFile& database, const cluster::MemberConfig& config) {
   const auto ours = membership::own_version();
   const auto stored = database.get(Bucket::meta, backend::kStorageVersionKey);
   if (!stored.ok()) return stored.status();
@@ -52,7 +52,7 @@ absl::Status check_versions(DatabaseFile& database, const MemberConfig& config) 
 
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
 // etcd kept them in a second store, which is in the .snap file and in the log entries after it.
-absl::Status check_v2_keys(const MemberConfig& config, const EtcdData& data) {
+absl::Status check_v2_keys(const cluster::MemberConfig& config, const EtcdData& data) {
   static constexpr std::string_view kAdvice =
       "Copy what is needed to v3 keys, delete the v2 keys, and start that etcd once more with --snapshot-count=1";
   if (membership::holds_v2_user_data(data.snapshot.data.view()))
@@ -67,14 +67,15 @@ absl::Status check_v2_keys(const MemberConfig& config, const EtcdData& data) {
   return absl::OkStatus();
 }
 
-absl::StatusOr<bool> correct_members(const MemberConfig& config, const EtcdData& data, backend::Engine& engine) {
+absl::StatusOr<bool> correct_members(const cluster::MemberConfig& config, const EtcdData& data,
+                                     backend::Engine& engine) {
   auto corrected = correct_members(engine, data.snapshot, data.entries, UnknownMember::refused);
   if (absl::IsFailedPrecondition(corrected.status())) return refused(config, message(corrected.status()));
   return corrected;
 }
 
 // Tries the correction of the member records on a copy in memory.
-absl::Status check_members(DatabaseFile& database, const MemberConfig& config, EtcdData& data) {
+absl::Status check_members(DatabaseFile& database, const cluster::MemberConfig& config, EtcdData& data) {
   const auto image = std::make_shared<backend::MemoryImage>();
   for (const Bucket bucket : {Bucket::members, Bucket::members_removed, Bucket::meta})
     RETURN_IF_ERROR(database.for_each(bucket, [&](const DatabaseFile::Cursor& at) {
@@ -91,7 +92,7 @@ absl::Status check_members(DatabaseFile& database, const MemberConfig& config, E
 
 // etcd's directory doesn't name its cluster, but its members do. Those of the .snap file count too, because old restore
 // tools leave another cluster's members in the database (VD-36).
-absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig& config,
+absl::Status check_log_knows_members(DatabaseFile& database, const cluster::MemberConfig& config,
                                      const wal::SnapshotRecord& last, const EtcdData& data) {
   std::set<MemberId> known = members_of(last.conf_state.value_or(raft::ConfState()), {});
   if (known.empty() && last.index != Index(0)) return absl::OkStatus();  // a log of etcd 3.4
@@ -111,7 +112,8 @@ absl::Status check_log_knows_members(DatabaseFile& database, const MemberConfig&
                                   config.wal_path())));
 }
 
-absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& environment,
+                                                  const cluster::MemberConfig& config) {
   const auto snapshots = wal::valid_snapshot_entries(environment, config.wal_path());
   if (!snapshots.ok()) return snapshots.status();
   wal::SnapshotRecord last;
@@ -122,7 +124,7 @@ absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& env
 
 // Fills in `data.snapshot` and `data.entries`.
 absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnvironment& environment,
-                           const MemberConfig& config, EtcdData& data) {
+                           const cluster::MemberConfig& config, EtcdData& data) {
   auto snapshot = with_snap_file(environment.files, environment.logger, config.snap_dir(),
                                  {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
@@ -133,8 +135,8 @@ absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnviro
   return absl::OkStatus();
 }
 
-absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment, const MemberConfig& config,
-                            const wal::SnapshotRecord& last, EtcdData& data) {
+absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment,
+                            const cluster::MemberConfig& config, const wal::SnapshotRecord& last, EtcdData& data) {
   RETURN_IF_ERROR(check_versions(database, config));
   RETURN_IF_ERROR(read_log_from(last, environment, config, data));
   RETURN_IF_ERROR(check_log_knows_members(database, config, last, data));
@@ -158,7 +160,7 @@ absl::Status check_room(env::FileSystem& files, const std::string& directory, ui
 }
 
 // Step 1.
-absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environment, const MemberConfig& config,
+absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                      backend::Engine& engine) {
   environment.logger.info("taking over a data directory of etcd",
                           {{"data-dir", config.data_dir}, {"path", data.source}});
@@ -177,7 +179,7 @@ absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environmen
 }
 
 // An etcd that is started by mistake where only holdfast.lmdb exists creates an empty database, and then ends.
-absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto database = backend::open_database_file(environment.files, config.backend_path());
   if (!database.ok()) return database.status();
   const auto applied = consistent_index_of(**database);
@@ -191,7 +193,8 @@ absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, 
 }
 
 // Returns the consistent index of holdfast.lmdb; 0 if there is none.
-absl::StatusOr<Index> interim_index(env::FileSystem& files, const MemberConfig& config, const OpenEngine& open_engine) {
+absl::StatusOr<Index> interim_index(env::FileSystem& files, const cluster::MemberConfig& config,
+                                    const cluster::OpenEngine& open_engine) {
   const auto exists = files.exists(config.interim_backend_path());
   if (!exists.ok()) return exists.status();
   if (!*exists) return Index(0);
@@ -202,7 +205,7 @@ absl::StatusOr<Index> interim_index(env::FileSystem& files, const MemberConfig& 
 
 }  // namespace
 
-absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto last = last_snapshot(environment, config);
   if (!last.ok()) return last.status();
   EtcdData data;
@@ -213,7 +216,8 @@ absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const Mem
 
 bool is_foreign_log(const absl::Status& status) { return absl::IsFailedPrecondition(status) && needs_new_id(status); }
 
-absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment,
+                                           const cluster::MemberConfig& config) {
   const auto found = last_snapshot(environment, config);
   if (!found.ok()) return found.status();
   const wal::SnapshotRecord& last = *found;
@@ -237,14 +241,14 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environmen
   return data;
 }
 
-absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes) {
+absl::Status check_room_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes) {
   const uint64_t segment = config.wal_segment_bytes;
   RETURN_IF_ERROR(check_room(files, config.snap_dir(), bytes + (config.wal_dir.empty() ? segment : 0)));
   return config.wal_dir.empty() ? absl::OkStatus() : check_room(files, config.wal_dir, segment);
 }
 
-absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                 const OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log) {
+absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                 const cluster::OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log) {
   env::FileSystem& files = environment.files;
   const std::string database = config.backend_path(), interim = config.interim_backend_path();
   const auto has_log = wal::exists(files, config.wal_path());
@@ -293,7 +297,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const M
   return absl::OkStatus();
 }
 
-absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config) {
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const std::string interim = config.interim_backend_path();
   if (const auto exists = environment.files.exists(interim); !exists.value_or(false)) return exists.status();
   for (const std::string& path : {interim, config.backend_path()})
@@ -304,7 +308,7 @@ absl::Status finish_conversion(const wal::WalEnvironment& environment, const Mem
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,
-                                                    const MemberConfig& config) {
+                                                    const cluster::MemberConfig& config) {
   const auto segments = wal::list_segments(environment.files, environment.logger, config.wal_path());
   if (!segments.ok()) return segments.status();
   const std::string path = config.wal_path() + "/" + segments->back().text();

@@ -14,10 +14,10 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "cluster/member_config.h"
 #include "env/file_system.h"
 #include "membership/cluster.h"
 #include "raft/raftpb.h"
-#include "startup/member_config.h"
 #include "wal/wal.h"
 
 namespace holdfast::startup {
@@ -38,23 +38,24 @@ struct EtcdData {
 // Checks whether the directory can be taken over; writes nothing. Errors, with the path and the reason: DataLoss,
 // FailedPrecondition (newer than this server, or holds data of the v2 API), Aborted (etcd
 // wrote to the database meanwhile).
-absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 // Makes only one of those checks: that the log knows a member of etcd's database. If it doesn't, both functions return an
 // error that is_foreign_log().
-absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 bool is_foreign_log(const absl::Status& status);
 // Returns ResourceExhausted unless the disk has room for `bytes` more, and for a member to run afterwards.
-absl::Status check_room_for_takeover(env::FileSystem& files, const MemberConfig& config, uint64_t bytes);
+absl::Status check_room_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes);
 
 // Makes the three steps. It calls `open_log`, unless holdfast.lmdb turns out to be the valid database; then it only
 // sets etcd's aside. After an error before step 3, etcd can still start there. Errors: those above, Unavailable (etcd
 // still runs), FailedPrecondition (holdfast.lmdb is newer than etcd's database).
-absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const MemberConfig& config,
-                                 const OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log);
+absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                 const cluster::OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log);
 // Makes step 3 if there is a holdfast.lmdb. Unavailable if a process has either database open.
-absl::Status finish_conversion(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 // Locks the newest file of the log, so that neither etcd nor Holdfast can start. Unavailable if one of them runs.
-absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment, const MemberConfig& config);
+absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,
+                                                    const cluster::MemberConfig& config);
 
 }  // namespace holdfast::startup

@@ -60,7 +60,7 @@ class MemberRun {
 
  private:
   void open() {
-    startup::MemberConfig config{.name = "one"};
+    cluster::MemberConfig config{.name = "one"};
     config.data_dir = "/data";
     config.initial_cluster = {{"one", {"http://one"}}};
     config.advertise_peer_urls = {"http://one"};

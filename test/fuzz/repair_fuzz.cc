@@ -6,18 +6,18 @@
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/wire.h"
-#include "startup/repair_messages.h"
+#include "cluster/repair_messages.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace holdfast;
   std::string bytes(reinterpret_cast<const char*>(data), size);
   wire::append_le64(bytes, crc32c(bytes));
-  CHECK(size != 0 || startup::decode_repair_answer(bytes).has_value());
-  if (const auto request = startup::decode_repair_request(bytes)) {
-    CHECK(request->keys.size() <= startup::RepairRequest::kKeysMax);
-    CHECK(encode(startup::decode_repair_request(encode(*request)).value()) == encode(*request));
+  CHECK(size != 0 || cluster::decode_repair_answer(bytes).has_value());
+  if (const auto request = cluster::decode_repair_request(bytes)) {
+    CHECK(request->keys.size() <= cluster::RepairRequest::kKeysMax);
+    CHECK(encode(cluster::decode_repair_request(encode(*request)).value()) == encode(*request));
   }
-  if (const auto answer = startup::decode_repair_answer(bytes))
-    CHECK(encode(startup::decode_repair_answer(encode(*answer)).value()) == encode(*answer));
+  if (const auto answer = cluster::decode_repair_answer(bytes))
+    CHECK(encode(cluster::decode_repair_answer(encode(*answer)).value()) == encode(*answer));
   return 0;
 }

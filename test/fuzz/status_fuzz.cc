@@ -4,33 +4,33 @@
 #include <string_view>
 
 #include "base/check.h"
-#include "server/membership_plan.h"
+#include "cluster/membership_plan.h"
 #include "startup/auto_finder.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace holdfast;
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  startup::parse_members_file(text).IgnoreError();
-  const auto status = startup::parse_member_status(text);
+  cluster::parse_members_file(text).IgnoreError();
+  const auto status = cluster::parse_member_status(text);
   if (!status) return 0;
-  const auto again = startup::parse_member_status(to_json(*status));
+  const auto again = cluster::parse_member_status(to_json(*status));
   CHECK(again && again->id == status->id && again->members == status->members && again->removed == status->removed);
 
-  startup::MemberStatus self{.state = startup::MemberStatus::State::empty,
+  cluster::MemberStatus self{.state = cluster::MemberStatus::State::empty,
                              .id = MemberId(1),
                              .name = "a",
                              .is_auto = true,
                              .wanted = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}}};
   startup::find_prospect(self, {}, {{"b", *status}});
 
-  self.state = startup::MemberStatus::State::running;
+  self.state = cluster::MemberStatus::State::running;
   self.leader = self.id;
   self.members = {{.id = self.id, .peer_urls = {"http://a:1"}}, {.id = MemberId(3), .peer_urls = {"http://c:1"}}};
-  server::PlanInput input{self, server::list_participants(self.wanted, self.members), true};
+  cluster::PlanInput input{self, cluster::list_participants(self.wanted, self.members), true};
   input.probe_acks = {self.id, MemberId(3)};
-  for (server::Participant& each : input.participants)
+  for (cluster::Participant& each : input.participants)
     if (each.member != self.id) each.status = *status;
-  const server::MembershipStep step = server::plan_next_step(std::move(input));
-  CHECK(step.action != server::MembershipStep::Action::remove || step.member.id != self.id);
+  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  CHECK(step.action != cluster::MembershipStep::Action::remove || step.member.id != self.id);
   return 0;
 }

@@ -71,12 +71,12 @@ TEST_F(RemoteCallsTest, MembersWithTheClustersId) {
 
 TEST_F(RemoteCallsTest, StatusOfTheFirstReleaseIsCompletedFromItsVersionHeaders) {
   const auto status = [&] {
-    return wait<startup::MemberStatus>([&](auto done) { remote.get_status(request(), {}, std::move(done)); }).value();
+    return wait<cluster::MemberStatus>([&](auto done) { remote.get_status(request(), {}, std::move(done)); }).value();
   };
   server.answers["/version"].fields = {{"X-Holdfast-Full-Disk", "true"}, {"X-Holdfast-Server-Version", "3.7.4"}};
   server.answers["/holdfast/status"].body = R"({"state":"running","id":7})";
-  EXPECT_EQ(status(), (startup::MemberStatus{.id = MemberId(7), .server_version = "3.7.4", .has_full_disk = true}));
-  const startup::MemberStatus current{
+  EXPECT_EQ(status(), (cluster::MemberStatus{.id = MemberId(7), .server_version = "3.7.4", .has_full_disk = true}));
+  const cluster::MemberStatus current{
       .id = MemberId(7), .server_version = "3.7.5", .has_corruption = true, .is_stopping = true};
   server.answers["/holdfast/status"].body = to_json(current);
   EXPECT_EQ(status(), current);

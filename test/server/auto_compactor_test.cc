@@ -34,7 +34,7 @@ class Compactions : public consensus::Proposer {
 };
 
 struct AutoCompactorTest : ::testing::Test {
-  void start(startup::AutoCompaction options) {
+  void start(cluster::AutoCompaction options) {
     compactor.emplace(AutoCompactor::Parts{executor, compactions, [this] { return Revision(revision); },
                                            [this] { return leads; }, log},
                       options);
@@ -59,7 +59,7 @@ struct AutoCompactorTest : ::testing::Test {
   std::optional<AutoCompactor> compactor;
 };
 
-using Mode = startup::AutoCompaction::Mode;
+using Mode = cluster::AutoCompaction::Mode;
 using Revisions = std::vector<int64_t>;
 
 // OPS-12

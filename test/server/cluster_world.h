@@ -7,8 +7,8 @@
 
 #include "raft/raftpb.h"
 #include "server/membership_changes.h"
+#include "test/cluster/fake_remote.h"
 #include "test/server/v3_world.h"
-#include "test/startup/fake_remote.h"
 
 namespace holdfast::server {
 
@@ -85,7 +85,7 @@ struct ClusterWorld {
   FakeConfChanges conf_changes;
   FakeRaft raft;
   FakePeers peers;
-  startup::FakeRemote remote;
+  cluster::FakeRemote remote;
   consensus::PublishedRaftState raft_state;
   consensus::AppliedWaits applied;
   MembershipChanges membership;

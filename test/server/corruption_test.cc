@@ -67,7 +67,7 @@ TEST(Judge, TheMajorityIsRight) {
 }
 
 struct MonitorWorld {
-  explicit MonitorWorld(startup::CorruptionChecks checks)
+  explicit MonitorWorld(cluster::CorruptionChecks checks)
       : monitor({executor, v3.member, v3.member, v3.proposer, v3.reader, &remote, v3.log}, checks,
                 std::chrono::seconds(7)) {
     v3.put("a", "1");
@@ -86,7 +86,7 @@ struct MonitorWorld {
   V3World v3;
   ManualClock clock;
   ManualExecutor executor{clock};
-  startup::FakeRemote remote;
+  cluster::FakeRemote remote;
   CorruptionMonitor monitor;
 };
 

@@ -94,7 +94,7 @@ TEST_F(DowngradesTest, CancellingAlwaysSucceeds) {
 // VER-08
 TEST_F(DowngradesTest, EndsWhenAllRunTheTarget) {
   int asked = 0;
-  startup::MemberVersions versions{{MemberId(1), startup::RemoteCluster::Versions{"3.7.1", "3.6.0"}}};
+  cluster::MemberVersions versions{{MemberId(1), cluster::RemoteCluster::Versions{"3.7.1", "3.6.0"}}};
   DowngradeMonitor monitor({w.world.owner, w.proposer, w.member,
                             [&](auto done) {
                               ++asked;

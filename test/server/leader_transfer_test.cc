@@ -23,7 +23,7 @@ struct LeaderTransferTest : ::testing::Test {
     return [this](absl::Status status) { answer = std::move(status); };
   }
   void move(MemberId to) { cluster.transfer.move(w.context(), to, note()); }
-  void hand_over() { cluster.transfer.step_down(w.world.owner, startup::StepDownReason::shutdown, note()); }
+  void hand_over() { cluster.transfer.step_down(w.world.owner, cluster::StepDownReason::shutdown, note()); }
 
   V3World w;
   ClusterWorld cluster;
@@ -88,8 +88,8 @@ TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
 
 TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
-  cluster.remote.statuses = {{"http://2", startup::MemberStatus{.id = kTwo}},
-                             {"http://3", startup::MemberStatus{.id = kThree, .has_slow_disk = true}}};
+  cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
+                             {"http://3", cluster::MemberStatus{.id = kThree, .has_slow_disk = true}}};
   hand_over();
   w.world.run_ready();
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));

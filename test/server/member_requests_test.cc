@@ -17,7 +17,7 @@ class MemberRequests : public testing::Test {
     config().snapshot_count = 10'000;
     config().wal_segment_bytes = 64'000'000;
   }
-  startup::MemberConfig& config() { return world_.config; }
+  cluster::MemberConfig& config() { return world_.config; }
   // One of three members, whose others nobody hears of: it has no leader.
   void start_alone_of_three() {
     config().initial_cluster = {{"one", {"http://one"}}, {"two", {"http://two"}}, {"three", {"http://three"}}};
@@ -63,9 +63,9 @@ class MemberRequests : public testing::Test {
 
 // PUT-24
 TEST(MemberConfigDefaults, RaftLimitsMatchEtcd) {
-  EXPECT_EQ(startup::MemberConfig{}.raft_max_size_per_message, 1u << 20);
-  EXPECT_EQ(startup::MemberConfig{}.raft_max_inflight_messages, 512);
-  EXPECT_TRUE(startup::MemberConfig{}.pre_vote);
+  EXPECT_EQ(cluster::MemberConfig{}.raft_max_size_per_message, 1u << 20);
+  EXPECT_EQ(cluster::MemberConfig{}.raft_max_inflight_messages, 512);
+  EXPECT_TRUE(cluster::MemberConfig{}.pre_vote);
 }
 
 // OPS-09: nobody's silence is waited for, also before the first entries have said that there is nobody else.

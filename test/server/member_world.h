@@ -106,7 +106,7 @@ struct MemberWorld {
     return context;
   }
 
-  startup::MemberConfig config;
+  cluster::MemberConfig config;
   sim::SimScheduler scheduler;
   sim::SimClock clock{scheduler};
   sim::SimDisk disk;

@@ -183,7 +183,7 @@ void Machine::start() {
 }
 
 void Machine::open() {
-  startup::MemberConfig config;
+  cluster::MemberConfig config;
   config.name = name;
   config.data_dir = "/data";
   for (const char* other : {"a", "b", "c"}) config.initial_cluster[other] = {fmt::format("http://{}:2380", other)};

@@ -38,14 +38,14 @@ class SpaceMonitorTest : public testing::Test {
   void start(bool like_etcd = false) {
     monitor_ = std::make_unique<SpaceMonitor>(
         SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member,
-                            [this](startup::StepDownReason reason, LeaderTransfer::Done done) {
+                            [this](cluster::StepDownReason reason, LeaderTransfer::Done done) {
                               step_downs_.push_back(reason);
                               done(absl::OkStatus());
                             },
                             disk_, w_.world.process,
-                            [this](UniqueFunction<void(startup::MemberStatuses)> done) {
+                            [this](UniqueFunction<void(cluster::MemberStatuses)> done) {
                               w_.world.background.post([this, done = std::move(done)]() mutable {
-                                startup::MemberStatuses all = others_;
+                                cluster::MemberStatuses all = others_;
                                 all[MemberId(0xfff)] = status_of(0xfff, !etcd_, false);
                                 done(all);
                               });
@@ -55,9 +55,9 @@ class SpaceMonitorTest : public testing::Test {
     monitor_->start();
     w_.world.pass(seconds(1));
   }
-  static absl::StatusOr<startup::MemberStatus> status_of(uint64_t id, bool is_holdfast, bool has_full_disk) {
+  static absl::StatusOr<cluster::MemberStatus> status_of(uint64_t id, bool is_holdfast, bool has_full_disk) {
     if (!is_holdfast) return absl::UnimplementedError("etcd");
-    return startup::MemberStatus{.id = MemberId(id), .has_full_disk = has_full_disk};
+    return cluster::MemberStatus{.id = MemberId(id), .has_full_disk = has_full_disk};
   }
   void raise() { w_.member.alarms_now.push_back({MemberId(0xabc), apply::AlarmType::nospace}); }
   void add_voter(uint64_t id, bool is_holdfast, bool has_full_disk) {
@@ -71,8 +71,8 @@ class SpaceMonitorTest : public testing::Test {
   Disk disk_;
   bool etcd_ = false;  // the other member is one of etcd
   bool stops_puts_ = false;
-  startup::MemberStatuses others_;
-  std::vector<startup::StepDownReason> step_downs_;  // this member leads again at once
+  cluster::MemberStatuses others_;
+  std::vector<cluster::StepDownReason> step_downs_;  // this member leads again at once
   std::unique_ptr<SpaceMonitor> monitor_;
 };
 
@@ -134,7 +134,7 @@ TEST_F(SpaceMonitorTest, HandsOverAgainWhileOthersWithSpaceAreAMajority) {
   w_.world.pass(seconds(5));
   EXPECT_FALSE(has_alarm());
   EXPECT_GT(step_downs_.size(), 2u);
-  EXPECT_THAT(step_downs_, testing::Each(startup::StepDownReason::full_disk));
+  EXPECT_THAT(step_downs_, testing::Each(cluster::StepDownReason::full_disk));
   others_[MemberId(2)]->has_full_disk = true;
   w_.world.pass(seconds(2));
   EXPECT_TRUE(has_alarm());

@@ -22,9 +22,9 @@ class StallMonitorTest : public testing::Test {
     return {w_.world.background,
             w_.member,
             [this] { return cpu_time_(); },
-            [this](startup::StepDownReason reason, LeaderTransfer::Done done) {
+            [this](cluster::StepDownReason reason, LeaderTransfer::Done done) {
               ++transfers_;
-              EXPECT_EQ(reason, startup::StepDownReason::slow_disk);
+              EXPECT_EQ(reason, cluster::StepDownReason::slow_disk);
               done(absl::OkStatus());
             },
             [this](bool slow) { slow_disk_ = slow; },

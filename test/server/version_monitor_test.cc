@@ -8,12 +8,12 @@ namespace {
 
 using membership::Version;
 
-startup::MemberVersions run(std::initializer_list<const char*> servers) {
-  startup::MemberVersions versions;
+cluster::MemberVersions run(std::initializer_list<const char*> servers) {
+  cluster::MemberVersions versions;
   uint64_t id = 0;
   for (const char* server : servers) {
     auto& version = versions[MemberId(++id)];
-    if (server != nullptr) version = startup::RemoteCluster::Versions{server, "3.6.0"};
+    if (server != nullptr) version = cluster::RemoteCluster::Versions{server, "3.6.0"};
   }
   return versions;
 }

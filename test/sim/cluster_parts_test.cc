@@ -267,7 +267,7 @@ void change_first_value(Machine& machine) {
 }
 
 // Three members, and one that comes back with a value in its database that nobody wrote.
-std::unique_ptr<SimCluster> with_damaged_member(const startup::CorruptionChecks& checks) {
+std::unique_ptr<SimCluster> with_damaged_member(const cluster::CorruptionChecks& checks) {
   Knobs knobs = quiet_knobs(3, 3);
   knobs.config.corruption_checks = checks;
   auto cluster = std::make_unique<SimCluster>(knobs);

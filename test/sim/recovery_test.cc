@@ -29,11 +29,11 @@ std::optional<KeySpace> keys_at(mvcc::Store& store, Revision revision) {
 // Copies of the data directories that survived.
 struct Wreck {
   struct Directory {
-    startup::MemberConfig paths;
+    cluster::MemberConfig paths;
     Revision served;  // the newest revision that the member had shown to clients; 0 if it was down or still writing
   };
   void add(Machine& machine, Revision served, Random& random) {
-    const startup::MemberConfig paths{.data_dir = "/" + machine.name()};
+    const cluster::MemberConfig paths{.data_dir = "/" + machine.name()};
     if (!wal::exists(machine.disk(), "/data/member/wal").value()) return;
     for (const std::string folder : {"/member/wal", "/member/snap"}) {
       ASSERT_TRUE(disk.create_directories(paths.data_dir + folder).ok());
@@ -59,8 +59,8 @@ struct Wreck {
 
   SimDisk disk{1};
   std::vector<Directory> directories;
-  const startup::OpenEngine open = [this](const std::string& path) { return open_on(disk, path); };
-  const startup::OpenBackendFile read = [this](const std::string& path) {
+  const cluster::OpenEngine open = [this](const std::string& path) { return open_on(disk, path); };
+  const cluster::OpenBackendFile read = [this](const std::string& path) {
     return backend::open_database_file(disk, path);
   };
   ThrowingProcess process;
@@ -125,7 +125,7 @@ class WreckRun final : public ClusterRun {
 // Starts a member from the salvaged database, and returns the keys that it starts with.
 std::optional<KeySpace> keys_of_new_cluster(Wreck& wreck, const std::string& database, Revision first) {
   SimCluster cluster(quiet_knobs(1, 1));
-  const startup::MemberConfig config = config_of(cluster.knobs, 0);
+  const cluster::MemberConfig config = config_of(cluster.knobs, 0);
   SimDisk& disk = cluster[0].disk();
   EXPECT_TRUE(disk.create_directories(config.snap_dir()).ok());
   const auto copy = disk.open(config.backend_path(), env::OpenMode::create);

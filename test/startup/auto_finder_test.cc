@@ -5,8 +5,8 @@
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
 #include "startup/member_identity.h"
+#include "test/cluster/fake_remote.h"
 #include "test/manual_executor.h"
-#include "test/startup/fake_remote.h"
 #include "test/throwing_process.h"
 
 namespace holdfast::startup {
@@ -14,7 +14,7 @@ namespace {
 
 class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSource {
  protected:
-  using State = MemberStatus::State;
+  using State = cluster::MemberStatus::State;
 
   AutoFinderTest() {
     config.name = "a";
@@ -26,7 +26,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     origin.reset();
     finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable),
                    std::move(owner));
-    finder->find([this](absl::StatusOr<ClusterOrigin> found) { origin = *std::move(found); });
+    finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = *std::move(found); });
     executor.run();
   }
   void run_rounds(int rounds = 20) {
@@ -35,14 +35,14 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
       executor.run();
     }
   }
-  MemberStatus& make_empty(const std::string& name, uint64_t id) {
+  cluster::MemberStatus& make_empty(const std::string& name, uint64_t id) {
     return *(remote.statuses["http://" + name + ":1"] =
-                 MemberStatus{State::empty, MemberId(id), name, true, token_digest(config.initial_cluster_token),
-                              config.initial_cluster});
+                 cluster::MemberStatus{State::empty, MemberId(id), name, true,
+                                       cluster::token_digest(config.initial_cluster_token), config.initial_cluster});
   }
   // Its cluster has a member `listed` at this member's URL.
-  MemberStatus& make_running(MemberId listed) {
-    MemberStatus& status = make_empty("b", 2);
+  cluster::MemberStatus& make_running(MemberId listed) {
+    cluster::MemberStatus& status = make_empty("b", 2);
     status.state = State::running;
     status.members = {{.id = listed, .peer_urls = {"http://a:1"}}, {.id = status.id, .peer_urls = {"http://b:1"}}};
     status.cluster = ClusterId(7);
@@ -57,13 +57,13 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
 
   ManualClock clock;
   ManualExecutor executor{clock};
-  FakeRemote remote;
+  cluster::FakeRemote remote;
   sim::SimDisk disk{1};
   ThrowingProcess process;
   NullLogger log;
-  MemberConfig config;
+  cluster::MemberConfig config;
   std::optional<AutoFinder> finder;
-  std::optional<ClusterOrigin> origin;
+  std::optional<cluster::ClusterOrigin> origin;
 
  private:
   absl::StatusOr<std::vector<std::string>> addresses(const std::string& host) override { return std::vector{host}; }
@@ -73,15 +73,15 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
 };
 
 TEST_F(AutoFinderTest, FoundsOnlyIfAllAreEmptyAndAgree) {
-  const std::pair<std::function<void(MemberStatus&)>, std::string> objections[] = {
-      {[&](MemberStatus&) { remote.statuses.erase("http://c:1"); }, "c doesn't answer"},
-      {[&](MemberStatus&) { remote.statuses["http://c:1"] = absl::UnimplementedError(""); }, "c runs etcd"},
-      {[](MemberStatus& c) { c.state = State::unusable; }, "c has had data"},
-      {[](MemberStatus& c) { c.state = State::starting; }, "c is starting"},
-      {[](MemberStatus& c) { c.state = State::running; }, "c has data"},
-      {[](MemberStatus& c) { c.token = "other"; }, "c has another --initial-cluster-token"},
-      {[](MemberStatus& c) { c.wanted.erase("b"); }, "c has another list"},
-      {[](MemberStatus& c) { c.name = "b"; }, "b answers at the URL of c"}};
+  const std::pair<std::function<void(cluster::MemberStatus&)>, std::string> objections[] = {
+      {[&](cluster::MemberStatus&) { remote.statuses.erase("http://c:1"); }, "c doesn't answer"},
+      {[&](cluster::MemberStatus&) { remote.statuses["http://c:1"] = absl::UnimplementedError(""); }, "c runs etcd"},
+      {[](cluster::MemberStatus& c) { c.state = State::unusable; }, "c has had data"},
+      {[](cluster::MemberStatus& c) { c.state = State::starting; }, "c is starting"},
+      {[](cluster::MemberStatus& c) { c.state = State::running; }, "c has data"},
+      {[](cluster::MemberStatus& c) { c.token = "other"; }, "c has another --initial-cluster-token"},
+      {[](cluster::MemberStatus& c) { c.wanted.erase("b"); }, "c has another list"},
+      {[](cluster::MemberStatus& c) { c.name = "b"; }, "b answers at the URL of c"}};
   make_empty("b", 2);
   start();
   for (const auto& [change, reason] : objections) {
@@ -111,7 +111,7 @@ TEST_F(AutoFinderTest, AMemberThatNoListNamesPreventsTheFounding) {
   make_running(finder->status().id);
   run_rounds(1);
   ASSERT_TRUE(origin);
-  EXPECT_EQ(origin->kind, ClusterOrigin::Kind::joined);
+  EXPECT_EQ(origin->kind, cluster::ClusterOrigin::Kind::joined);
 }
 
 TEST_F(AutoFinderTest, NeverTakesAnIdThatHasRun) {
@@ -130,13 +130,13 @@ TEST_F(AutoFinderTest, NeverTakesAnIdThatHasRun) {
 
 TEST_F(AutoFinderTest, ALateFounderHasTheSameFirstEntries) {
   start();
-  MemberStatus& other = make_running(finder->status().id);
+  cluster::MemberStatus& other = make_running(finder->status().id);
   other.term = Term(1);
   other.leader = {};
   other.cluster = membership::founded_cluster_id(other.members);
   run_rounds(1);
   ASSERT_TRUE(origin);
-  EXPECT_EQ(origin->kind, ClusterOrigin::Kind::founded);
+  EXPECT_EQ(origin->kind, cluster::ClusterOrigin::Kind::founded);
 }
 
 TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
@@ -195,7 +195,7 @@ TEST_F(AutoFinderTest, UnusableDataIsTriedAgainWhileNobodyCanHelp) {
 TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
   std::string text = "a=http://a:1 # and b\n";
   config.read_members_file = [&] { return text; };
-  WantedMembers wanted(config, log);
+  cluster::WantedMembers wanted(config, log);
   for (const auto& [written, size] : {std::pair(text, 0u),
                                       {text, 1u},
                                       {"a=http://a:1,\r\nb=http://b:1", 1u},
@@ -209,8 +209,8 @@ TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
     EXPECT_EQ(wanted.list().size(), size) << text;
   }
   EXPECT_EQ(message(wanted.file_error()), "--members-file can't be used: line 1: expected name=URL");
-  EXPECT_FALSE(parse_members_file("a=http://a:1\nb=http://a:1").ok());
-  EXPECT_EQ(parse_members_file("\ufeffm=http://a:1"), parse_members_file("m=http://a:1"));
+  EXPECT_FALSE(cluster::parse_members_file("a=http://a:1\nb=http://a:1").ok());
+  EXPECT_EQ(cluster::parse_members_file("\ufeffm=http://a:1"), cluster::parse_members_file("m=http://a:1"));
 }
 
 }  // namespace

@@ -5,9 +5,9 @@
 #include "base/errors.h"
 #include "gtest/gtest.h"
 #include "membership/initial_cluster.h"
+#include "test/cluster/fake_remote.h"
 #include "test/manual_executor.h"
 #include "test/startup/fake_names.h"
-#include "test/startup/fake_remote.h"
 
 namespace holdfast::startup {
 namespace {
@@ -37,14 +37,14 @@ struct ClusterFinderTest : ::testing::Test {
   void find() {
     origin.reset();
     finder.emplace(ClusterFinder::Parts{executor, &remote, names, discovery, log}, config);
-    finder->find([this](absl::StatusOr<ClusterOrigin> found) { origin = std::move(found); });
+    finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = std::move(found); });
     executor.run();
   }
   // "founded", "joined", or why not.
   std::string outcome() {
     if (!origin) return "waits";
     if (!origin->ok()) return std::string(message(origin->status()));
-    return (*origin)->kind == ClusterOrigin::Kind::founded ? "founded" : "joined";
+    return (*origin)->kind == cluster::ClusterOrigin::Kind::founded ? "founded" : "joined";
   }
   void pass(env::Duration time) {
     for (env::Duration passed{}; passed < time; passed += seconds(1)) {
@@ -59,13 +59,13 @@ struct ClusterFinderTest : ::testing::Test {
     return *std::find_if(members.begin(), members.end(), [&](const MemberRecord& m) { return m.name == name; });
   }
   // A running cluster of the same URLs, whose ids are its own; answered by two.
-  RemoteCluster::Membership& run_cluster() {
-    config.initial_cluster_state = ClusterState::existing;
+  cluster::RemoteCluster::Membership& run_cluster() {
+    config.initial_cluster_state = cluster::ClusterState::existing;
     uint64_t id = 0xa0;
-    RemoteCluster::Membership cluster{ClusterId(0xc), {}};
+    cluster::RemoteCluster::Membership cluster{ClusterId(0xc), {}};
     for (const auto& [name, urls] : config.initial_cluster)
       cluster.members.push_back({.id = MemberId(++id), .peer_urls = urls, .name = name == "one" ? "" : name});
-    remote.versions.emplace("http://10.0.0.2:2380", RemoteCluster::Versions{"3.7.1", "3.7.0"});
+    remote.versions.emplace("http://10.0.0.2:2380", cluster::RemoteCluster::Versions{"3.7.1", "3.7.0"});
     auto& answer = remote.memberships.emplace("http://10.0.0.2:2380", std::move(cluster)).first->second;
     return *answer;
   }
@@ -74,11 +74,11 @@ struct ClusterFinderTest : ::testing::Test {
   ManualExecutor executor{clock};
   NullLogger log;
   FakeNames names;
-  FakeRemote remote;
+  cluster::FakeRemote remote;
   Discovery* discovery = nullptr;
-  MemberConfig config;
+  cluster::MemberConfig config;
   std::optional<ClusterFinder> finder;
-  std::optional<absl::StatusOr<ClusterOrigin>> origin;
+  std::optional<absl::StatusOr<cluster::ClusterOrigin>> origin;
 };
 
 // MEM-01, MEM-02
@@ -95,7 +95,7 @@ TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
 // MEM-12
 TEST_F(ClusterFinderTest, MemberDoesNotBootstrapTwice) {
   std::vector<MemberRecord> members = founders();
-  remote.memberships.emplace("http://10.0.0.4:2380", RemoteCluster::Membership{ClusterId(1), members});
+  remote.memberships.emplace("http://10.0.0.4:2380", cluster::RemoteCluster::Membership{ClusterId(1), members});
   find();
   EXPECT_EQ(outcome(), "founded") << "it is known there, but has never been started";
   for (MemberRecord& member : members) member.client_urls = {"http://client"};
@@ -185,14 +185,14 @@ TEST_F(ClusterFinderTest, BootstrapsWithDiscoveredMembers) {
   meeting.answer = absl::FailedPreconditionError("discovery: cluster is full");
   find();
   EXPECT_EQ(outcome(), "failed to join discovery cluster (discovery: cluster is full)");
-  config.initial_cluster_state = ClusterState::existing;
+  config.initial_cluster_state = cluster::ClusterState::existing;
   find();
   EXPECT_EQ(outcome(), "discovery URL should not be set when joining existing initial cluster");
 }
 
 // MEM-11, OPS-06
 TEST_F(ClusterFinderTest, JoinsWithIdsFromTheCluster) {
-  const RemoteCluster::Membership& cluster = run_cluster();
+  const cluster::RemoteCluster::Membership& cluster = run_cluster();
   find();
   ASSERT_EQ(outcome(), "joined");
   EXPECT_EQ((*origin)->cluster, ClusterId(0xc));
@@ -208,7 +208,7 @@ TEST_F(ClusterFinderTest, JoinsWithIdsFromTheCluster) {
 
 // MEM-11
 TEST_F(ClusterFinderTest, MatchesByResolvedUrls) {
-  RemoteCluster::Membership& cluster = run_cluster();
+  cluster::RemoteCluster::Membership& cluster = run_cluster();
   for (MemberRecord& member : cluster.members)
     if (member.peer_urls.front() == "http://10.0.0.2:2380") member.peer_urls = {"http://two.example:2380"};
   find();
@@ -220,7 +220,7 @@ TEST_F(ClusterFinderTest, MatchesByResolvedUrls) {
 
 // MEM-11
 TEST_F(ClusterFinderTest, DoesNotJoinAMismatchedCluster) {
-  RemoteCluster::Membership& cluster = run_cluster();
+  cluster::RemoteCluster::Membership& cluster = run_cluster();
   const auto whole = cluster;
   cluster.members.pop_back();
   find();

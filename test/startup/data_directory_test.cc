@@ -82,7 +82,7 @@ struct Directory {
 
   absl::StatusOr<MemberOrigins> start(Failure& failure) {
     files.emplace(disk, failure);
-    const Environment world{healthy.clock, random, secrets, *files, process, healthy.metrics, healthy.logger};
+    const cluster::Environment world{healthy.clock, random, secrets, *files, process, healthy.metrics, healthy.logger};
     return find_origins(config, world, engine_opener(failure), {});
   }
   absl::StatusOr<MemberOrigins> start() { return start(no_failure); }
@@ -95,17 +95,17 @@ struct Directory {
     return !found->log.ok() ? found->log : !found->database.ok() ? found->database : found->both;
   }
   absl::Status check() { return check(no_failure); }
-  OpenBackendFile backend_reader() {
+  cluster::OpenBackendFile backend_reader() {
     return [this](const std::string&) { return std::make_unique<backend::ImageFile>(*image); };
   }
-  OpenEngine engine_opener(Failure& failure) {
+  cluster::OpenEngine engine_opener(Failure& failure) {
     return [this, &failure](const std::string& path) -> absl::StatusOr<std::unique_ptr<backend::Engine>> {
       if (auto file = files->open(path, env::OpenMode::create_or_open); !file.ok()) return file.status();
       return std::make_unique<backend::FailingEngine>(backend::make_memory_engine(image), failure);
     };
   }
 
-  MemberConfig config;
+  cluster::MemberConfig config;
   sim::SimDisk disk{1};
   std::shared_ptr<backend::MemoryImage> image = std::make_shared<backend::MemoryImage>();
   wal::TestWorld healthy{disk};

@@ -62,7 +62,7 @@ struct LogStartTest : ::testing::Test {
   sim::SimDisk disk{1};
   wal::TestWorld world{disk};
   NullLogger logger;
-  MemberConfig config;
+  cluster::MemberConfig config;
   StoredLog log;
   raft::ConfState voters;
   std::vector<MemberId> others;
@@ -74,7 +74,7 @@ TEST_F(LogStartTest, InitialMembersComeFromFlags) {
   EXPECT_TRUE(std::is_sorted(voters.voters.begin(), voters.voters.end()));
   EXPECT_EQ(log.member, membership::member_id({"http://one:1"}, "etcd-cluster"));
   EXPECT_EQ(log.cluster, membership::cluster_id(voters.voters));
-  config.initial_cluster_state = ClusterState::existing;
+  config.initial_cluster_state = cluster::ClusterState::existing;
   EXPECT_FALSE(origin_by_flags(config).ok()) << "others must be asked";
 }
 

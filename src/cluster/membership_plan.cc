@@ -1,4 +1,4 @@
-#include "server/membership_plan.h"
+#include "cluster/membership_plan.h"
 
 #include <algorithm>
 #include <optional>
@@ -6,11 +6,11 @@
 
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "cluster/successor.h"
+#include "cluster/wanted_members.h"
 #include "fmt/format.h"
-#include "startup/successor.h"
-#include "startup/wanted_members.h"
 
-namespace holdfast::server {
+namespace holdfast::cluster {
 
 namespace {
 
@@ -53,9 +53,9 @@ class Planner {
       // A wanted member that answers under this ID as well is the original, and this one is a copy.
       if (former == all.end() || (former->is_wanted && (runs_as_member(*former) || former->name == self_.name)))
         continue;
-      const bool has_left = id == self_.id ? !startup::overlap(former->urls, input_.advertised) &&
-                                                 startup::overlap(all[i].urls, input_.advertised)
-                                           : !runs_as_member(*former);
+      const bool has_left = id == self_.id
+                                ? !overlap(former->urls, input_.advertised) && overlap(all[i].urls, input_.advertised)
+                                : !runs_as_member(*former);
       if (former->member == id && has_left) moved_.insert(id);
       const MemberId displaced = std::exchange(all[i].member, std::exchange(former->member, MemberId()));
       if (!former->is_wanted) all.erase(former);  // the unwanted ones come last
@@ -75,7 +75,7 @@ class Planner {
     if (each.member == self_.id) return true;
     // One that has moved follows its leader over the connections that it opens itself.
     if (!self_.connected.contains(each.member) && !moved_.contains(each.member)) return false;
-    if (startup::runs_etcd(each.status)) return true;
+    if (runs_etcd(each.status)) return true;
     return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
   }
   std::nullopt_t blocked(const Participant& each, std::string_view why) {
@@ -85,17 +85,15 @@ class Planner {
 
   // Returns why the machine can't be added, or an empty text.
   std::string objection_to(const Participant& each) const {
-    if (startup::runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
+    if (runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
-    const startup::MemberStatus& status = *each.status;
+    const MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
     if (status.name != each.name) return fmt::format("has the URL of {}", status.name);
     if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
     if (status.token != self_.token) return "has another --initial-cluster-token";
     if (status.wanted.empty()) return fmt::format("isn't ready ({})", status.waits_for);
-    const auto is_listed = [&](const MemberRecord& member) {
-      return startup::lists_any(status.wanted, member.peer_urls);
-    };
+    const auto is_listed = [&](const MemberRecord& member) { return lists_any(status.wanted, member.peer_urls); };
     const bool is_ours =
         std::ranges::includes(self_.wanted, status.wanted) || std::ranges::any_of(self_.members, is_listed);
     return is_ours ? "" : "lists no member of this cluster";
@@ -103,7 +101,7 @@ class Planner {
 
   std::string objection_to_urls(const Participant& each) const {
     for (const MemberRecord& member : self_.members)
-      if (member.id != each.member && startup::overlap(member.peer_urls, each.urls))
+      if (member.id != each.member && overlap(member.peer_urls, each.urls))
         return fmt::format("is at a URL that is still stored for {}", unwanted(member).name);
     return "";
   }
@@ -167,7 +165,7 @@ class Planner {
   const Participant* advocate_of(const Participant& victim) const {
     // An entry that this member has too stands for another machine.
     const auto names_victim = [&](const auto& entry) {
-      return startup::overlap(entry.second, victim.urls) && std::ranges::count(self_.wanted, entry) == 0;
+      return overlap(entry.second, victim.urls) && std::ranges::count(self_.wanted, entry) == 0;
     };
     for (const Participant& each : input_.participants)
       if (runs_as_member(each) && each.status->is_auto &&
@@ -191,10 +189,10 @@ class Planner {
 
   // A leader never removes itself: a voter that missed the commit might need its vote.
   Step hand_over(const Participant& leader) {
-    std::vector<startup::SuccessorCandidate> candidates;
+    std::vector<SuccessorCandidate> candidates;
     for (const Participant& each : input_.participants)
       if (each.is_wanted && votes(each) && is_healthy(each)) candidates.push_back({each.member, each.status});
-    const MemberId successor = startup::choose_successor(startup::StepDownReason::removal, self_.applied, candidates);
+    const MemberId successor = choose_successor(StepDownReason::removal, self_.applied, candidates);
     if (!successor)
       return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");
     return MembershipStep{Action::hand_over, *record(successor), fmt::format("{} isn't wanted", leader.name)};
@@ -233,7 +231,7 @@ class Planner {
   }
 
   PlanInput input_;
-  const startup::MemberStatus& self_;
+  const MemberStatus& self_;
   std::set<MemberId> moved_;
   std::vector<std::string> obstacles_;
 };
@@ -245,9 +243,8 @@ std::vector<Participant> list_participants(const membership::InitialCluster& wan
   std::vector<Participant> participants;
   for (const auto& [name, urls] : wanted) participants.push_back({.name = name, .urls = urls, .is_wanted = true});
   for (const MemberRecord& member : members) {
-    const auto found = std::ranges::find_if(participants, [&](const Participant& each) {
-      return !each.member && startup::overlap(each.urls, member.peer_urls);
-    });
+    const auto found = std::ranges::find_if(
+        participants, [&](const Participant& each) { return !each.member && overlap(each.urls, member.peer_urls); });
     if (found != participants.end())
       found->member = member.id;
     else
@@ -261,4 +258,4 @@ MembershipStep plan_next_step(PlanInput input) {
   return Planner(std::move(input)).plan();
 }
 
-}  // namespace holdfast::server
+}  // namespace holdfast::cluster

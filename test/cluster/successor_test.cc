@@ -1,11 +1,11 @@
 // Tests the choice of the next leader (docs/decisions/0113).
-#include "startup/successor.h"
+#include "cluster/successor.h"
 
 #include <vector>
 
 #include "gtest/gtest.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 namespace {
 
 constexpr Index kApplied{5000};
@@ -67,4 +67,4 @@ TEST(Successor, IsTheBestCandidate) {
 }
 
 }  // namespace
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

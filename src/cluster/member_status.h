@@ -14,7 +14,7 @@
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 inline constexpr uint64_t kDefaultLeaderPriority = 1;  // also that of a member of etcd
 
@@ -79,4 +79,4 @@ std::string to_json(const MemberStatus& status);
 // Skips unknown fields. Returns nothing if the text is malformed, or has no valid state or ID.
 std::optional<MemberStatus> parse_member_status(std::string_view text);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

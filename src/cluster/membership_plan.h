@@ -11,10 +11,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "cluster/member_status.h"
 #include "membership/cluster.h"
-#include "startup/member_status.h"
 
-namespace holdfast::server {
+namespace holdfast::cluster {
 
 // A wanted member, a member of the cluster, or both.
 struct Participant {
@@ -22,14 +22,14 @@ struct Participant {
   std::vector<std::string> urls;
   bool is_wanted = false;
   MemberId member = {};  // the cluster's member at these URLs; 0: none
-  absl::StatusOr<startup::MemberStatus> status = absl::UnknownError("it wasn't asked");
+  absl::StatusOr<MemberStatus> status = absl::UnknownError("it wasn't asked");
 };
 // Matches the list with the members by their peer URLs.
 std::vector<Participant> list_participants(const membership::InitialCluster& wanted,
                                            const std::vector<membership::MemberRecord>& members);
 
 struct PlanInput {
-  startup::MemberStatus self;             // from before the others were asked
+  MemberStatus self;                      // from before the others were asked
   std::vector<Participant> participants;  // with their answers
   bool removes_unwanted = false;          // the list comes from --members-file
   int max_learners = 1;
@@ -50,4 +50,4 @@ struct MembershipStep {
 };
 MembershipStep plan_next_step(PlanInput input);
 
-}  // namespace holdfast::server
+}  // namespace holdfast::cluster

@@ -14,12 +14,12 @@
 #include "base/log.h"
 #include "base/task.h"
 #include "base/types.h"
+#include "cluster/member_status.h"
 #include "env/executor.h"
 #include "membership/cluster.h"
 #include "mvcc/store.h"
-#include "startup/member_status.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 // RemoteCluster sends requests other than raft messages to the peer ports of other members (etcd
 // server/etcdserver/cluster_util.go; PEERH-02, PEERH-03, PEERH-06, PEERH-07, PEERH-08, RAFT-29). peer/ implements it
@@ -167,4 +167,4 @@ struct VersionSurvey {
   void ask(const std::vector<membership::MemberRecord>& members, UniqueFunction<void(MemberVersions)> done) const;
 };
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -6,9 +6,9 @@
 #include <utility>
 #include <vector>
 
-#include "startup/remote_cluster.h"
+#include "cluster/remote_cluster.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 // Returns the response set for the URL. Calls to other URLs fail with "connection refused".
 class FakeRemote : public RemoteCluster {
@@ -57,4 +57,4 @@ class FakeRemote : public RemoteCluster {
   }
 };
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -1,16 +1,16 @@
 // Tests the steps by which a cluster follows its list of wanted members. Members are letters, and `a` leads.
-#include "server/membership_plan.h"
+#include "cluster/membership_plan.h"
 
 #include <map>
 
 #include "gtest/gtest.h"
 
-namespace holdfast::server {
+namespace holdfast::cluster {
 namespace {
 
 class MembershipPlanTest : public testing::Test {
  protected:
-  using Status = startup::MemberStatus;
+  using Status = MemberStatus;
   static std::vector<std::string> urls_of(char name) { return {std::string("http://") + name + ":1"}; }
   static membership::InitialCluster list_of(std::string_view names) {
     membership::InitialCluster list;
@@ -165,4 +165,4 @@ TEST_F(MembershipPlanTest, AMemberAtTwoListedUrlsCountsOnce) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::cluster

@@ -1,9 +1,9 @@
-#include "startup/repair_messages.h"
+#include "cluster/repair_messages.h"
 
 #include "base/crc32c.h"
 #include "base/wire.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 namespace {
 
@@ -90,4 +90,4 @@ env::Counter& repairs_counter(env::Metrics& metrics, const char* kind) {
                          {{"kind", kind}});
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

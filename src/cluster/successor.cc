@@ -1,9 +1,9 @@
-#include "startup/successor.h"
+#include "cluster/successor.h"
 
 #include <optional>
 #include <tuple>
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 namespace {
 
@@ -63,4 +63,4 @@ MemberId choose_successor(StepDownReason reason, Index applied, std::span<const 
   return best;
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -12,7 +12,7 @@
 #include "base/types.h"
 #include "env/metrics.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 struct RepairRequest {
   static constexpr size_t kKeysMax = 64;
@@ -46,4 +46,4 @@ std::optional<RepairAnswer> decode_repair_answer(std::string_view bytes);
 // Returns the counter of repairs of this kind: "record" or "database".
 env::Counter& repairs_counter(env::Metrics& metrics, const char* kind);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -7,10 +7,10 @@
 
 #include "base/log.h"
 #include "base/mutex.h"
+#include "cluster/member_config.h"
 #include "membership/initial_cluster.h"
-#include "startup/member_config.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 // Parses pairs of the form name=URL. Commas or white space separate them, and # begins a comment. InvalidArgument if a
 // pair is malformed, a URL occurs twice, or there is no pair.
@@ -41,4 +41,4 @@ class WantedMembers {
   absl::StatusOr<membership::InitialCluster> last_read_ ABSL_GUARDED_BY(mutex_) = membership::InitialCluster();
 };
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -1,4 +1,4 @@
-#include "startup/member_status.h"
+#include "cluster/member_status.h"
 
 #include <algorithm>
 #include <array>
@@ -7,7 +7,7 @@
 #include "json/reader.h"
 #include "raft/raftpb.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 namespace {
 
@@ -106,4 +106,4 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
   return s;
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -1,4 +1,4 @@
-#include "startup/wanted_members.h"
+#include "cluster/wanted_members.h"
 
 #include <algorithm>
 #include <set>
@@ -8,7 +8,7 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 absl::StatusOr<membership::InitialCluster> parse_members_file(std::string_view text) {
   membership::InitialCluster list;
@@ -74,4 +74,4 @@ absl::Status WantedMembers::file_error() const {
   return failed_precondition(fmt::format("--members-file can't be used: {}", message(last_read_.status())));
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

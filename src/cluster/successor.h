@@ -5,9 +5,9 @@
 #include <span>
 
 #include "absl/status/statusor.h"
-#include "startup/member_status.h"
+#include "cluster/member_status.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 // A member that has applied this many fewer entries than the leader lags. Writes would pause while it catches up.
 inline constexpr uint64_t kSuccessorLagMax = 1000;
@@ -32,4 +32,4 @@ struct SuccessorCandidate {
 // is the leader's applied index from before it requested the statuses.
 MemberId choose_successor(StepDownReason reason, Index applied, std::span<const SuccessorCandidate> candidates);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

@@ -23,7 +23,7 @@
 #include "limits/memory_budget.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 enum class ClusterState : uint8_t { fresh, existing, automatic };  // --initial-cluster-state new | existing | auto
 
@@ -155,4 +155,4 @@ using OpenEngine = std::function<absl::StatusOr<std::unique_ptr<backend::Engine>
 // Opens the file of such an engine for reading.
 using OpenBackendFile = std::function<absl::StatusOr<std::unique_ptr<backend::DatabaseFile>>(const std::string& path)>;
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster

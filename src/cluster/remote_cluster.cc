@@ -1,10 +1,10 @@
-#include "startup/remote_cluster.h"
+#include "cluster/remote_cluster.h"
 
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "membership/version.h"
 
-namespace holdfast::startup {
+namespace holdfast::cluster {
 
 void StatusSurvey::ask_members(std::vector<membership::MemberRecord> members,
                                UniqueFunction<void(MemberStatuses)> done) const {
@@ -67,4 +67,4 @@ absl::Status check_none_too_old(const MemberVersions& versions) {
   return absl::OkStatus();
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::cluster
