@@ -5,11 +5,11 @@
 #include "absl/cleanup/cleanup.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "os/system.h"
 #include "recovery/new_cluster.h"
 #include "s3/s3_store.h"
-#include "startup/member_identity.h"
 
 namespace holdfast::app {
 
@@ -52,7 +52,7 @@ absl::Status MemberBackup::restore(const cluster::MemberConfig& settings, const 
       return failed_precondition(fmt::format("{} doesn't exist; mount it, or create it for an empty cluster", path));
     log.warn("there is no backup; starting an empty cluster", {{"backup-url", config_.backup_url}});
     RETURN_IF_ERROR(confirm());
-    return startup::set_marker(files, settings, startup::Marker::restored_alone, true);
+    return datadir::set_marker(files, settings, datadir::Marker::restored_alone, true);
   }
   const auto history = backup::choose_history(*catalog, backup::HistoryId::parse(choice) ? choice : "", {});
   RETURN_IF_ERROR(history.status());
@@ -81,14 +81,14 @@ absl::Status MemberBackup::restore(const cluster::MemberConfig& settings, const 
   if (const auto file = files.open(place.database(), env::OpenMode::read_write); file.ok())
     RETURN_IF_ERROR((*file)->sync());
   RETURN_IF_ERROR(confirm());
-  for (const startup::Marker marker : {startup::Marker::restoring, startup::Marker::restored_alone})
-    RETURN_IF_ERROR(startup::set_marker(files, settings, marker, true));
+  for (const datadir::Marker marker : {datadir::Marker::restoring, datadir::Marker::restored_alone})
+    RETURN_IF_ERROR(datadir::set_marker(files, settings, marker, true));
   RETURN_IF_ERROR(files.rename(place.database(), settings.backend_path()));
   const auto engine = place.open_engine(settings.backend_path());
   RETURN_IF_ERROR(engine.status());
   const Revision revision = backup::revision_after(*catalog);
   RETURN_IF_ERROR(recovery::create_cluster(place.environment, settings, **engine, revision, {founder}));
-  RETURN_IF_ERROR(startup::set_marker(files, settings, startup::Marker::restoring, false));
+  RETURN_IF_ERROR(datadir::set_marker(files, settings, datadir::Marker::restoring, false));
   log.warn("restored the backup", {{"moment", restored->moment.text()}, {"new-revision", revision}});
   return absl::OkStatus();
 }

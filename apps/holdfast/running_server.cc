@@ -23,6 +23,9 @@
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
+#include "datadir/data_check.h"
+#include "datadir/data_format.h"
+#include "datadir/member_identity.h"
 #include "gateway/gateway.h"
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
@@ -42,10 +45,7 @@
 #include "rpc/watch_service.h"
 #include "server/member.h"
 #include "startup/auto_finder.h"
-#include "startup/data_check.h"
-#include "startup/data_format.h"
 #include "startup/database_fetcher.h"
-#include "startup/member_identity.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -253,7 +253,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
                                              : open_or_repair_member(interrupted));
   if (parts_->backup) parts_->backup->attach(parts_->member->backup_source());
   const bool is_alone =
-      startup::has_marker(parts_->files, parts_->settings, startup::Marker::restored_alone).value_or(false);
+      datadir::has_marker(parts_->files, parts_->settings, datadir::Marker::restored_alone).value_or(false);
   if (!is_alone) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
@@ -279,7 +279,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   w.settings.client_memory = &w.client_memory;
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
-  RETURN_IF_ERROR(startup::check_data_format(w.files, w.settings));
+  RETURN_IF_ERROR(datadir::check_data_format(w.files, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);
   if (w.has_log && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
@@ -311,7 +311,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
     if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
     Latch().wait_for(kAskInterval);
   }
-  RETURN_IF_ERROR(startup::discard_unfinished_restore({w.files, clock_, log_, w.metrics}, w.settings));
+  RETURN_IF_ERROR(datadir::discard_unfinished_restore({w.files, clock_, log_, w.metrics}, w.settings));
   w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }
@@ -355,7 +355,7 @@ absl::Status RunningServer::check_versions_of_peers() {
   // The takeover reports errors.
   if (backend::format_of(w.files, path).value_or(backend::FileFormat::unknown) != backend::FileFormat::bbolt)
     return absl::OkStatus();
-  const auto peers = startup::read_stored_peers({w.files, clock_, log_, w.metrics}, w.settings, path);
+  const auto peers = datadir::read_stored_peers({w.files, clock_, log_, w.metrics}, w.settings, path);
   if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
     return absl::OkStatus();
   absl::Status status;
@@ -430,14 +430,14 @@ absl::Status RunningServer::open_member() {
   opened.wait();
   RETURN_IF_ERROR(status);
   // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
-  startup::store_data_format(w.files, w.settings).IgnoreError();
-  startup::store_cluster_of_database(w.files, w.settings, w.member->info().cluster_id()).IgnoreError();
+  datadir::store_data_format(w.files, w.settings).IgnoreError();
+  datadir::store_cluster_of_database(w.files, w.settings, w.member->info().cluster_id()).IgnoreError();
   return status;
 }
 
 absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  RETURN_IF_ERROR(startup::check_same_cluster({w.files, clock_, log_, w.metrics}, w.settings));
+  RETURN_IF_ERROR(datadir::check_same_cluster({w.files, clock_, log_, w.metrics}, w.settings));
   absl::Status status = open_member();
   const bool is_etcd = backend::format_of(w.files, w.settings.backend_path()).value_or(backend::FileFormat::unknown) ==
                        backend::FileFormat::bbolt;
@@ -457,14 +457,14 @@ absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& i
 absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
   absl::Status unusable =
-      w.has_log ? open_or_repair_member(interrupted) : startup::prepare_data_directory(w.files, w.settings).status();
-  if (unusable.ok() ? w.has_log : !startup::needs_new_id(unusable)) return unusable;
+      w.has_log ? open_or_repair_member(interrupted) : datadir::prepare_data_directory(w.files, w.settings).status();
+  if (unusable.ok() ? w.has_log : !datadir::needs_new_id(unusable)) return unusable;
   w.auto_finder = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{
           w.bulk, w.peers->remote(), w.names, w.files, w.random, process_, log_,
           [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
       w.settings, unusable,
-      unusable.ok() ? startup::DataOwner() : startup::read_data_owner({w.files, clock_, log_, w.metrics}, w.settings));
+      unusable.ok() ? datadir::DataOwner() : datadir::read_data_owner({w.files, clock_, log_, w.metrics}, w.settings));
   note_repair();  // a member that has got this far waits before its next restart
   w.peers->serve_while_waiting(*w.auto_finder);
   w.probes.set_refuses_clients(true);  // a removed member may wait for ever
@@ -739,7 +739,7 @@ void RunningServer::wait_for_second_voter(uint64_t polls) {
       w.inspector.post_after(kAskInterval, [this, polls] { wait_for_second_voter(polls + 1); });
       return;
     }
-    startup::set_marker(w.files, w.settings, startup::Marker::restored_alone, false).IgnoreError();
+    datadir::set_marker(w.files, w.settings, datadir::Marker::restored_alone, false).IgnoreError();
     w.member->resume_lease_expiry();
     if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
     if (w.backup) w.backup->uploader().start();

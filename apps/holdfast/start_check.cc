@@ -21,6 +21,9 @@
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/data_check.h"
+#include "datadir/member_identity.h"
+#include "datadir/takeover.h"
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "net/system_name_resolver.h"
@@ -30,10 +33,7 @@
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
-#include "startup/data_check.h"
 #include "startup/database_fetcher.h"
-#include "startup/member_identity.h"
-#include "startup/takeover.h"
 
 namespace holdfast::app {
 
@@ -222,7 +222,7 @@ class StartCheck {
       const absl::Status status = text.ok() ? cluster::parse_members_file(*text).status() : text.status();
       if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
     }
-    const auto directory = startup::look_at_data_directory(files_, settings_);
+    const auto directory = datadir::look_at_data_directory(files_, settings_);
     if (backend::is_damage(directory.status())) return check_restart();  // the database is missing
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
@@ -245,11 +245,11 @@ class StartCheck {
     env::NullMetrics metrics;
     NullLogger quiet;
     return check_auto_start(cluster::MemberStatus::State::unusable,
-                            startup::read_data_owner({files_, clock_, quiet, metrics}, settings_));
+                            datadir::read_data_owner({files_, clock_, quiet, metrics}, settings_));
   }
 
   // Asks the wanted members once, as a start would.
-  std::string check_auto_start(cluster::MemberStatus::State state, const startup::DataOwner& owner) {
+  std::string check_auto_start(cluster::MemberStatus::State state, const datadir::DataOwner& owner) {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
     NullLogger quiet;
@@ -282,17 +282,17 @@ class StartCheck {
   std::string check_restart() {
     env::NullMetrics metrics;
     const auto data =
-        startup::read_data_directory({files_, clock_, report_, metrics}, settings_,
+        datadir::read_data_directory({files_, clock_, report_, metrics}, settings_,
                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
-    absl::Status unusable = startup::check_markers(files_, settings_);
+    absl::Status unusable = datadir::check_markers(files_, settings_);
     for (const absl::Status& status : {data->log, data->both})
-      if (settings_.is_auto() && startup::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
+      if (settings_.is_auto() && datadir::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
     if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
         settings_.is_auto() && own != data->members.end())
-      unusable.Update(startup::check_not_copied(settings_, &*own));
+      unusable.Update(datadir::check_not_copied(settings_, &*own));
     if (!unusable.ok() && !data->is_in_use && !settings_.force_new_cluster) {
-      if (settings_.is_auto() && startup::needs_new_id(unusable)) return check_replacement(unusable);
+      if (settings_.is_auto() && datadir::needs_new_id(unusable)) return check_replacement(unusable);
       report_.warning(message(unusable));
     }
     const auto has_others = [&] {
@@ -311,7 +311,7 @@ class StartCheck {
     if (data->is_in_use)
       report_.problem(fmt::format("{} is in use by another process; stop it first", settings_.data_dir));
     if (!data->can_start()) return "";
-    if (data->is_etcd) report_.expect(startup::check_room_for_takeover(files_, settings_, data->takeover_bytes));
+    if (data->is_etcd) report_.expect(datadir::check_room_for_takeover(files_, settings_, data->takeover_bytes));
     report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
     report_version(*data);
@@ -337,7 +337,7 @@ class StartCheck {
       if (!expect_access(check_writable(path), path)) return;
   }
 
-  void report_version(const startup::DataCheck& data) {
+  void report_version(const datadir::DataCheck& data) {
     if (!data.cluster_version) return;
     const std::string version = data.cluster_version->major_minor();
     const auto limit = membership::parse_version(settings_.max_cluster_version);

@@ -18,16 +18,16 @@
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/data_check.h"
+#include "datadir/data_format.h"
+#include "datadir/data_owner.h"
+#include "datadir/member_identity.h"
+#include "datadir/takeover.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
-#include "startup/data_check.h"
-#include "startup/data_format.h"
-#include "startup/data_owner.h"
 #include "startup/database_fetcher.h"
-#include "startup/member_identity.h"
-#include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 
@@ -53,7 +53,7 @@ auto when_unlocked(Console& console, Attempt attempt) {
 
 // Returns NotFound if the directory has no database at all.
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
-  const auto found = startup::look_for_databases(console.files, dir.paths());
+  const auto found = datadir::look_for_databases(console.files, dir.paths());
   if (!found.ok()) return found.status();
   if (found->backend.empty() == found->has_etcd_database) return found->has_etcd_database;
   if (found->has_etcd_database)
@@ -67,11 +67,11 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const Data
   if (!wal::exists(console.files, dir.paths().wal_path()).value_or(true))
     return failed_precondition(
         fmt::format("there is no log in {}; use --wal-dir if the log is elsewhere", dir.paths().wal_path()));
-  return startup::lock_log(console.wal_environment(), dir.paths());
+  return datadir::lock_log(console.wal_environment(), dir.paths());
 }
 
 absl::StatusOr<std::unique_ptr<backend::Engine>> open_backend(Console& console, const DataDir& dir) {
-  RETURN_IF_ERROR(startup::finish_conversion(console.wal_environment(), dir.paths()));
+  RETURN_IF_ERROR(datadir::finish_conversion(console.wal_environment(), dir.paths()));
   return backend::open_lmdb_engine({.path = dir.paths().backend_path()}, console.files, console.process, console.log);
 }
 
@@ -237,7 +237,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   return status;
 }
 
-// The steps of a takeover in reverse, so that Holdfast can start after each (startup/takeover.h).
+// The steps of a takeover in reverse, so that Holdfast can start after each (datadir/takeover.h).
 absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
   const std::string interim = dir.paths().interim_backend_path();
   const std::string kept = fmt::format("{}.kept-{:016x}", interim, applied.value);
@@ -277,7 +277,7 @@ absl::Status repack(backend::Engine& engine) {
 
 // The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
 absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
-  RETURN_IF_ERROR(startup::check_log_of_etcd(console.wal_environment(), dir.paths()));
+  RETURN_IF_ERROR(datadir::check_log_of_etcd(console.wal_environment(), dir.paths()));
   database.etcd_log.reset();
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   database.engine.reset();
@@ -291,7 +291,7 @@ absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, Locked
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path) {
   if (("/" + path).ends_with("/member/snap/db"))
     RETURN_IF_ERROR(
-        startup::check_data_format(console.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
+        datadir::check_data_format(console.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
   if (("/" + path).ends_with("/db") && !console.files.exists(path).value_or(true)) {
     const std::string early = path.substr(0, path.size() - 2) + "holdfast.lmdb";
     if (console.files.exists(early).value_or(false)) return backend::open_database_file(console.files, early);
@@ -318,7 +318,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
 absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options) {
   const auto target = parse_target_version(options);
   if (!target.ok()) return target.status();
-  RETURN_IF_ERROR(startup::check_same_cluster(console.wal_environment(), dir.paths()));
+  RETURN_IF_ERROR(datadir::check_same_cluster(console.wal_environment(), dir.paths()));
   const FileOwners owners(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
@@ -339,7 +339,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   if (status.ok() && changes && is_etcd) status = replace_etcd_database(console, dir, *database->engine);
   if (status.ok() && !is_etcd) status = convert_to_etcd(console, dir, *std::move(database), stored.at.index);
   if (!status.ok()) return status;
-  RETURN_IF_ERROR(startup::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it true
+  RETURN_IF_ERROR(datadir::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it true
   const char* changed = options.force ? "forcefully set storage version" : "updated storage version";
   fmt::print(stderr, "{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
              version.major_minor());
@@ -347,7 +347,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
 }
 
 absl::Status check(Console& console, const DataDir& dir) {
-  const auto found = startup::check_data_directory(console.wal_environment(), dir.paths(), backend_reader(console));
+  const auto found = datadir::check_data_directory(console.wal_environment(), dir.paths(), backend_reader(console));
   if (!found.ok()) return found.status();
   fmt::print("{} is a data directory of {}.\n", dir.path, found->is_etcd ? "etcd" : "Holdfast");
   if (absl::IsAborted(found->database)) return found->database;
@@ -374,7 +374,7 @@ absl::Status check(Console& console, const DataDir& dir) {
   if (!found->can_start())
     return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
   if (found->is_etcd)
-    RETURN_IF_ERROR(startup::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
+    RETURN_IF_ERROR(datadir::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
   fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");
   return absl::OkStatus();
 }

@@ -33,7 +33,7 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // holdfast.lmdb.kept-{consistent index}.
 //
 // The rename of the new file to `db` is the commit point. Before it, the directory belongs to Holdfast. After it, both
-// can start there; Holdfast would convert the directory again (startup/takeover.h).
+// can start there; Holdfast would convert the directory again (datadir/takeover.h).
 //
 // `target_version` ("3.6") is the storage version to write (UTL-08); empty: the stored one, which follows the
 // cluster's. The log needn't be checked for newer entries, because the snapshot contains them. In a directory of etcd,

@@ -12,12 +12,12 @@
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
 #include "recovery/new_cluster.h"
 #include "recovery/salvage.h"
-#include "startup/member_identity.h"
 
 namespace holdfast::utl {
 
@@ -115,7 +115,7 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
                                    other.paths.data_dir,
                                    recovery::committed_in(other.data).value - plan.committed.value));
   if (std::error_code ignored;
-      std::filesystem::exists(startup::marker_path(plan.best->paths, startup::Marker::retired), ignored))
+      std::filesystem::exists(datadir::marker_path(plan.best->paths, datadir::Marker::retired), ignored))
     doubts.push_back(
         fmt::format("the cluster has removed the member of {}, and went on without it", plan.best->paths.data_dir));
   for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
@@ -125,7 +125,7 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
 }
 
 void print_survivor(const recovery::Survivor& survivor) {
-  const startup::DataCheck& data = survivor.data;
+  const datadir::DataCheck& data = survivor.data;
   fmt::print("{}{}\n", survivor.paths.data_dir,
              data.identity.node_id ? fmt::format(" (member {:x})", data.identity.node_id.value) : "");
   if (const std::time_t time = last_write(survivor.paths))

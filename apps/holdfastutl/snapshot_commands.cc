@@ -18,6 +18,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "base/wire.h"
+#include "datadir/data_owner.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -26,7 +27,6 @@
 #include "net/system_name_resolver.h"
 #include "recovery/new_cluster.h"
 #include "startup/cluster_finder.h"
-#include "startup/data_owner.h"
 
 namespace holdfast::utl {
 
@@ -306,7 +306,7 @@ void undo_restore(env::FileSystem& files, const cluster::MemberConfig& config,
   for (const std::string& directory : {config.snap_dir(), config.wal_path()})
     for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
       if (name == "db" || name.starts_with("db.") || name == "db-lock" || name.starts_with("0000000000000") ||
-          name == "0.tmp" || startup::cluster_of_file(name))
+          name == "0.tmp" || datadir::cluster_of_file(name))
         files.remove(fmt::format("{}/{}", directory, name)).IgnoreError();
   for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }

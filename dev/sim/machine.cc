@@ -6,14 +6,14 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "datadir/bootstrap.h"
+#include "datadir/member_identity.h"
+#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
 #include "sim/simulated_backup.h"
 #include "sim/simulated_lmdb.h"
-#include "startup/bootstrap.h"
-#include "startup/member_identity.h"
-#include "startup/snapshot_import.h"
 
 namespace holdfast::sim {
 
@@ -261,7 +261,7 @@ void Machine::open() {
   if (config_.initial_cluster_state == cluster::ClusterState::existing && !server::Member::has_log(disk_, config_))
     return find_cluster();
   if (config_.is_auto() && !server::Member::has_log(disk_, config_))
-    return wait_for_cluster(startup::prepare_data_directory(disk_, config_).status());
+    return wait_for_cluster(datadir::prepare_data_directory(disk_, config_).status());
   open_member({});
 }
 
@@ -271,11 +271,11 @@ void Machine::fail_start(const absl::Status& status) {
 }
 
 void Machine::wait_for_cluster(absl::Status unusable) {
-  if (!unusable.ok() && (!config_.is_auto() || !startup::needs_new_id(unusable) || auto_finder_ != nullptr))
+  if (!unusable.ok() && (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr))
     fail_start(unusable);
   id_ = {};
-  startup::DataOwner owner;
-  if (!unusable.ok()) owner = startup::read_data_owner({disk_, clock_, world_.log, metrics_}, config_);
+  datadir::DataOwner owner;
+  if (!unusable.ok()) owner = datadir::read_data_owner({disk_, clock_, world_.log, metrics_}, config_);
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
       std::move(unusable), std::move(owner));

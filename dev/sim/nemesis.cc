@@ -8,9 +8,9 @@
 #include <vector>
 
 #include "backend/lmdb_engine.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "sim/simulated_lmdb.h"
-#include "startup/member_identity.h"
 
 namespace holdfast::sim {
 
@@ -206,7 +206,7 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
   const bool repairs = machine.expects_damage && (message.starts_with("the database is damaged") ||
                                                   (message.starts_with("failed to install the snapshot") &&
                                                    message.find("is cut off or damaged") != std::string_view::npos));
-  const bool retires = knobs_.config.is_auto() && message.starts_with(startup::kNeedsNewId);
+  const bool retires = knobs_.config.is_auto() && message.starts_with(datadir::kNeedsNewId);
   if (!repairs && !retires && !patient(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;

@@ -5,8 +5,8 @@
 
 #include "base/errors.h"
 #include "base/mutant.h"
-#include "startup/bootstrap.h"
-#include "startup/member_identity.h"
+#include "datadir/bootstrap.h"
+#include "datadir/member_identity.h"
 
 namespace holdfast::consensus {
 
@@ -22,7 +22,7 @@ void ElectionAfterLeaderExit::on_gone(MemberId id) {
 
 namespace {
 
-raft::Config raft_config(const cluster::MemberConfig& config, const startup::StoredLog& log, uint64_t seed) {
+raft::Config raft_config(const cluster::MemberConfig& config, const datadir::StoredLog& log, uint64_t seed) {
   raft::Config raft;
   raft.id = log.member;
   raft.election_tick = config.election_ticks;
@@ -84,13 +84,13 @@ absl::Status Consensus::open_raft() {
       cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.founders};
   const Index applied_before = state_.machine->consistent_index();
   if (config.force_new_cluster && log.reopened)
-    RETURN_IF_ERROR(startup::force_new_cluster(dependencies_.log, environment.log, conf_state, applied_before));
-  auto made = startup::make_raft_storage(dependencies_.log, conf_state, applied_before, config.backend_path());
+    RETURN_IF_ERROR(datadir::force_new_cluster(dependencies_.log, environment.log, conf_state, applied_before));
+  auto made = datadir::make_raft_storage(dependencies_.log, conf_state, applied_before, config.backend_path());
   if (!made.ok()) return made.status();
   storage_ = *std::move(made);
   RaftOwner::Options options = owner_options(config, raft_config(config, log, environment.random.next()));
   const absl::StatusOr<bool> lacks_entries =
-      startup::has_marker(environment.files, config, startup::Marker::lacks_entries);
+      datadir::has_marker(environment.files, config, datadir::Marker::lacks_entries);
   RETURN_IF_ERROR(lacks_entries.status());
   options.lacks_entries = *lacks_entries && !mutant("server.forgets_lost_entries");
   options.store_lacks_entries = [this](bool lacks) {
@@ -108,13 +108,13 @@ absl::Status Consensus::open_raft() {
 
 void Consensus::store_lacks_entries(bool lacks) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
-  const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::lacks_entries, lacks);
+  const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::lacks_entries, lacks);
   if (!status.ok())
     environment.log.error("failed to store whether this member lacks entries",
                           {{"lacks-entries", lacks}, {"error", message(status)}});
   else if (lacks && config.is_auto())
     environment.process.restart(
-        fmt::format("{}, because it lacks entries that it has acknowledged", startup::kNeedsNewId));
+        fmt::format("{}, because it lacks entries that it has acknowledged", datadir::kNeedsNewId));
 }
 
 void Consensus::open_apply() {

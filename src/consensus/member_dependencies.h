@@ -11,8 +11,8 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/snapshot.h"
 #include "consensus/wait_table.h"
+#include "datadir/bootstrap.h"
 #include "raft/raft_config.h"
-#include "startup/bootstrap.h"
 #include "wal/wal.h"
 
 namespace holdfast::consensus {
@@ -53,7 +53,7 @@ struct MemberDependencies {
   const cluster::Environment environment;
   const Executors executors;
   Peers& peers;
-  startup::StoredLog log;
+  datadir::StoredLog log;
 };
 
 // State that the components share. Each field is thread-safe as its own header describes.

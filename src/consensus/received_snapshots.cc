@@ -8,7 +8,7 @@
 #include "base/mark.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
-#include "startup/snapshot_import.h"
+#include "datadir/snapshot_import.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
@@ -60,7 +60,7 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
     if (!database.ok()) return database.status();
     uint64_t imported_bytes = 0;
     RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
-    RETURN_IF_ERROR(startup::check_room_for_import(files, received_path, imported_bytes));
+    RETURN_IF_ERROR(datadir::check_room_for_import(files, received_path, imported_bytes));
   }
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);

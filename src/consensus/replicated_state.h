@@ -24,9 +24,9 @@
 #include "consensus/member_dependencies.h"
 #include "consensus/member_info.h"
 #include "consensus/member_view.h"
+#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/version.h"
-#include "startup/snapshot_import.h"
 #include "watch/watch_feed.h"
 
 namespace holdfast::consensus {
@@ -67,7 +67,7 @@ class StorageVersion : public apply::StateObserver {
   static absl::Status check(backend::Backend& backend) {
     backend::ReadView stored = backend.view();
     const auto text = stored.get(backend::Bucket::meta, backend::kStorageVersionKey);
-    if (!text || startup::is_known_storage_version(*text)) return absl::OkStatus();
+    if (!text || datadir::is_known_storage_version(*text)) return absl::OkStatus();
     return make_status(absl::StatusCode::kFailedPrecondition, fmt::format("version \"{}\" is not supported", *text));
   }
 

@@ -16,9 +16,9 @@
 #include "consensus/log_writer.h"
 #include "consensus/raft_owner.h"
 #include "consensus/replicated_state.h"
+#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
-#include "startup/snapshot_import.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
@@ -317,7 +317,7 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   absl::Status imported = successor.status();
   if (successor.ok()) {
     job->successor = *std::move(successor);
-    imported = startup::import_received_snapshot(
+    imported = datadir::import_received_snapshot(
         parts_.files, job->path, job->snapshot, *job->successor,
         [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
   }

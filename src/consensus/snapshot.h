@@ -191,7 +191,7 @@ class SnapshotSender : public SnapshotSink {
 // applySnapshot; BKT-16, SNP-03, MET-05). The steps, each on its own executor:
 //  1. background: import the file {index:016x}.snap.db into a new backend beside the current one, durably.
 //  2. committer: put the new backend in the current one's place on disk. If there is a crash before that, the next
-//     start finds the old backend and the file, and repeats the installation (startup/snapshot_import.h).
+//     start finds the old backend and the file, and repeats the installation (datadir/snapshot_import.h).
 //  3. apply: switch the state machine to the new backend, then all readers.
 //  4. background: delete the file. The old backend is destroyed after its last reader has finished.
 class SnapshotInstaller {

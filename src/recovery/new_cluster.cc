@@ -2,10 +2,10 @@
 
 #include "base/errors.h"
 #include "base/wire.h"
+#include "datadir/data_owner.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 #include "membership/v2_store.h"
-#include "startup/data_owner.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::recovery {
@@ -50,7 +50,7 @@ absl::Status write_log(const wal::WalEnvironment& environment, const cluster::Me
   const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR((*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}));
-  RETURN_IF_ERROR(startup::store_cluster_of_database(environment.files, config, founding.self.cluster_id));
+  RETURN_IF_ERROR(datadir::store_cluster_of_database(environment.files, config, founding.self.cluster_id));
   return (*log)->close();
 }
 

@@ -9,9 +9,9 @@
 #include "api/raft_request.h"
 #include "api/request_text.h"
 #include "base/errors.h"
+#include "datadir/member_identity.h"
+#include "datadir/takeover.h"
 #include "fmt/format.h"
-#include "startup/member_identity.h"
-#include "startup/takeover.h"
 
 namespace holdfast::recovery {
 
@@ -24,25 +24,25 @@ struct Position {
 };
 
 // Returns 0 if the log doesn't have the entry.
-Term term_in(const startup::DataCheck& data, Index index) {
+Term term_in(const datadir::DataCheck& data, Index index) {
   if (!data.log.ok() || index < data.snapshot || index > data.last) return Term(0);
   return index == data.snapshot ? data.snapshot_term : data.entries[index.value - data.snapshot.value - 1].term;
 }
 
 // The databases of etcd 3.4 don't store the term.
-Position applied_position(const startup::DataCheck& data) {
+Position applied_position(const datadir::DataCheck& data) {
   const Term in_log = data.both.ok() ? term_in(data, data.applied) : Term(0);
   return {data.applied, data.applied_term == Term(0) ? in_log : data.applied_term};
 }
 
 // Returns whether the log is known to contain this committed entry.
-bool log_contains(const startup::DataCheck& data, Position committed) {
+bool log_contains(const datadir::DataCheck& data, Position committed) {
   return data.log.ok() && (committed.index <= committed_in(data) ||
                            (committed.term != Term(0) && term_in(data, committed.index) == committed.term));
 }
 
 // Returns the last entry of the log that any survivor knew to be committed.
-Index confirmed_in(const startup::DataCheck& log, const std::vector<Survivor>& survivors) {
+Index confirmed_in(const datadir::DataCheck& log, const std::vector<Survivor>& survivors) {
   Index confirmed = committed_in(log);
   const auto confirm = [&](Position committed) {
     if (log_contains(log, committed)) confirmed = std::max(confirmed, committed.index);
@@ -76,7 +76,7 @@ struct Candidate {
 std::vector<Candidate> candidates_among(const std::vector<Survivor>& survivors) {
   std::vector<Candidate> candidates;
   for (const Survivor& survivor : survivors) {
-    const startup::DataCheck& data = survivor.data;
+    const datadir::DataCheck& data = survivor.data;
     if (data.database.ok()) candidates.push_back({&survivor, nullptr, applied_position(data), data.applied});
     if (!data.log.ok()) continue;
     const Position last{data.last, term_in(data, data.last)};
@@ -197,18 +197,18 @@ std::vector<const Survivor*> find_majority(const std::map<MemberId, const Surviv
 
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend) {
-  auto data = startup::read_data_directory(environment, paths, open_backend);
+  auto data = datadir::read_data_directory(environment, paths, open_backend);
   if (!data.ok()) return data.status();
   if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
   for (const absl::Status& status : {data->database, data->log})
     if (absl::IsAborted(status) || absl::IsPermissionDenied(status)) return status;
   // The log alone would give a copy of the other cluster.
-  if (startup::is_foreign_log(data->database))
+  if (datadir::is_foreign_log(data->database))
     return invalid_argument(fmt::format(
         "the log in {} knows none of the members in {}. Check both directories; to use the database without "
         "a log, run `holdfastutl snapshot restore --skip-hash-check` on it",
         paths.wal_path(), paths.backend_path()));
-  const auto lacks_entries = startup::has_marker(environment.files, paths, startup::Marker::lacks_entries);
+  const auto lacks_entries = datadir::has_marker(environment.files, paths, datadir::Marker::lacks_entries);
   if (!lacks_entries.ok()) return lacks_entries.status();
   return Survivor{paths, *std::move(data), open_backend, *lacks_entries};
 }
@@ -229,7 +229,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   std::vector<Copy> copies;
   Revision compacted;  // up to here, a copy may lack records
   for (Survivor& survivor : survivors) {
-    const startup::DataCheck& data = survivor.data;
+    const datadir::DataCheck& data = survivor.data;
     if (!data.database.ok() || survivors.size() < 2) continue;
     // The reader of a damaged database lists what it drops, and must run only once more.
     if (survivor.damage != nullptr) continue;
@@ -289,7 +289,7 @@ Restart judge_restart(const std::vector<Survivor>& survivors) {
   return restart;
 }
 
-Index committed_in(const startup::DataCheck& data) { return std::clamp(data.state.commit, data.snapshot, data.last); }
+Index committed_in(const datadir::DataCheck& data) { return std::clamp(data.state.commit, data.snapshot, data.last); }
 
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   RETURN_IF_ERROR(check_one_cluster(survivors));

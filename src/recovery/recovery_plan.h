@@ -9,15 +9,15 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "datadir/data_check.h"
 #include "recovery/damaged_database.h"
-#include "startup/data_check.h"
 
 namespace holdfast::recovery {
 
 // The data directory of one member.
 struct Survivor {
   cluster::MemberConfig paths;  // only data_dir and wal_dir
-  startup::DataCheck data;
+  datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // it has that marker, so its member doesn't vote
   // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
@@ -78,6 +78,6 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 std::string describe(const raft::Entry& entry);
 
 // Returns the last entry of a readable log that its member knew to be committed.
-Index committed_in(const startup::DataCheck& data);
+Index committed_in(const datadir::DataCheck& data);
 
 }  // namespace holdfast::recovery

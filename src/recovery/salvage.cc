@@ -3,8 +3,8 @@
 #include <span>
 
 #include "base/errors.h"
+#include "datadir/snapshot_import.h"
 #include "recovery/offline_machine.h"
-#include "startup/snapshot_import.h"
 
 namespace holdfast::recovery {
 
@@ -14,7 +14,7 @@ absl::Status copy_database(env::FileSystem& files, const Survivor& survivor, bac
   if (!survivor.data.bbolt_file.empty()) {
     raft::SnapshotMetadata at;
     at.index = survivor.data.applied;
-    return startup::import_snapshot(files, survivor.data.bbolt_file, at, to, [] { return false; });
+    return datadir::import_snapshot(files, survivor.data.bbolt_file, at, to, [] { return false; });
   }
   const auto file = survivor.open_backend(survivor.data.backend_file);
   if (!file.ok()) return file.status();
@@ -60,7 +60,7 @@ absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Pro
   if (!engine.ok()) return engine.status();
   if (plan.database != nullptr) {
     RETURN_IF_ERROR(copy_database(environment.files, *plan.database, **engine));
-    if (startup::consistent_index_of(**engine) != plan.database->data.applied)
+    if (datadir::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
   }
   const auto machine =

@@ -5,5 +5,6 @@ holdfast_library(server
           mixed_cluster.cc prefix_quotas.cc publisher.cc purger.cc range_stream.cc response_header.cc space_monitor.cc
           stall_monitor.cc v3_server.cc v3_server_auth.cc v3_server_cluster.cc v3_server_leases.cc
           v3_server_maintenance.cc v3_server_reads.cc version_monitor.cc
-  DEPENDS base env limits raft lease auth membership wal backend mvcc watch api apply cluster startup consensus proto
+  DEPENDS base env limits raft lease auth membership wal backend mvcc watch api apply cluster datadir startup consensus
+          proto
   PACKAGES absl::flat_hash_map absl::flat_hash_set absl::strings OpenSSL::Crypto)

@@ -5,10 +5,10 @@
 
 #include "base/errors.h"
 #include "base/mark.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "mvcc/store.h"
-#include "startup/member_identity.h"
 
 namespace holdfast::server {
 
@@ -69,7 +69,7 @@ AutoMembership::AutoMembership(Parts parts)
       parts_(std::move(parts)),
       wanted_(parts_.config, parts_.environment.log),
       in_contact_(parts_.executor.now()),
-      is_wrongly_removed_(startup::has_marker(parts_.environment.files, parts_.config, startup::Marker::wrongly_removed)
+      is_wrongly_removed_(datadir::has_marker(parts_.environment.files, parts_.config, datadir::Marker::wrongly_removed)
                               .value_or(false)) {}
 
 void AutoMembership::describe(cluster::MemberStatus& status) const {
@@ -298,7 +298,7 @@ void AutoMembership::retire_unless_needed() {
 void AutoMembership::set_wrongly_removed(bool value) {
   if (stopped() || std::exchange(is_wrongly_removed_, value) == value) return;
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value] {
-    const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::wrongly_removed, value);
+    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::wrongly_removed, value);
     if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
   });
 }
@@ -316,10 +316,10 @@ void AutoMembership::retire() {
   if (stopped() || std::exchange(is_retiring_, true)) return;
   mark<"server.member_retires">();
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
-    const absl::Status status = startup::set_marker(environment.files, config, startup::Marker::retired, true);
+    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::retired, true);
     if (!status.ok())
       environment.process.die(fmt::format("the member has been removed, and can't store that: {}", message(status)));
-    environment.process.restart(fmt::format("{}, because the cluster has removed it", startup::kNeedsNewId));
+    environment.process.restart(fmt::format("{}, because the cluster has removed it", datadir::kNeedsNewId));
   });
 }
 

@@ -10,11 +10,11 @@
 #include "consensus/member_dependencies.h"
 #include "consensus/received_snapshots.h"
 #include "consensus/replicated_state.h"
+#include "datadir/bootstrap.h"
+#include "datadir/member_identity.h"
 #include "membership/v2_store.h"
 #include "server/member_jobs.h"
 #include "server/member_services.h"
-#include "startup/bootstrap.h"
-#include "startup/member_identity.h"
 #include "wal/wal.h"
 
 namespace holdfast::server {
@@ -22,7 +22,7 @@ namespace holdfast::server {
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
   Parts(const cluster::MemberConfig& c, const cluster::Environment& w, const Executors& e, Network n,
-        startup::StoredLog started)
+        datadir::StoredLog started)
       : network(n),
         dependencies{c, w, e, n.peers, std::move(started)},
         shared(dependencies),
@@ -51,13 +51,13 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
                                                      const cluster::Environment& environment,
                                                      const Executors& executors, const cluster::OpenEngine& open_engine,
                                                      Network network, std::optional<cluster::ClusterOrigin> origin) {
-  auto origins = startup::find_origins(config, environment, open_engine, std::move(origin));
+  auto origins = datadir::find_origins(config, environment, open_engine, std::move(origin));
   if (!origins.ok()) return origins.status();
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
   RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
   if (config.is_auto() && !config.force_new_cluster)
     RETURN_IF_ERROR(
-        startup::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
+        datadir::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
   RETURN_IF_ERROR(parts->consensus.open());
   parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
       consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,

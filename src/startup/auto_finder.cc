@@ -8,8 +8,8 @@
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
-#include "startup/member_identity.h"
 
 namespace holdfast::startup {
 
@@ -91,7 +91,7 @@ Prospect find_among_running(const cluster::MemberStatus& self,
           : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
 }
 
-Prospect find_in_own_cluster(const cluster::MemberStatus& self, const DataOwner& owner,
+Prospect find_in_own_cluster(const cluster::MemberStatus& self, const datadir::DataOwner& owner,
                              std::vector<const cluster::MemberStatus*> running) {
   // The member that knows most comes first.
   std::ranges::stable_sort(running, std::greater(), [](const cluster::MemberStatus* other) {
@@ -138,7 +138,8 @@ void ask_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster
              });
 }
 
-Prospect find_prospect(const cluster::MemberStatus& self, const DataOwner& owner, const NamedStatuses& others) {
+Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwner& owner,
+                       const NamedStatuses& others) {
   std::vector<const cluster::MemberStatus*> running;
   for (const auto& [name, other] : others)
     if (other.ok() && other->is_running()) running.push_back(&*other);
@@ -166,7 +167,8 @@ Prospect find_prospect(const cluster::MemberStatus& self, const DataOwner& owner
   return {.origin = std::move(origin), .is_first = true};
 }
 
-AutoFinder::AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, DataOwner owner)
+AutoFinder::AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable,
+                       datadir::DataOwner owner)
     : parts_(std::move(parts)),
       config_(config),
       unusable_(std::move(unusable)),
@@ -216,9 +218,9 @@ void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
 }
 
 absl::Status AutoFinder::prepare(MemberId refused) {
-  const absl::StatusOr<MemberId> id = next_id(parts_.files, parts_.random, config_, refused);
+  const absl::StatusOr<MemberId> id = datadir::next_id(parts_.files, parts_.random, config_, refused);
   RETURN_IF_ERROR(id.status());
-  const absl::StatusOr<std::string> folder = find_data_set_aside(parts_.files, config_);
+  const absl::StatusOr<std::string> folder = datadir::find_data_set_aside(parts_.files, config_);
   RETURN_IF_ERROR(folder.status());
   lost_data_ = !unusable_.ok()   ? fmt::format("this member's data can't be used: {}", message(unusable_))
                : folder->empty() ? ""
@@ -272,8 +274,8 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   for (const auto& [name, other] : others)
     if (other.ok() && other->leader) leader_seen_ = now;
   // A disk may fail for a moment, or be mounted late.
-  if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && check_markers(parts_.files, config_).ok())
-    parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", kNeedsNewId));
+  if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && datadir::check_markers(parts_.files, config_).ok())
+    parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", datadir::kNeedsNewId));
   const cluster::MemberStatus self = status();
   Prospect prospect = find_prospect(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
@@ -330,7 +332,7 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
   }
   if (!unusable_.ok()) {
     mark<"startup.data_set_aside">();
-    const absl::StatusOr<std::string> folder = set_data_aside(parts_.files, config_, origin.self);
+    const absl::StatusOr<std::string> folder = datadir::set_data_aside(parts_.files, config_, origin.self);
     if (!folder.ok())
       return done_(make_status(folder.status().code(),
                                fmt::format("the unusable data in {} can't be set aside; move it away: {}",

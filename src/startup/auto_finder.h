@@ -18,8 +18,8 @@
 #include "base/mutex.h"
 #include "cluster/member_status.h"
 #include "cluster/wanted_members.h"
+#include "datadir/data_owner.h"
 #include "startup/cluster_finder.h"
-#include "startup/data_owner.h"
 
 namespace holdfast::startup {
 
@@ -37,7 +37,7 @@ struct Prospect {
   std::string waits_for = {};
 };
 // `self` is the member's own status, and `owner` that of its unusable data. Pure.
-Prospect find_prospect(const cluster::MemberStatus& self, const DataOwner& owner, const NamedStatuses& others);
+Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwner& owner, const NamedStatuses& others);
 
 class AutoFinder {
  public:
@@ -53,7 +53,7 @@ class AutoFinder {
   };
   // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id(). Such data is only set
   // aside for a cluster that `owner` matches.
-  AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, DataOwner owner);
+  AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::DataOwner owner);
 
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
   // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
@@ -78,7 +78,7 @@ class AutoFinder {
   const Parts parts_;
   const cluster::MemberConfig& config_;
   const absl::Status unusable_;
-  const DataOwner owner_;
+  const datadir::DataOwner owner_;
   bool may_be_foreign_;  // it has data, and the last round hasn't shown whose
   cluster::WantedMembers wanted_;
   ClusterFinder::Done done_;

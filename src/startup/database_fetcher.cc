@@ -11,12 +11,12 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "base/text.h"
+#include "datadir/bootstrap.h"
+#include "datadir/data_check.h"
+#include "datadir/member_identity.h"
+#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
-#include "startup/bootstrap.h"
-#include "startup/data_check.h"
-#include "startup/member_identity.h"
-#include "startup/snapshot_import.h"
 #include "wal/replay.h"
 #include "wal/snap_file.h"
 
@@ -52,10 +52,10 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   RepairSources sources{.self = *self, .needed = std::max(from->index, Index(1))};
 
   std::vector<membership::MemberRecord> records =
-      read_stored_peers(environment, config, config.backend_path()).value_or(StoredPeers()).members;
+      datadir::read_stored_peers(environment, config, config.backend_path()).value_or(datadir::StoredPeers()).members;
   raft::ConfState conf_state = from->conf_state.value_or(raft::ConfState());
-  const auto snapshot =
-      with_snap_file(environment.files, environment.logger, config.snap_dir(), {conf_state, from->index, from->term});
+  const auto snapshot = datadir::with_snap_file(environment.files, environment.logger, config.snap_dir(),
+                                                {conf_state, from->index, from->term});
   if (snapshot.ok()) {
     conf_state = snapshot->metadata.conf_state;
     if (const auto cluster = membership::from_v2_store_json(snapshot->data.view(), self->cluster_id))
@@ -69,7 +69,7 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   }
   // A removal in the log may have been refused, or may not be committed. So a removed member is asked too, unless
   // nobody else is left.
-  std::set<MemberId> others = members_of(conf_state, *entries);
+  std::set<MemberId> others = datadir::members_of(conf_state, *entries);
   const bool knows_itself = others.erase(self->node_id) != 0;  // a member that has just joined doesn't
   if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
   // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another one's log.
@@ -97,7 +97,7 @@ void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Statu
     if (!found.ok()) {
       const absl::Status both = make_status(damage_.code(), fmt::format("{}. The log can't be used either: {}",
                                                                         message(damage_), message(found.status())));
-      return done_(needs_new_id(found.status()) ? make_needs_new_id(both) : both);
+      return done_(datadir::needs_new_id(found.status()) ? datadir::make_needs_new_id(both) : both);
     }
     sources_ = *std::move(found);
     if (sources_.urls.empty())
@@ -195,8 +195,8 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
     parts_.environment.files.remove(download_path()).IgnoreError();
   written_ = 0;
   if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos &&
-      !has_marker(parts_.environment.files, config_, Marker::wrongly_removed).value_or(false))
-    return done_(make_needs_new_id(
+      !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(false))
+    return done_(datadir::make_needs_new_id(
         make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= sources_.urls.size() || now >= next_warning_) {
     next_warning_ = now + kWarningInterval;
@@ -216,10 +216,10 @@ absl::Status DatabaseFetcher::place_download() {
   if (!database.ok()) return database.status();
   uint64_t imported_bytes = 0;
   RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
-  if (consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
+  if (datadir::consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
     return absl::DataLossError("its database doesn't fit its snapshot");
   RETURN_IF_ERROR(make_room(imported_bytes, true));
-  RETURN_IF_ERROR(check_room_for_import(files, download_path(), imported_bytes));
+  RETURN_IF_ERROR(datadir::check_room_for_import(files, download_path(), imported_bytes));
   backend::remove_imports(files, config_.backend_path());
   return env::rename_durably(files, download_path(),
                              config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index));
@@ -229,7 +229,7 @@ absl::Status DatabaseFetcher::place_download() {
 absl::Status DatabaseFetcher::replace_database() {
   const wal::WalEnvironment& environment = parts_.environment;
   const raft::SnapshotMetadata& at = snapshot_.metadata;
-  auto log = wal::Wal::open_newest(environment, wal_options(config_), config_.wal_path());
+  auto log = wal::Wal::open_newest(environment, datadir::wal_options(config_), config_.wal_path());
   if (!log.ok()) return log.status();
   if (at.index > log->from.index) {
     RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(snapshot_));

@@ -4,9 +4,9 @@
 #include <set>
 #include <vector>
 
+#include "datadir/bootstrap.h"
 #include "membership/cluster.h"
 #include "rpc.pb.h"
-#include "startup/bootstrap.h"
 #include "test/server/member_world.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
@@ -180,7 +180,7 @@ TEST_F(MemberPeers, AcknowledgesWhatIsOnTheDisk) {
     ASSERT_TRUE(world->run_until([&] { return acknowledged; }));
     world->crash();
     sim::SimProcess reader(world->scheduler, world->clock, sim::SimProcess::Options{.seed = seed});
-    const auto log = startup::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
+    const auto log = datadir::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
     ASSERT_TRUE(log.ok()) << log.status();
     EXPECT_EQ(log->contents.entries.back().index, Index(4)) << "seed " << seed;
   }
@@ -198,7 +198,7 @@ TEST_F(MemberPeers, RequestsVotesAfterPersistingItsOwn) {
     ASSERT_TRUE(world->run_until([&] { return asked > Term(0); }));
     world->crash();
     sim::SimProcess reader(world->scheduler, world->clock, sim::SimProcess::Options{.seed = seed});
-    const auto log = startup::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
+    const auto log = datadir::reopen_log({world->disk, world->clock, world->log, world->metrics}, world->config);
     ASSERT_TRUE(log.ok()) << log.status();
     EXPECT_GE(log->contents.hard_state.term, asked) << "seed " << seed;
   }

@@ -200,7 +200,7 @@ TEST(Recovery, ExactlyWhatTheReportSaysIsLostOf100Wrecks) {
 // A member whose database ends with a snapshot of term 1, followed by log entries of these terms.
 recovery::Survivor survivor_with(uint64_t snapshot, std::vector<uint64_t> terms, uint64_t commit = 0) {
   recovery::Survivor survivor;
-  startup::DataCheck& data = survivor.data;
+  datadir::DataCheck& data = survivor.data;
   data.identity.cluster_id = ClusterId(7);
   data.snapshot = data.applied = data.last = Index(snapshot);
   data.snapshot_term = data.applied_term = Term(1);

@@ -1,4 +1,3 @@
 holdfast_test(startup_test
-  SOURCES auto_finder_test.cc cluster_finder_test.cc data_directory_test.cc defragmentation_test.cc dns_cluster_test.cc
-          log_start_test.cc member_records_test.cc v3_discovery_test.cc
+  SOURCES auto_finder_test.cc cluster_finder_test.cc dns_cluster_test.cc v3_discovery_test.cc
   DEPENDS startup sim_disk sim_world)

@@ -2,9 +2,9 @@
 #include "startup/auto_finder.h"
 
 #include "base/random.h"
+#include "datadir/member_identity.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
-#include "startup/member_identity.h"
 #include "test/cluster/fake_remote.h"
 #include "test/manual_executor.h"
 #include "test/throwing_process.h"
@@ -22,7 +22,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     config.advertise_peer_urls = {"http://a:1"};
     config.initial_cluster = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}, {"c", {"http://c:1"}}};
   }
-  void start(absl::Status unusable = absl::OkStatus(), DataOwner owner = {}) {
+  void start(absl::Status unusable = absl::OkStatus(), datadir::DataOwner owner = {}) {
     origin.reset();
     finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable),
                    std::move(owner));
@@ -156,7 +156,7 @@ TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
 
   // The next time, only what Holdfast has created is deleted.
   create_file("/data/member/snap/db");
-  ASSERT_TRUE(set_data_aside(disk, config, MemberId(0x66)).ok());
+  ASSERT_TRUE(datadir::set_data_aside(disk, config, MemberId(0x66)).ok());
   EXPECT_EQ(disk.files_under("/data"),
             (std::vector<std::string>{"/data/next-member-id", "/data/set-aside-65/member/notes",
                                       "/data/set-aside-66/member/retired", "/data/set-aside-66/member/snap/db"}));
@@ -167,9 +167,9 @@ TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
 }
 
 TEST_F(AutoFinderTest, DataIsSetAsideOnlyForItsOwnCluster) {
-  const std::pair<DataOwner, std::string> foreign[] = {{{ClusterId(8), {MemberId(2)}}, "log"},
-                                                       {{ClusterId(7), {MemberId(5)}}, "database"},
-                                                       {{{}, {MemberId(5)}}, "database"}};
+  const std::pair<datadir::DataOwner, std::string> foreign[] = {{{ClusterId(8), {MemberId(2)}}, "log"},
+                                                                {{ClusterId(7), {MemberId(5)}}, "database"},
+                                                                {{{}, {MemberId(5)}}, "database"}};
   create_file("/data/member/snap/db");
   for (const auto& [owner, part] : foreign) {
     start(absl::DataLossError("damaged"), owner);

@@ -3,14 +3,14 @@
 #include <vector>
 
 #include "base/errors.h"
+#include "datadir/bootstrap.h"
 #include "gtest/gtest.h"
 #include "membership/cluster.h"
 #include "raft/raftpb.h"
 #include "sim/sim_disk.h"
-#include "startup/bootstrap.h"
 #include "test/wal/wal_fixture.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 namespace {
 
 struct LogStartTest : ::testing::Test {
@@ -248,4 +248,4 @@ TEST_F(LogStartTest, ForceNewClusterRequiresTheWholeLog) {
 }
 
 }  // namespace
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -11,7 +11,7 @@
 #include "cluster/member_status.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // The log and the database are compared separately, because they may be in different directories.
 struct DataOwner {
@@ -36,4 +36,4 @@ ClusterId cluster_of_file(std::string_view name);
 // Returns an error that needs_new_id() if that file names another cluster than the log does.
 absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

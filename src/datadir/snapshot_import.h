@@ -17,7 +17,7 @@
 #include "env/file_system.h"
 #include "raft/raftpb.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // Fills `successor` durably with the state in the bbolt file `path`, which belongs to `snapshot`. Members before 3.5
 // don't store the term, and may store an older index (BKT-03); both are then taken from `snapshot`. Returns Cancelled
@@ -56,4 +56,4 @@ bool is_known_storage_version(std::string_view text);
 absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
                                               const raft::SnapshotMetadata& snapshot);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

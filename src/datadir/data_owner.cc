@@ -1,14 +1,14 @@
-#include "startup/data_owner.h"
+#include "datadir/data_owner.h"
 
 #include <algorithm>
 
 #include "backend/database_file.h"
 #include "base/errors.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
-#include "startup/member_identity.h"
 #include "wal/replay.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -89,4 +89,4 @@ absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cl
                   config.wal_path(), of_log.value, cluster_path(config, of_database))));
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

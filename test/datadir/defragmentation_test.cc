@@ -2,9 +2,9 @@
 #include <gtest/gtest.h>
 
 #include "base/log.h"
-#include "startup/bootstrap.h"
+#include "datadir/bootstrap.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 namespace {
 
 // Only has a size, and counts its defragmentations.
@@ -35,4 +35,4 @@ TEST(DefragmentAtStart, OnlyIfItFreesEnough) {  // F-101 TLS-16
 }
 
 }  // namespace
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -13,7 +13,7 @@
 #include "membership/cluster.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // Each marker is an empty file in member/.
 enum class Marker : uint8_t {
@@ -56,4 +56,4 @@ absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster
 // Returns such a folder, or an empty text.
 absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

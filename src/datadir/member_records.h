@@ -12,7 +12,7 @@
 #include "backend/engine.h"
 #include "raft/raftpb.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // The message for the log if a function here has returned true.
 inline constexpr std::string_view kMembersCorrected =
@@ -31,4 +31,4 @@ absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapsh
 // were any. Earlier versions of Holdfast took over such records.
 absl::StatusOr<bool> correct_learners(backend::Engine& engine);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,4 +1,4 @@
-#include "startup/member_records.h"
+#include "datadir/member_records.h"
 
 #include <algorithm>
 #include <climits>
@@ -16,7 +16,7 @@
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 namespace {
 
 using backend::Bucket;
@@ -240,4 +240,4 @@ absl::StatusOr<bool> correct_learners(backend::Engine& engine) {
   return store(engine, *stored, members, stored->cluster.removed());
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

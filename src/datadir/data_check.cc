@@ -1,23 +1,23 @@
-#include "startup/data_check.h"
+#include "datadir/data_check.h"
 
 #include "apply/database_check.h"
 #include "backend/backend.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "datadir/data_format.h"
+#include "datadir/data_owner.h"
+#include "datadir/snapshot_import.h"
+#include "datadir/takeover.h"
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
-#include "startup/data_format.h"
-#include "startup/data_owner.h"
-#include "startup/snapshot_import.h"
-#include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/replay.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -241,4 +241,4 @@ absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environ
   return peers;
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,12 +1,12 @@
 // Tests the correction of member records as old releases of etcd leave them (VD-36).
-#include "startup/member_records.h"
+#include "datadir/member_records.h"
 
 #include "gtest/gtest.h"
 #include "membership/v2_store.h"
 #include "test/backend/bbolt_fixture.h"
 #include "test/membership/v2_put.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 namespace {
 
 using membership::MemberRecord;
@@ -127,4 +127,4 @@ TEST_F(MemberRecords, AreCorrectedByTheStoredConfiguration) {
 }
 
 }  // namespace
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -20,7 +20,7 @@
 #include "raft/raftpb.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 struct EtcdData {
   std::string source;  // what to import: the database, or a received snapshot that etcd hadn't moved there yet
@@ -58,4 +58,4 @@ absl::Status finish_conversion(const wal::WalEnvironment& environment, const clu
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& environment,
                                                     const cluster::MemberConfig& config);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

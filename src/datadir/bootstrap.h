@@ -27,14 +27,14 @@
 #include "raft/storage.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // Step 1: creates missing directories, and checks that they are writable and that the data can be used. `has_log` is
 // true if the member has run before.
 struct DataDirectory {
   bool has_log = false;
   std::string backend;             // path of Holdfast's database; empty if there is none
-  bool has_etcd_database = false;  // must be converted first, see startup/takeover.h
+  bool has_etcd_database = false;  // must be converted first, see datadir/takeover.h
 };
 absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
@@ -98,4 +98,4 @@ absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, 
 // owner.
 absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_bytes, Logger& log);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,18 +1,18 @@
-#include "startup/member_identity.h"
+#include "datadir/member_identity.h"
 
 #include <algorithm>
 
 #include "absl/strings/cord.h"
 #include "base/errors.h"
 #include "cluster/wanted_members.h"
+#include "datadir/data_format.h"
+#include "datadir/data_owner.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
-#include "startup/data_format.h"
-#include "startup/data_owner.h"
 #include "wal/record.h"
 #include "wal/replay.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -186,4 +186,4 @@ absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cl
   return found == names->end() ? "" : config.data_dir + "/" + *found;
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

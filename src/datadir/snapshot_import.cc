@@ -1,4 +1,4 @@
-#include "startup/snapshot_import.h"
+#include "datadir/snapshot_import.h"
 
 #include <algorithm>
 #include <utility>
@@ -11,13 +11,13 @@
 #include "base/mutant.h"
 #include "base/text.h"
 #include "base/wire.h"
+#include "datadir/member_records.h"
 #include "fmt/format.h"
 #include "membership/version.h"
 #include "mvcc/store.h"
-#include "startup/member_records.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -181,4 +181,4 @@ absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& lo
   return raft::Snapshot{.metadata = snapshot};
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,4 +1,4 @@
-#include "startup/takeover.h"
+#include "datadir/takeover.h"
 
 #include <algorithm>
 #include <utility>
@@ -9,18 +9,18 @@
 #include "backend/memory_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/data_check.h"
+#include "datadir/member_identity.h"
+#include "datadir/member_records.h"
+#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
-#include "startup/data_check.h"
-#include "startup/member_identity.h"
-#include "startup/member_records.h"
-#include "startup/snapshot_import.h"
 #include "wal/replay.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -321,4 +321,4 @@ absl::StatusOr<std::unique_ptr<env::File>> lock_log(const wal::WalEnvironment& e
   return file;
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

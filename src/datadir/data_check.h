@@ -9,12 +9,12 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "cluster/member_config.h"
+#include "datadir/bootstrap.h"
 #include "membership/version.h"
 #include "raft/raftpb.h"
-#include "startup/bootstrap.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 // Returns which databases a data directory contains, but doesn't look for the log. FailedPrecondition if it has two of
 // Holdfast.
@@ -78,4 +78,4 @@ struct StoredPeers {
 absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config, const std::string& path);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

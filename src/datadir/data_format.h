@@ -11,7 +11,7 @@
 #include "cluster/member_config.h"
 #include "env/file_system.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 inline constexpr int kDataFormat = 1;
 inline constexpr std::string_view kDataFormatPrefix = "format-";
@@ -20,4 +20,4 @@ inline constexpr std::string_view kDataFormatPrefix = "format-";
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
 absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,4 +1,4 @@
-#include "startup/bootstrap.h"
+#include "datadir/bootstrap.h"
 
 #include <algorithm>
 #include <set>
@@ -6,20 +6,20 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/data_check.h"
+#include "datadir/data_owner.h"
+#include "datadir/member_identity.h"
+#include "datadir/member_records.h"
+#include "datadir/snapshot_import.h"
+#include "datadir/takeover.h"
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "raft/raftpb.h"
-#include "startup/data_check.h"
-#include "startup/data_owner.h"
-#include "startup/member_identity.h"
-#include "startup/member_records.h"
-#include "startup/snapshot_import.h"
-#include "startup/takeover.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 namespace {
 
@@ -346,4 +346,4 @@ absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_byt
   return absl::OkStatus();
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -4,12 +4,12 @@
 
 #include "backend/backend.h"
 #include "base/wire.h"
+#include "datadir/data_check.h"
+#include "datadir/snapshot_import.h"
 #include "gmock/gmock.h"
 #include "membership/v2_store.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
-#include "startup/data_check.h"
-#include "startup/snapshot_import.h"
 #include "test/backend/bbolt_fixture.h"
 #include "test/backend/failing_engine.h"
 #include "test/backend/image_file.h"
@@ -18,7 +18,7 @@
 #include "test/wal/wal_fixture.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 namespace {
 
 using backend::Contents;
@@ -351,4 +351,4 @@ TEST(DataDirectory, LogWithMalformedMetadataIsRefused) {
 }
 
 }  // namespace
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir

@@ -1,10 +1,10 @@
-#include "startup/data_format.h"
+#include "datadir/data_format.h"
 
 #include "absl/strings/numbers.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
-namespace holdfast::startup {
+namespace holdfast::datadir {
 
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
   // Whoever uses the directory next reports it if it can't be read.
@@ -27,4 +27,4 @@ absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConf
   return files.sync_directory(config.member_dir());
 }
 
-}  // namespace holdfast::startup
+}  // namespace holdfast::datadir
