@@ -4,7 +4,7 @@ add_library(holdfast_main OBJECT
   web_console.cc)
 # Not `cold`: this object is linked first, so all libraries use its copies of shared inline functions.
 holdfast_use_profile(holdfast_main)
-set(libraries server backup s3 rpc gateway tracing proxy net http grpc peer os config cli console)
+set(libraries member backup s3 rpc gateway tracing proxy net http grpc peer os config cli console)
 list(TRANSFORM libraries PREPEND holdfast_)
 target_link_libraries(holdfast_main PUBLIC ${libraries})
 # Sanitizers have their own malloc.

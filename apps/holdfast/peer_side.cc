@@ -50,7 +50,7 @@ void PeerSide::serve_while_waiting(startup::AutoFinder& finder) {
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 
-absl::Status PeerSide::serve(server::Member& member) {
+absl::Status PeerSide::serve(member::Member& member) {
   const consensus::MemberInfo& info = member.info();
   transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls}, member);
   peer::add_lease_endpoints(endpoints_, member.leases());

@@ -11,6 +11,7 @@
 #include "config/config.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
+#include "member/member.h"
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "os/thread_executor.h"
@@ -18,7 +19,6 @@
 #include "peer/peer_endpoints.h"
 #include "peer/raft_transport.h"
 #include "peer/remote_calls.h"
-#include "server/member.h"
 
 namespace holdfast::app {
 
@@ -49,7 +49,7 @@ class PeerSide {
   // Answers for `finder` until serve() is called. It must outlive this object.
   void serve_while_waiting(startup::AutoFinder& finder);
   // Starts to accept requests of peers. Call it before Member::start().
-  absl::Status serve(server::Member& member);
+  absl::Status serve(member::Member& member);
   // Closes the ports and connections and blocks until that is done. Call it after the member has stopped.
   void stop();
 

@@ -30,6 +30,7 @@
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
 #include "grpc/protocol_choice.h"
+#include "member/member.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
 #include "monitor.pb.h"
@@ -43,7 +44,6 @@
 #include "rpc/grpc_services.h"
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
-#include "server/member.h"
 #include "startup/auto_finder.h"
 #include "startup/database_fetcher.h"
 #include "tracing/call_tracer.h"
@@ -187,7 +187,7 @@ struct RunningServer::Parts {
   std::vector<Port> client_ports;
   gateway::StartupProbes probes;
 
-  std::unique_ptr<server::Member> member;
+  std::unique_ptr<member::Member> member;
   std::unique_ptr<MemberBackup> backup;        // null without --backup-url
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
@@ -262,7 +262,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   parts_->probes.set_step("applying the log and waiting for a leader");
   parts_->member->start({.ready = [this, is_alone] { is_alone ? wait_for_second_voter(0) : on_ready(); },
                          .removed = [this] { on_removed(); }},
-                        is_alone ? server::Member::LeaseExpiry::suspended : server::Member::LeaseExpiry::running);
+                        is_alone ? member::Member::LeaseExpiry::suspended : member::Member::LeaseExpiry::running);
   if (parts_->backup && !is_alone) parts_->backup->uploader().start();
   return absl::OkStatus();
 }
@@ -280,7 +280,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   RETURN_IF_ERROR(datadir::check_data_format(w.files, w.settings));
-  w.has_log = server::Member::has_log(w.files, w.settings);
+  w.has_log = member::Member::has_log(w.files, w.settings);
   if (w.has_log && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
               {{"wal-dir", w.settings.wal_path()}});
@@ -312,7 +312,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
     Latch().wait_for(kAskInterval);
   }
   RETURN_IF_ERROR(datadir::discard_unfinished_restore({w.files, clock_, log_, w.metrics}, w.settings));
-  w.has_log = server::Member::has_log(w.files, w.settings);  // the other process may have written it
+  w.has_log = member::Member::has_log(w.files, w.settings);  // the other process may have written it
   return absl::OkStatus();
 }
 
@@ -413,7 +413,7 @@ absl::Status RunningServer::open_member() {
   std::vector<env::Executor*> passwords;
   for (const auto& worker : w.passwords) passwords.push_back(worker.get());
   w.apply.post([&, done = opened.opener()]() mutable {
-    auto member = server::Member::open(
+    auto member = member::Member::open(
         w.settings, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_},
         {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); },
          &w.inspector},

@@ -159,7 +159,7 @@ bool Administrator::may_remove(const membership::RaftCluster& cluster, MemberId 
 }
 
 void Administrator::remove(MemberId id) {
-  ask("remove", [id](server::Member& member, const consensus::CallContext& context, Answered answered) {
+  ask("remove", [id](member::Member& member, const consensus::CallContext& context, Answered answered) {
     member.cluster_services().membership.remove(
         context, id, [answered = std::move(answered)](auto members) mutable { answered(members.status()); });
   });
@@ -178,7 +178,7 @@ void Administrator::add_alias() {
   if (!machine.running()) return;
   const auto role =
       random_.chance(1, 2) ? server::MembershipChanges::Role::learner : server::MembershipChanges::Role::voter;
-  ask("add by mistake", [url = machine.alias_url(), role](server::Member& member, const consensus::CallContext& context,
+  ask("add by mistake", [url = machine.alias_url(), role](member::Member& member, const consensus::CallContext& context,
                                                           Answered answered) {
     member.cluster_services().membership.add(
         context, {url}, role, [answered = std::move(answered)](auto added) mutable { answered(added.status()); });
@@ -206,7 +206,7 @@ void Administrator::change(const membership::RaftCluster& cluster) {
       if (!learners.empty() && !knobs_.learners_stay)
         return ask(
             "promote",
-            [id = any_of(learners)](server::Member& member, const consensus::CallContext& context, Answered answered) {
+            [id = any_of(learners)](member::Member& member, const consensus::CallContext& context, Answered answered) {
               member.cluster_services().membership.promote(
                   context, id, "",
                   [answered = std::move(answered)](auto members) mutable { answered(members.status()); });
@@ -216,7 +216,7 @@ void Administrator::change(const membership::RaftCluster& cluster) {
     default:
       return ask(
           "move leadership",
-          [any](server::Member& member, const consensus::CallContext& context, Answered answered) {
+          [any](member::Member& member, const consensus::CallContext& context, Answered answered) {
             member.cluster_services().transfer.move(
                 context, any,
                 [answered = std::move(answered)](const absl::Status& status) mutable { answered(status); });
@@ -236,7 +236,7 @@ void Administrator::add(const membership::RaftCluster& cluster) {
   if (free.empty()) return;
   const bool learns = random_.chance(1, 2) || knobs_.learners_stay;
   const auto role = learns ? server::MembershipChanges::Role::learner : server::MembershipChanges::Role::voter;
-  ask("add", [url = free[random_.below(free.size())], role](server::Member& member,
+  ask("add", [url = free[random_.below(free.size())], role](member::Member& member,
                                                             const consensus::CallContext& context, Answered answered) {
     member.cluster_services().membership.add(
         context, {url}, role, [answered = std::move(answered)](auto added) mutable { answered(added.status()); });

@@ -70,7 +70,7 @@ class Administrator {
   const membership::MemberRecord* alias_in(const membership::RaftCluster& cluster) const;
   // Runs on the member's RPC executor and calls Answered there, at most once.
   using Answered = UniqueFunction<void(const absl::Status&)>;
-  using Request = UniqueFunction<void(server::Member&, const consensus::CallContext&, Answered)>;
+  using Request = UniqueFunction<void(member::Member&, const consensus::CallContext&, Answered)>;
   void ask(std::string_view what, Request request, uint64_t* acknowledged = nullptr);
   Machine* machine_of(MemberId id) const;
   Machine* machine_at(const std::vector<std::string>& urls) const;

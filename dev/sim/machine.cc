@@ -36,7 +36,7 @@ class Addresses : public env::NameResolver {
 };
 Addresses addresses;
 
-Index stored_index(server::Member& member) {
+Index stored_index(member::Member& member) {
   backend::ReadView view = member.backend()->view();
   return Index(backend::read_consistent_index(view).index);
 }
@@ -246,8 +246,8 @@ void Machine::start() {
   if (backup_store != nullptr) backup_lanes_ = {&executor("backup-log", false), &executor("backup-bulk", false)};
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
-  executors_ = std::make_unique<server::Member::Executors>(
-      server::Member::Executors{*raft_, log, *apply_, backend, *bulk_, *timers_, {&executor("reader", all), bulk_}});
+  executors_ = std::make_unique<member::Member::Executors>(
+      member::Member::Executors{*raft_, log, *apply_, backend, *bulk_, *timers_, {&executor("reader", all), bulk_}});
   apply_->post([this] { open(); });
 }
 
@@ -258,9 +258,9 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> Machine::open_engine(const std:
 }
 
 void Machine::open() {
-  if (config_.initial_cluster_state == cluster::ClusterState::existing && !server::Member::has_log(disk_, config_))
+  if (config_.initial_cluster_state == cluster::ClusterState::existing && !member::Member::has_log(disk_, config_))
     return find_cluster();
-  if (config_.is_auto() && !server::Member::has_log(disk_, config_))
+  if (config_.is_auto() && !member::Member::has_log(disk_, config_))
     return wait_for_cluster(datadir::prepare_data_directory(disk_, config_).status());
   open_member({});
 }
@@ -301,10 +301,10 @@ void Machine::find_cluster() {
 void Machine::open_member(std::optional<cluster::ClusterOrigin> origin) {
   const cluster::Environment world{clock_,    process_->random(), process_->secrets(), disk_,
                                    *process_, metrics_,           world_.log};
-  auto opened = server::Member::open(
+  auto opened = member::Member::open(
       config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },
       {*link_, calls_.get(), calls_.get()}, std::move(origin));
-  if (backend::is_damage(opened.status()) && server::Member::has_log(disk_, config_))
+  if (backend::is_damage(opened.status()) && member::Member::has_log(disk_, config_))
     return fetch_database(opened.status());
   if (!opened.ok()) return wait_for_cluster(opened.status());
   member_ = *std::move(opened);

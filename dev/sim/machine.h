@@ -1,4 +1,4 @@
-// Simulates a machine with a disk, a clock and at most one server process. The process runs a complete server::Member
+// Simulates a machine with a disk, a clock and at most one server process. The process runs a complete member::Member
 // with simulated network, disk and time. Its backend is the real LMDB engine (simulated_lmdb.h).
 //
 // A machine is a member of the cluster or a spare. Founders are members from the start. A spare join()s with the id
@@ -21,9 +21,9 @@
 #include "backend/lmdb_engine.h"
 #include "base/log.h"
 #include "env/metrics.h"
+#include "member/member.h"
 #include "membership/initial_cluster.h"
 #include "raft/invariants.h"
-#include "server/member.h"
 #include "sim/network.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
@@ -155,7 +155,7 @@ class Machine {
   bool was_told_of_removal() const { return told_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
   SimProcess* process() { return process_.get(); }
-  server::Member& member() { return *member_; }
+  member::Member& member() { return *member_; }
   env::Executor& rpc() { return *rpc_; }
   // Context of a call on rpc() by a client with root's certificate.
   api::CallContext root_context();
@@ -258,11 +258,11 @@ class Machine {
   SimExecutor* bulk_ = nullptr;
   SimExecutor* timers_ = nullptr;
   uint64_t database_reads_ = 0;  // before the current task
-  std::unique_ptr<server::Member::Executors> executors_;
+  std::unique_ptr<member::Member::Executors> executors_;
   std::unique_ptr<startup::ClusterFinder> finder_;
   std::unique_ptr<startup::AutoFinder> auto_finder_;
   std::unique_ptr<startup::DatabaseFetcher> fetcher_;
-  std::unique_ptr<server::Member> member_;
+  std::unique_ptr<member::Member> member_;
   std::unique_ptr<backup::Uploader> uploader_;
   std::array<SimExecutor*, 2> backup_lanes_ = {};
   std::shared_ptr<watch::WatchHub> watch_hub_;

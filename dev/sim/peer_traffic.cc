@@ -333,7 +333,7 @@ void SnapshotStream::answer(env::Instant leaves, UniqueFunction<void()> then) {
 
 void SnapshotStream::finish(raft::SnapshotStatus status) {
   give_up();
-  server::Member& member = from_.member();
+  member::Member& member = from_.member();
   if (status == raft::SnapshotStatus::failed) member.report_unreachable(to_member_);
   member.report_snapshot(to_member_, status);
 }

@@ -71,7 +71,7 @@ class Peers {
 };
 
 // PeerListener receives what other members send to this one, and reports on the connections to them (etcd
-// rafthttp.Raft). server::Member implements it; the transport calls it. Thread-safe.
+// rafthttp.Raft). member::Member implements it; the transport calls it. Thread-safe.
 class PeerListener {
  public:
   virtual ~PeerListener() = default;

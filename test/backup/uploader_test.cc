@@ -4,7 +4,7 @@
 #include "gmock/gmock.h"
 #include "rpc.pb.h"
 #include "sim/restoring_machine.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 
 namespace holdfast::backup {
 namespace {
@@ -81,7 +81,7 @@ class Uploading : public testing::Test {
     return result.ok() ? std::to_string(result->moment.revision.value) : result.status().ToString();
   }
 
-  server::MemberWorld w{1};
+  member::MemberWorld w{1};
   OddStore store;
   Uploader::Options options{.interval = 1s, .retention = 1min, .audit_rounds = 5};
   std::unique_ptr<Uploader> uploader;

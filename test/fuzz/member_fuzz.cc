@@ -8,11 +8,11 @@
 #include "fmt/format.h"
 #include "google/protobuf/text_format.h"
 #include "json/reader.h"
+#include "member/member.h"
 #include "raft_internal.pb.h"
 #include "rpc.pb.h"
 #include "rpc/grpc_services.h"
 #include "rpc/watch_service.h"
-#include "server/member.h"
 #include "sim/sim_disk.h"
 #include "test/fuzz/fuzz_call.h"
 #include "test/fuzz/fuzz_input.h"
@@ -73,7 +73,7 @@ class MemberRun {
       CHECK(disk_.open(path, env::OpenMode::create_or_open).ok());
       return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
     };
-    auto opened = server::Member::open(config, {clock_, random_, secrets_, disk_, process_, metrics_, log_},
+    auto opened = member::Member::open(config, {clock_, random_, secrets_, disk_, process_, metrics_, log_},
                                        {tasks_, tasks_, tasks_, tasks_, tasks_, tasks_}, open_engine, {peers_});
     CHECK(opened.ok(), "{}", opened.status().ToString());
     member_ = *std::move(opened);
@@ -182,7 +182,7 @@ class MemberRun {
   NullLogger log_;
   consensus::NoPeers peers_;
   rpc::AuditLog audit_{{tasks_, check_audit_lines, metrics_, log_}, {2}};
-  std::unique_ptr<server::Member> member_;
+  std::unique_ptr<member::Member> member_;
   std::optional<rpc::GrpcServices> services_;
   std::optional<rpc::WatchService> watch_;
   std::optional<grpc::GrpcServer> grpc_;

@@ -84,9 +84,9 @@ TEST_F(ZapLoggerTest, KeepsTheLastWholeLines) {
 TEST_F(ZapLoggerTest, JsonLine) {
   auto log = logger();
   log->info("ready to serve client requests", {{"id", MemberId{0xABCu}}, {"n", 3}, {"quote", "\"\n"}},
-            {"/src/holdfast/src/server/member.cc", 42});
+            {"/src/holdfast/src/member/member.cc", 42});
   log->flush();
-  EXPECT_EQ(lines_.get(), R"({"level":"info","ts":"2026-01-02T15:04:05.012345Z","caller":"server/member.cc:42",)"
+  EXPECT_EQ(lines_.get(), R"({"level":"info","ts":"2026-01-02T15:04:05.012345Z","caller":"member/member.cc:42",)"
                           R"("msg":"ready to serve client requests","id":"abc","n":3,"quote":"\"\n"})"
                           "\n");
 }

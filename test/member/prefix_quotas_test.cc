@@ -2,9 +2,9 @@
 #include "server/prefix_quotas.h"
 
 #include "rpc.pb.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 using namespace std::chrono_literals;
@@ -193,4 +193,4 @@ TEST_F(Prefixes, TakeTurnsByBytesAndWeight) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

@@ -6,10 +6,10 @@
 #include "raft_internal.pb.h"
 #include "test/backend/bbolt_fixture.h"
 #include "test/backend/failing_engine.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 #include "wal/snap_file.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 // A member whose disk and backend fail when the Failure says so.
@@ -305,4 +305,4 @@ TEST(MemberErrors, StopEndsBackups) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

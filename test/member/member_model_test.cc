@@ -7,10 +7,10 @@
 #include "rpc.pb.h"
 #include "test/apply/oracle_text.h"
 #include "test/apply/random_requests.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 #include "test/server/reply.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 namespace pb = etcdserverpb;
@@ -24,7 +24,7 @@ bool is_read(const Request& request) {
 template <class Response>
 auto as_text(std::function<void(std::string)> done, std::shared_ptr<std::string> request = nullptr) {
   return [done = std::move(done), request = std::move(request)](const auto& answer) {
-    absl::StatusOr<Response> response = parse_answer<Response>(answer);
+    absl::StatusOr<Response> response = server::parse_answer<Response>(answer);
     if (!response.ok()) return done(std::string(message(response.status())));
     const int64_t revision = response->header().revision();
     response->mutable_header()->Clear();
@@ -43,7 +43,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
   };
 
   void send(const Request& request, std::function<void(std::string)> done) {
-    V3Server& v3 = world_.member->v3();
+    server::V3Server& v3 = world_.member->v3();
     const auto bytes = [](const auto& message) { return std::make_shared<std::string>(message.SerializeAsString()); };
     world_.io->post([this, &v3, request, done, bytes] {
       const consensus::CallContext context = world_.context();
@@ -149,7 +149,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     world_.io->post([&] {
       world_.member->v3().hash_kv(world_.context(), limits::kOwnRequest, Revision(0),
                                   [&](const absl::StatusOr<std::string>& bytes) {
-                                    const auto answer = parse_answer<pb::HashKVResponse>(bytes);
+                                    const auto answer = server::parse_answer<pb::HashKVResponse>(bytes);
                                     ASSERT_TRUE(answer.ok()) << answer.status();
                                     EXPECT_EQ(answer->hash(), oracle_.store.hash(oracle_.revision()));
                                     done = true;
@@ -195,4 +195,4 @@ TEST_P(MemberModel, StopsAndCrashes) {
 INSTANTIATE_TEST_SUITE_P(Seeds, MemberModel, testing::Range<uint64_t>(1, 9));
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

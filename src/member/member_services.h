@@ -10,38 +10,38 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/replicated_state.h"
 #include "consensus/request_proposer.h"
+#include "member/member.h"
 #include "server/admission.h"
 #include "server/auth_precheck.h"
 #include "server/authenticator.h"
 #include "server/lease_requests.h"
-#include "server/member.h"
 #include "server/membership_changes.h"
 #include "server/mixed_cluster.h"
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 
 struct MemberServices {
   // All arguments must be open already.
   MemberServices(const Member::Network& network, const consensus::MemberDependencies& dependencies,
                  consensus::MemberShared& shared, consensus::ReplicatedState& state, consensus::Consensus& consensus);
 
-  NoLeaderLessor no_leader_lessor;
+  server::NoLeaderLessor no_leader_lessor;
   consensus::RequestProposer proposer;
   std::unique_ptr<consensus::Proposer> timed_proposer;  // null without MemberConfig::time_proposals
-  AuthPrecheck auth_precheck;
-  MixedClusterCheck mixed_cluster;
-  Admission client_proposer;  // for the requests of clients
+  server::AuthPrecheck auth_precheck;
+  server::MixedClusterCheck mixed_cluster;
+  server::Admission client_proposer;  // for the requests of clients
   auth::Passwords passwords;
-  Authenticator authenticator;
-  LongReads readers;
+  server::Authenticator authenticator;
+  server::LongReads readers;
   consensus::Leadership leadership;
-  LeaseRequests leases;
-  MembershipChanges membership;
-  LeaderTransfer transfer;
-  Downgrades downgrades;
-  V3Server v3;
+  server::LeaseRequests leases;
+  server::MembershipChanges membership;
+  server::LeaderTransfer transfer;
+  server::Downgrades downgrades;
+  server::V3Server v3;
 };
 
-}  // namespace holdfast::server
+}  // namespace holdfast::member

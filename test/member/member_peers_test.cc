@@ -7,11 +7,11 @@
 #include "datadir/bootstrap.h"
 #include "membership/cluster.h"
 #include "rpc.pb.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 using raft::Message;
@@ -431,4 +431,4 @@ TEST_F(MemberPeers, LongApplyDelaysNoHeartbeatAndNoSerializableRead) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

@@ -10,14 +10,14 @@
 #include "backend/memory_engine.h"
 #include "base/errors.h"
 #include "gtest/gtest.h"
-#include "server/member.h"
+#include "member/member.h"
 #include "sim/scheduler.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
 #include "test/server/v3_world.h"
 #include "test/support/recording_logger.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 
 struct MemberWorld {
   explicit MemberWorld(uint64_t seed) : scheduler(seed), disk(seed) {
@@ -119,7 +119,7 @@ struct MemberWorld {
   };
   std::function<void()> before_start;
   env::Duration commit_time{};  // virtual time that a backend commit takes
-  MapMetrics metrics;
+  server::MapMetrics metrics;
   RecordingLogger log{LogLevel::warn};
   consensus::NoPeers nobody;
   consensus::Peers* peers = &nobody;
@@ -145,4 +145,4 @@ struct MemberWorld {
   }
 };
 
-}  // namespace holdfast::server
+}  // namespace holdfast::member

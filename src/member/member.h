@@ -26,6 +26,7 @@
 #include "server/authenticator.h"
 #include "server/lease_requests.h"
 #include "server/membership_changes.h"
+#include "server/prefix_quotas.h"
 #include "server/v3_server.h"
 #include "server/version_monitor.h"
 #include "startup/cluster_finder.h"
@@ -35,9 +36,7 @@ namespace holdfast::consensus {
 struct BackupSource;  // consensus/backup_source.h
 }
 
-namespace holdfast::server {
-
-class PrefixQuotas;  // server/prefix_quotas.h
+namespace holdfast::member {
 
 class Member final : public consensus::PeerListener {
  public:
@@ -47,7 +46,7 @@ class Member final : public consensus::PeerListener {
     consensus::Peers& peers;
     cluster::RemoteCluster* remote = nullptr;  // null in a single-member cluster
     // Sends lease requests to the leader; null in a single-member cluster.
-    LeaderLessor* leader_lessor = nullptr;
+    server::LeaderLessor* leader_lessor = nullptr;
   };
 
   // Creates a new member or reopens an existing one. Call it on the apply executor. Nothing runs before start().
@@ -90,17 +89,17 @@ class Member final : public consensus::PeerListener {
   void stop(Task stopped);
 
   api::Services services();
-  V3Server& v3();
-  Authenticator& authenticator();
-  LongReads& readers();
-  LeaseRequests& leases();
+  server::V3Server& v3();
+  server::Authenticator& authenticator();
+  server::LongReads& readers();
+  server::LeaseRequests& leases();
   const apply::GuardedLessor& lessor() const;
   const auth::Permissions& permissions() const;
-  ClusterServices cluster_services();
+  server::ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
   cluster::MemberStatus status() const;                // thread-safe
   void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
-  const PrefixQuotas& prefix_quotas() const;
+  const server::PrefixQuotas& prefix_quotas() const;
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<watch::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe
@@ -133,4 +132,4 @@ class Member final : public consensus::PeerListener {
   std::unique_ptr<Parts> parts_;
 };
 
-}  // namespace holdfast::server
+}  // namespace holdfast::member

@@ -11,16 +11,16 @@
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/replicated_state.h"
+#include "member/member.h"
+#include "member/member_services.h"
 #include "server/auto_membership.h"
 #include "server/background_job.h"
 #include "server/corruption_monitor.h"
 #include "server/lease_jobs.h"
-#include "server/member.h"
-#include "server/member_services.h"
 #include "server/prefix_quotas.h"
 #include "server/revision_timeline.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 
 class MemberJobs {
  public:
@@ -39,18 +39,18 @@ class MemberJobs {
   cluster::MemberStatus status() const;
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
-  const PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
-  LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
+  const server::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
+  server::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);
 
   std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
-  RevisionTimeline timeline;
+  server::RevisionTimeline timeline;
 
  private:
   std::vector<consensus::LogNeed> log_needs() const;
-  AskMemberVersions ask_versions(env::Duration timeout);
+  server::AskMemberVersions ask_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
-  StepDown step_down_on(env::Executor& executor) const;
+  server::StepDown step_down_on(env::Executor& executor) const;
   void add_disk_monitors();
   template <class C>
   C& add(std::unique_ptr<C> job);
@@ -61,14 +61,14 @@ class MemberJobs {
   consensus::ReplicatedState& state_;
   consensus::Consensus& consensus_;
   MemberServices& services_;
-  std::vector<std::unique_ptr<BackgroundJob>> jobs_;
-  CorruptionMonitor& corruption_;
-  PrefixQuotas& prefix_quotas_;
-  LeaseExpirer* lease_expirer_ = nullptr;
-  AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
+  std::vector<std::unique_ptr<server::BackgroundJob>> jobs_;
+  server::CorruptionMonitor& corruption_;
+  server::PrefixQuotas& prefix_quotas_;
+  server::LeaseExpirer* lease_expirer_ = nullptr;
+  server::AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
   mutable Mutex mutex_;
   cluster::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace holdfast::server
+}  // namespace holdfast::member

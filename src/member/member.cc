@@ -1,4 +1,4 @@
-#include "server/member.h"
+#include "member/member.h"
 
 #include <utility>
 #include <vector>
@@ -12,12 +12,12 @@
 #include "consensus/replicated_state.h"
 #include "datadir/bootstrap.h"
 #include "datadir/member_identity.h"
+#include "member/member_jobs.h"
+#include "member/member_services.h"
 #include "membership/v2_store.h"
-#include "server/member_jobs.h"
-#include "server/member_services.h"
 #include "wal/wal.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 
 // The parts in the order of their construction. Each may use those above it.
 struct Member::Parts {
@@ -120,16 +120,16 @@ void Member::stop(Task stopped) {
   });
 }
 
-ClusterServices Member::cluster_services() {
+server::ClusterServices Member::cluster_services() {
   MemberServices& services = *parts_->services;
   return {services.membership, services.transfer, services.downgrades};
 }
 
 api::Services Member::services() { return parts_->services->v3.services(); }
-Authenticator& Member::authenticator() { return parts_->services->authenticator; }
-V3Server& Member::v3() { return parts_->services->v3; }
-LongReads& Member::readers() { return parts_->services->readers; }
-LeaseRequests& Member::leases() { return parts_->services->leases; }
+server::Authenticator& Member::authenticator() { return parts_->services->authenticator; }
+server::V3Server& Member::v3() { return parts_->services->v3; }
+server::LongReads& Member::readers() { return parts_->services->readers; }
+server::LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
 cluster::MemberStatus Member::status() const { return parts_->jobs->status(); }
@@ -161,7 +161,7 @@ consensus::BackupSource Member::backup_source() {
 }
 
 void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publish_load(load); }
-const PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
+const server::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
 
@@ -222,4 +222,4 @@ void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
 const raft::RawNode& Member::node() const { return parts_->consensus.raft->node(); }
 bool Member::has_missed_entries() const { return parts_->consensus.raft->has_missed_entries(); }
 
-}  // namespace holdfast::server
+}  // namespace holdfast::member

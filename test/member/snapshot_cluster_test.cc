@@ -10,14 +10,14 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "gtest/gtest.h"
+#include "member/member.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
-#include "server/member.h"
 #include "sim/scheduler.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -391,4 +391,4 @@ TEST(SnapshotCluster, StopAbortsOutgoingSnapshots) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

@@ -2,10 +2,10 @@
 #include "membership/cluster.h"
 #include "raft/raftpb.h"
 #include "rpc.pb.h"
-#include "test/server/member_world.h"
+#include "test/member/member_world.h"
 #include "test/server/reply.h"
 
-namespace holdfast::server {
+namespace holdfast::member {
 namespace {
 
 using std::chrono::milliseconds;
@@ -87,7 +87,7 @@ TEST_F(MemberRequests, RemovesFieldsThatOlderMembersCannotRead) {
   world_.boot();
   std::string bytes = "\x0a\x01k\x12\x01v";
   for (int i = 0; i < 1000; ++i) bytes += "\x08\x01\x7b\x7c";
-  Reply<etcdserverpb::PutResponse> reply;
+  server::Reply<etcdserverpb::PutResponse> reply;
   world_.member->v3().put(world_.context(), *api::parse_put(bytes), reply.done());
   ASSERT_TRUE(world_.run_until([&] { return reply.arrived(); }));
   EXPECT_TRUE(reply.get().ok()) << reply.get().status();
@@ -248,8 +248,8 @@ TEST_F(MemberRequests, RejectedMembershipChangeExtendsNoLease) {
   world_.run_for(seconds(15));
   EXPECT_EQ(world_.member->info().applied(), before + 2);
   std::optional<int64_t> left;
-  world_.member->leases().time_to_live(world_.context(), LeaseId(5), LeaseKeys::left_out, limits::kOwnRequest,
-                                       [&left](const absl::StatusOr<LeaseInfo>& info) { left = info->ttl; });
+  world_.member->leases().time_to_live(world_.context(), LeaseId(5), server::LeaseKeys::left_out, limits::kOwnRequest,
+                                       [&left](const absl::StatusOr<server::LeaseInfo>& info) { left = info->ttl; });
   EXPECT_TRUE(world_.run_until([&] { return left.has_value(); }));
   EXPECT_LE(*left, 5);
 }
@@ -294,4 +294,4 @@ TEST_F(MemberRequests, PutsThatCopyValuesWaitForTheirTurn) {
 }
 
 }  // namespace
-}  // namespace holdfast::server
+}  // namespace holdfast::member

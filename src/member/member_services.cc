@@ -1,0 +1,96 @@
+#include "member/member_services.h"
+
+#include "server/corruption_monitor.h"
+
+namespace holdfast::member {
+
+namespace {
+
+std::vector<env::Executor*> password_workers(const consensus::Executors& executors) {
+  return executors.passwords.empty() ? std::vector<env::Executor*>{&executors.bulk} : executors.passwords;
+}
+
+// AUT-21.
+int bcrypt_cost(const cluster::MemberConfig& config, Logger& log) {
+  if (config.bcrypt_cost >= auth::kMinBcryptCost && config.bcrypt_cost <= auth::kMaxBcryptCost)
+    return config.bcrypt_cost;
+  log.warn("use default bcrypt cost instead of the invalid given cost", {{"min-cost", auth::kMinBcryptCost},
+                                                                         {"max-cost", auth::kMaxBcryptCost},
+                                                                         {"default-cost", auth::kDefaultBcryptCost},
+                                                                         {"given-cost", config.bcrypt_cost}});
+  return auth::kDefaultBcryptCost;
+}
+
+}  // namespace
+
+MemberServices::MemberServices(const Member::Network& network, const consensus::MemberDependencies& dependencies,
+                               consensus::MemberShared& shared, consensus::ReplicatedState& state,
+                               consensus::Consensus& consensus)
+    : proposer(*consensus.raft, *consensus.reads, shared.waits, shared.ids, shared.raft_state,
+               dependencies.environment.clock, shared.request_metrics,
+               consensus::RequestProposer::Options{
+                   dependencies.config.max_request_bytes, dependencies.config.request_timeout(),
+                   dependencies.config.priority_requests, dependencies.config.thresholds.apply_gap_entries,
+                   dependencies.config.auditor}),
+      timed_proposer(consensus.proposal_timer
+                         ? std::make_unique<consensus::TimedProposer>(proposer, *consensus.proposal_timer)
+                         : nullptr),
+      auth_precheck(state.auth, state.machine->alarms()),
+      mixed_cluster(
+          {shared.view, state.machine->releases(), state.machine->alarms(), state.machine->leases(), state.auth}),
+      client_proposer(
+          {timed_proposer ? *timed_proposer : proposer, proposer, shared.view, auth_precheck, mixed_cluster}),
+      passwords(password_workers(dependencies.executors), dependencies.environment.secrets,
+                bcrypt_cost(dependencies.config, dependencies.environment.log),
+                {dependencies.config.limits.login_memory, dependencies.config.limits.hashed_password_cost}),
+      authenticator({proposer, proposer, shared.view, state.auth, passwords, *state.tokens,
+                     *password_workers(dependencies.executors).front(), dependencies.environment.metrics,
+                     dependencies.environment.log}),
+      readers(dependencies.executors.readers, dependencies.config.thresholds),
+      leadership(shared.raft_state, proposer, dependencies.environment.log, dependencies.log.member,
+                 dependencies.config.heartbeat_interval),
+      leases(server::LeaseRequests::Parts{state.machine->leases(), shared.view, leadership, *consensus.applied,
+                                          proposer, state.auth,
+                                          network.leader_lessor != nullptr ? *network.leader_lessor : no_leader_lessor,
+                                          &readers},
+             server::LeaseRequests::Options{dependencies.config.fast_lease_keep_alive,
+                                            dependencies.config.request_timeout(),
+                                            dependencies.config.election_timeout()}),
+      membership(server::MembershipChanges::Parts{proposer, proposer, shared.view, state.auth, *consensus.raft,
+                                                  *consensus.applied, network.peers, network.remote,
+                                                  dependencies.environment.clock, dependencies.environment.metrics,
+                                                  dependencies.environment.log},
+                 server::MembershipChanges::Options{dependencies.config.strict_reconfig_check,
+                                                    dependencies.config.request_timeout(),
+                                                    dependencies.config.election_timeout()}),
+      transfer(server::LeaderTransfer::Parts{*consensus.raft, shared.view, state.auth, network.peers, network.remote,
+                                             dependencies.environment.log, dependencies.config.auditor},
+               server::LeaderTransfer::Options{dependencies.config.heartbeat_interval,
+                                               dependencies.config.election_timeout(),
+                                               dependencies.config.request_timeout()}),
+      downgrades(server::Downgrades::Parts{proposer, proposer, shared.view, state.auth, dependencies.environment.log}),
+      v3(server::V3Server::Parts{client_proposer,
+                                 proposer,
+                                 shared.view,
+                                 shared.operations,
+                                 state.auth,
+                                 passwords,
+                                 shared.ids,
+                                 readers,
+                                 leases,
+                                 {membership, transfer, downgrades},
+                                 authenticator,
+                                 dependencies.environment.clock,
+                                 dependencies.environment.metrics,
+                                 dependencies.environment.log,
+                                 dependencies.config.auditor},
+         server::V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
+                                   dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
+                                   dependencies.config.thresholds, dependencies.config.limits}) {
+  consensus.apply->on_no_space([this, &dependencies](Task answer) {
+    server::raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
+                        [answer = std::move(answer)](const absl::Status&) mutable { answer(); });
+  });
+}
+
+}  // namespace holdfast::member
