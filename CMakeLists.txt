@@ -28,8 +28,8 @@ include(holdfast)
 
 # Dependency order: a library may depend only on those listed before it.
 set(HOLDFAST_LIBRARIES base env limits json raft lease auth membership wal backend mvcc watch api apply client recipes
-                       cluster datadir startup recovery consensus server backup member net http grpc s3 os client_grpc
-                       rpc gateway tracing proxy peer config cli)
+                       cluster datadir recovery consensus server startup jobs backup member net http grpc s3 os
+                       client_grpc rpc gateway tracing proxy peer config cli)
 
 # The parts of the client library.
 set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc net http grpc os proto)

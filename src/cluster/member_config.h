@@ -94,7 +94,7 @@ struct MemberConfig {
   limits::Limits limits;
   limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::answer_memory
   api::Auditor* auditor = nullptr;                // must outlive the member; null: none
-  env::Duration space_check_interval{};           // of server::SpaceMonitor; 0: never
+  env::Duration space_check_interval{};           // of jobs::SpaceMonitor; 0: never
   bool maintains_database = false;                // scrub, defragment and repair it without being asked
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_small_batch_bytes = 0;  // see backend::BackendOptions

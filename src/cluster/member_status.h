@@ -62,8 +62,8 @@ struct MemberStatus {
   bool is_downgrading = false;
   uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
   bool lacks_entries = false;                         // see consensus::GuardedNode
-  bool has_slow_disk = false;                         // see server::StallMonitor
-  bool has_full_disk = false;                         // or nearly full; see server::SpaceMonitor
+  bool has_slow_disk = false;                         // see jobs::StallMonitor
+  bool has_full_disk = false;                         // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;                        // in its database, not repaired yet
   bool is_stopping = false;
   MemberLoad load = {};

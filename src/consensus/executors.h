@@ -20,9 +20,9 @@ struct Executors {
   std::vector<env::Executor*> readers = {};
   // For bcrypt (auth::Passwords). Empty: `bulk`.
   std::vector<env::Executor*> passwords = {};
-  // CPU time that the thread of `apply` has used. Empty: unknown, and server::StallMonitor doesn't run.
+  // CPU time that the thread of `apply` has used. Empty: unknown, and jobs::StallMonitor doesn't run.
   std::function<env::Duration()> apply_cpu_time = {};
-  // For server::PrefixQuotas, which an operator waits for. Null: `bulk`.
+  // For jobs::PrefixQuotas, which an operator waits for. Null: `bulk`.
   env::Executor* rules = nullptr;
 };
 

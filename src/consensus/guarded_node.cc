@@ -16,7 +16,7 @@ constexpr size_t kDelayedChangesMax = 64;
 
 // No cluster reaches this term or index, and counting on from it can't overflow.
 constexpr uint64_t kCounterMax = uint64_t{1} << 62;
-// In election timeouts. A leader tries to hand leadership over after two (server::StallMonitor).
+// In election timeouts. A leader tries to hand leadership over after two (jobs::StallMonitor).
 constexpr int kUnsavedTimeoutsMax = 3;
 constexpr int kTicksBetweenErrors = 50;
 constexpr std::string_view kEntriesLost =

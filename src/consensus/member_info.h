@@ -65,8 +65,8 @@ class MemberInfo {
   virtual int64_t db_size_in_use() const = 0;       // bytes
   virtual bool disk_full() const = 0;               // see backend::Backend
   virtual bool waits_for_space() const = 0;         // see backend::Backend
-  virtual bool has_slow_disk() const = 0;           // recently; see server::StallMonitor
-  virtual bool has_low_disk() const = 0;            // full or nearly; see server::SpaceMonitor
+  virtual bool has_slow_disk() const = 0;           // recently; see jobs::StallMonitor
+  virtual bool has_low_disk() const = 0;            // full or nearly; see jobs::SpaceMonitor
   virtual std::string storage_version() const = 0;  // "3.7.0"; empty if unknown
   // raft.Status as JSON, for /debug/vars (HTTP-09). "null" before raft runs.
   virtual std::string raft_status_json() const = 0;

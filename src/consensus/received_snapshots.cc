@@ -22,7 +22,7 @@ void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
     file = *std::move(opened);
   }
   constexpr uint64_t kCheckBytes = 1 << 20;
-  constexpr uint64_t kReserves = 3;  // more than server::SpaceMonitor wants
+  constexpr uint64_t kReserves = 3;  // more than jobs::SpaceMonitor wants
   if (!piece.empty() && (size == 0 || size / kCheckBytes != (size + piece.size()) / kCheckBytes)) {
     const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
     if (space.ok() &&

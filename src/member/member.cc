@@ -161,7 +161,7 @@ consensus::BackupSource Member::backup_source() {
 }
 
 void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publish_load(load); }
-const server::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
+const jobs::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
 

@@ -21,14 +21,14 @@
 #include "consensus/request_proposer.h"
 #include "env/executor.h"
 #include "env/file_system.h"
+#include "jobs/prefix_quotas.h"
+#include "jobs/version_monitor.h"
 #include "raft/raftpb.h"
 #include "raft/raw_node.h"
 #include "server/authenticator.h"
 #include "server/lease_requests.h"
 #include "server/membership_changes.h"
-#include "server/prefix_quotas.h"
 #include "server/v3_server.h"
-#include "server/version_monitor.h"
 #include "startup/cluster_finder.h"
 #include "watch/watch_feed.h"
 
@@ -99,7 +99,7 @@ class Member final : public consensus::PeerListener {
   const consensus::MemberInfo& info() const;
   cluster::MemberStatus status() const;                // thread-safe
   void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
-  const server::PrefixQuotas& prefix_quotas() const;
+  const jobs::PrefixQuotas& prefix_quotas() const;
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<watch::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe

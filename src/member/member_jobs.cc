@@ -7,17 +7,17 @@
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
 #include "consensus/raft_owner.h"
+#include "jobs/auto_compactor.h"
+#include "jobs/database_repair.h"
+#include "jobs/leader_preference.h"
+#include "jobs/periodic_job.h"
+#include "jobs/publisher.h"
+#include "jobs/purger.h"
+#include "jobs/space_monitor.h"
+#include "jobs/stall_monitor.h"
+#include "jobs/version_monitor.h"
 #include "membership/cluster.h"
-#include "server/auto_compactor.h"
-#include "server/database_repair.h"
-#include "server/leader_preference.h"
 #include "server/leader_transfer.h"
-#include "server/periodic_job.h"
-#include "server/publisher.h"
-#include "server/purger.h"
-#include "server/space_monitor.h"
-#include "server/stall_monitor.h"
-#include "server/version_monitor.h"
 #include "startup/database_fetcher.h"
 
 namespace holdfast::member {
@@ -26,11 +26,11 @@ namespace holdfast::member {
 // (OPS-09). It starts the election as soon as the member has applied what its log says about the members; raft doesn't
 // allow it earlier. etcd skips one election timeout less a tick, and then waits for the timeout's random part, half a
 // second on average. This class skips the longest possible timeout.
-class SingleVoterElection : public server::AfterReplayJob {
+class SingleVoterElection : public jobs::AfterReplayJob {
  public:
   // Must be started after the raft owner.
   SingleVoterElection(consensus::RaftOwner& raft, const consensus::MemberInfo& member, int election_ticks)
-      : server::AfterReplayJob(raft.executor(), member), raft_(raft), election_ticks_(election_ticks) {}
+      : jobs::AfterReplayJob(raft.executor(), member), raft_(raft), election_ticks_(election_ticks) {}
 
   void stop() override {}
 
@@ -46,7 +46,7 @@ class SingleVoterElection : public server::AfterReplayJob {
 // TickAdvance shortens the first election timeout of a member that starts in a larger cluster (etcd adjustTicks;
 // OPS-09, --initial-election-tick-advance). Once two other members are connected, it skips all but two election ticks.
 // That leaves an existing leader enough time to send a heartbeat. It gives up after five seconds.
-class TickAdvance : public server::PeriodicJob {
+class TickAdvance : public jobs::PeriodicJob {
  public:
   struct Parts {
     consensus::RaftOwner& raft;
@@ -55,7 +55,7 @@ class TickAdvance : public server::PeriodicJob {
     Logger& log;
   };
   TickAdvance(Parts parts, int election_ticks)
-      : server::PeriodicJob(parts.raft.executor(), std::chrono::milliseconds(50), FirstRun::at_start),
+      : jobs::PeriodicJob(parts.raft.executor(), std::chrono::milliseconds(50), FirstRun::at_start),
         parts_(parts),
         election_ticks_(election_ticks) {}
 
@@ -88,9 +88,9 @@ namespace {
 
 // Checks the cluster version after a leader's first commit, and calls `removed` when this member has been removed from
 // the cluster.
-class FirstCommit : public server::BackgroundJob, public consensus::ApplyListener {
+class FirstCommit : public jobs::BackgroundJob, public consensus::ApplyListener {
  public:
-  FirstCommit(server::VersionMonitor& versions, Task removed) : versions_(versions), removed_(std::move(removed)) {}
+  FirstCommit(jobs::VersionMonitor& versions, Task removed) : versions_(versions), removed_(std::move(removed)) {}
 
   void start() override {}
   void stop() override {}
@@ -102,7 +102,7 @@ class FirstCommit : public server::BackgroundJob, public consensus::ApplyListene
   }
 
  private:
-  server::VersionMonitor& versions_;
+  jobs::VersionMonitor& versions_;
   Task removed_;
 };
 
@@ -124,17 +124,17 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       state_(state),
       consensus_(consensus),
       services_(services),
-      corruption_(add(std::make_unique<server::CorruptionMonitor>(
-          server::CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations,
-                                           services.proposer, services.proposer, network.remote,
-                                           dependencies.environment.log},
+      corruption_(add(std::make_unique<jobs::CorruptionMonitor>(
+          jobs::CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations,
+                                         services.proposer, services.proposer, network.remote,
+                                         dependencies.environment.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))),
-      prefix_quotas_(add(std::make_unique<server::PrefixQuotas>(server::PrefixQuotas::Parts{
+      prefix_quotas_(add(std::make_unique<jobs::PrefixQuotas>(jobs::PrefixQuotas::Parts{
           dependencies.executors.rules != nullptr ? *dependencies.executors.rules : dependencies.executors.bulk,
           dependencies.config, shared.view, *consensus.raft, shared.waits, services.auth_precheck,
           dependencies.environment.log}))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
-  auto_membership_ = &add(std::make_unique<server::AutoMembership>(server::AutoMembership::Parts{
+  auto_membership_ = &add(std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{
       dependencies.executors.timers, dependencies.executors.bulk, dependencies.config, dependencies.environment,
       shared.view, [this] { return status(); }, *remote_, services.proposer, services.proposer, *consensus_.raft,
       services.transfer, leadership_request()}));
@@ -194,10 +194,10 @@ void MemberJobs::on_removed_by_peers() {
   if (auto_membership_ != nullptr) auto_membership_->on_removed_by_peers();
 }
 
-server::AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
-  return server::ask_member_versions(shared_.view,
-                                     {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout},
-                                     dependencies_.config.max_cluster_version);
+jobs::AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
+  return jobs::ask_member_versions(shared_.view,
+                                   {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout},
+                                   dependencies_.config.max_cluster_version);
 }
 
 void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
@@ -208,11 +208,11 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 
 void MemberJobs::listen(Member::Events events) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
-  auto& versions = add(std::make_unique<server::VersionMonitor>(
-      server::VersionMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                    ask_versions(config.request_timeout()), environment.log},
+  auto& versions = add(std::make_unique<jobs::VersionMonitor>(
+      jobs::VersionMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                                  ask_versions(config.request_timeout()), environment.log},
       config.request_timeout()));
-  auto& leases = add(std::make_unique<server::LeaseExpirer>(
+  auto& leases = add(std::make_unique<jobs::LeaseExpirer>(
       executors.apply, state_.machine->leases(), state_.auth, services_.leadership, services_.proposer, environment.log,
       environment.metrics, config.election_timeout(), config.thresholds));
   lease_expirer_ = &leases;
@@ -220,21 +220,20 @@ void MemberJobs::listen(Member::Events events) {
   consensus_.raft->add_listener(leases);
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
   if (config.leader_priority != cluster::kDefaultLeaderPriority && remote_ != nullptr)
-    add(std::make_unique<server::LeaderPreference>(
-        server::LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_,
-                                        step_down_on(executors.timers), leadership_request(), environment.log},
-        server::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval,
-                                          config.election_timeout()}));
+    add(std::make_unique<jobs::LeaderPreference>(
+        jobs::LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_,
+                                      step_down_on(executors.timers), leadership_request(), environment.log},
+        jobs::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
-  consensus_.apply->add_listener(add(std::make_unique<server::Publisher>(
-      server::Publisher::Parts{executors.timers, services_.proposer, shared_.view, environment.log},
-      server::Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
+  consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
+      jobs::Publisher::Parts{executors.timers, services_.proposer, shared_.view, environment.log},
+      jobs::Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
       config.request_timeout(), std::move(events.ready))));
-  add(std::make_unique<server::DowngradeMonitor>(
-      server::DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                      ask_versions(config.request_timeout()), environment.log},
+  add(std::make_unique<jobs::DowngradeMonitor>(
+      jobs::DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
+                                    ask_versions(config.request_timeout()), environment.log},
       config.downgrade_check_time, config.request_timeout()));
-  add(std::make_unique<server::ReleaseMonitor>(server::ReleaseMonitor::Parts{
+  add(std::make_unique<jobs::ReleaseMonitor>(jobs::ReleaseMonitor::Parts{
       executors.timers, services_.proposer, shared_.view, state_.machine->releases(), environment.log}));
   if (state_.machine->cluster()->members().size() <= 1) {
     consensus_.apply->add_listener(
@@ -243,16 +242,16 @@ void MemberJobs::listen(Member::Events events) {
     add(std::make_unique<TickAdvance>(TickAdvance::Parts{*consensus_.raft, shared_.view, peers, environment.log},
                                       config.election_ticks));
   }
-  add(std::make_unique<server::AutoCompactor>(
-      server::AutoCompactor::Parts{executors.timers, services_.proposer,
-                                   [this] { return shared_.view.store()->current_revision(); },
-                                   [this] { return shared_.raft_state.is_leader(); }, environment.log},
+  add(std::make_unique<jobs::AutoCompactor>(
+      jobs::AutoCompactor::Parts{executors.timers, services_.proposer,
+                                 [this] { return shared_.view.store()->current_revision(); },
+                                 [this] { return shared_.raft_state.is_leader(); }, environment.log},
       config.auto_compaction));
   add_disk_monitors();
-  add(std::make_unique<server::LeaseCheckpointer>(server::LeaseCheckpointer::Parts{
+  add(std::make_unique<jobs::LeaseCheckpointer>(jobs::LeaseCheckpointer::Parts{
       executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, environment.log}));
-  add(std::make_unique<server::PeriodicTask>(
-      executors.timers, std::chrono::seconds(1), server::PeriodicJob::FirstRun::at_start,
+  add(std::make_unique<jobs::PeriodicTask>(
+      executors.timers, std::chrono::seconds(1), jobs::PeriodicJob::FirstRun::at_start,
       [this, committed = Index(UINT64_MAX)]() mutable {
         state_.tokens->remove_expired();
         const consensus::MemberView& view = shared_.view;
@@ -260,11 +259,11 @@ void MemberJobs::listen(Member::Events events) {
         const Revision revision = keeps_up ? view.store()->current_revision() : Revision(0);
         timeline.add(dependencies_.environment.clock.unix_nanoseconds(), revision);
       }));
-  add(std::make_unique<server::Purger>(
+  add(std::make_unique<jobs::Purger>(
       executors.bulk, environment.files, environment.process, environment.log,
-      server::Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
-                              static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
-                              [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); }}));
+      jobs::Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
+                            static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
+                            [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); }}));
 }
 
 void MemberJobs::add_disk_monitors() {
@@ -275,30 +274,30 @@ void MemberJobs::add_disk_monitors() {
     survey.ask_members(view.cluster()->members_except(view.member_id()), std::move(done));
   };
   if (config.space_check_interval > env::Duration::zero())
-    add(std::make_unique<server::SpaceMonitor>(
-        server::SpaceMonitor::Parts{executors.timers, services_.proposer, view, step_down_on(executors.timers),
-                                    environment.files, environment.process, get_statuses,
-                                    [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
-                                    environment.metrics, environment.log},
-        server::SpaceMonitor::Options{config.space_check_interval,
-                                      config.quota_backend_bytes,
-                                      config.quota_like_etcd,
-                                      {config.snap_dir(), config.wal_path()}}));
+    add(std::make_unique<jobs::SpaceMonitor>(
+        jobs::SpaceMonitor::Parts{executors.timers, services_.proposer, view, step_down_on(executors.timers),
+                                  environment.files, environment.process, get_statuses,
+                                  [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
+                                  environment.metrics, environment.log},
+        jobs::SpaceMonitor::Options{config.space_check_interval,
+                                    config.quota_backend_bytes,
+                                    config.quota_like_etcd,
+                                    {config.snap_dir(), config.wal_path()}}));
   if (config.maintains_database)
-    add(std::make_unique<server::DatabaseRepair>(
-        server::DatabaseRepair::Parts{executors.timers, executors.bulk, view, remote_, step_down_on(executors.timers),
-                                      environment.metrics, environment.log},
+    add(std::make_unique<jobs::DatabaseRepair>(
+        jobs::DatabaseRepair::Parts{executors.timers, executors.bulk, view, remote_, step_down_on(executors.timers),
+                                    environment.metrics, environment.log},
         startup::advice_without_peers(config)));
   if (executors.apply_cpu_time)
-    add(std::make_unique<server::StallMonitor>(
-        server::StallMonitor::Parts{executors.raft,
-                                    view,
-                                    executors.apply_cpu_time,
-                                    step_down_on(executors.raft),
-                                    [&view](bool slow) { view.set_slow_disk(slow); },
-                                    environment.log,
-                                    {&executors.log, &executors.backend}},
-        server::StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
+    add(std::make_unique<jobs::StallMonitor>(
+        jobs::StallMonitor::Parts{executors.raft,
+                                  view,
+                                  executors.apply_cpu_time,
+                                  step_down_on(executors.raft),
+                                  [&view](bool slow) { view.set_slow_disk(slow); },
+                                  environment.log,
+                                  {&executors.log, &executors.backend}},
+        jobs::StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
 }
 
 std::vector<consensus::LogNeed> MemberJobs::log_needs() const {

@@ -11,14 +11,14 @@
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
 #include "consensus/replicated_state.h"
+#include "jobs/auto_membership.h"
+#include "jobs/background_job.h"
+#include "jobs/corruption_monitor.h"
+#include "jobs/lease_jobs.h"
+#include "jobs/prefix_quotas.h"
+#include "jobs/revision_timeline.h"
 #include "member/member.h"
 #include "member/member_services.h"
-#include "server/auto_membership.h"
-#include "server/background_job.h"
-#include "server/corruption_monitor.h"
-#include "server/lease_jobs.h"
-#include "server/prefix_quotas.h"
-#include "server/revision_timeline.h"
 
 namespace holdfast::member {
 
@@ -39,16 +39,16 @@ class MemberJobs {
   cluster::MemberStatus status() const;
   void announce_stop() { is_stopping_ = true; }
   void on_removed_by_peers();
-  const server::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
-  server::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
+  const jobs::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
+  jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);
 
   std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
-  server::RevisionTimeline timeline;
+  jobs::RevisionTimeline timeline;
 
  private:
   std::vector<consensus::LogNeed> log_needs() const;
-  server::AskMemberVersions ask_versions(env::Duration timeout);
+  jobs::AskMemberVersions ask_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
   server::StepDown step_down_on(env::Executor& executor) const;
   void add_disk_monitors();
@@ -61,11 +61,11 @@ class MemberJobs {
   consensus::ReplicatedState& state_;
   consensus::Consensus& consensus_;
   MemberServices& services_;
-  std::vector<std::unique_ptr<server::BackgroundJob>> jobs_;
-  server::CorruptionMonitor& corruption_;
-  server::PrefixQuotas& prefix_quotas_;
-  server::LeaseExpirer* lease_expirer_ = nullptr;
-  server::AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
+  std::vector<std::unique_ptr<jobs::BackgroundJob>> jobs_;
+  jobs::CorruptionMonitor& corruption_;
+  jobs::PrefixQuotas& prefix_quotas_;
+  jobs::LeaseExpirer* lease_expirer_ = nullptr;
+  jobs::AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
   mutable Mutex mutex_;
   cluster::MemberLoad load_ ABSL_GUARDED_BY(mutex_);

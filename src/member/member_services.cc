@@ -1,6 +1,6 @@
 #include "member/member_services.h"
 
-#include "server/corruption_monitor.h"
+#include "jobs/corruption_monitor.h"
 
 namespace holdfast::member {
 
@@ -88,8 +88,8 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                                    dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
                                    dependencies.config.thresholds, dependencies.config.limits}) {
   consensus.apply->on_no_space([this, &dependencies](Task answer) {
-    server::raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
-                        [answer = std::move(answer)](const absl::Status&) mutable { answer(); });
+    jobs::raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
+                      [answer = std::move(answer)](const absl::Status&) mutable { answer(); });
   });
 }
 

@@ -10,6 +10,7 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/replicated_state.h"
 #include "consensus/request_proposer.h"
+#include "jobs/version_monitor.h"
 #include "member/member.h"
 #include "server/admission.h"
 #include "server/auth_precheck.h"
@@ -18,7 +19,6 @@
 #include "server/membership_changes.h"
 #include "server/mixed_cluster.h"
 #include "server/v3_server.h"
-#include "server/version_monitor.h"
 
 namespace holdfast::member {
 

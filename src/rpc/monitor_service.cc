@@ -81,13 +81,12 @@ absl::StatusOr<holdfastpb::DecodeResponse> answer_decode(const holdfastpb::Decod
   return response;
 }
 
-void describe_rules(const server::PrefixQuotas::State& quotas, env::Instant now,
-                    holdfastpb::InspectResponse& response) {
+void describe_rules(const jobs::PrefixQuotas::State& quotas, env::Instant now, holdfastpb::InspectResponse& response) {
   constexpr int kRulesMax = 50;
   response.set_rules_digest(quotas.rules->digest());
   response.set_rules_error(quotas.file_error);
   for (const limits::PrefixRule& rule : quotas.rules->all()) {
-    const server::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
+    const jobs::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
     const bool refuses = state.warned_at && now - *state.warned_at < std::chrono::minutes(2);
     if ((!refuses && !rule.is_nearly_full(state.bytes)) || response.full_rules_size() == kRulesMax) continue;
     holdfastpb::InspectResponse::Rule& to = *response.add_full_rules();

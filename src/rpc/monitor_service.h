@@ -16,12 +16,12 @@
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/metrics.h"
+#include "jobs/prefix_quotas.h"
 #include "rpc/cluster_history.h"
 #include "rpc/rpc.h"
 #include "rpc/traffic.h"
 #include "rpc/watch_service.h"
 #include "server/long_reads.h"
-#include "server/prefix_quotas.h"
 #include "server/shared_runs.h"
 
 namespace holdfastpb {
@@ -52,7 +52,7 @@ class MonitorService {
     std::function<Revision(int64_t unix_nanoseconds)> revision_at;
     std::function<std::string()> backup_history;
     server::LongReads& readers;
-    const server::PrefixQuotas& quotas;
+    const jobs::PrefixQuotas& quotas;
     ClusterHistory& history;                       // on `first_thread`
     std::function<std::string()> console_metrics;  // see OverviewResponse
   };

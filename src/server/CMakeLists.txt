@@ -1,8 +1,7 @@
 holdfast_library(server
-  SOURCES admission.cc auth_precheck.cc authenticator.cc auto_compactor.cc auto_membership.cc corruption_monitor.cc
-          costly_writes.cc database_repair.cc downgrades.cc leader_preference.cc leader_transfer.cc lease_jobs.cc
-          lease_requests.cc long_reads.cc membership_changes.cc mixed_cluster.cc prefix_quotas.cc publisher.cc purger.cc
-          range_stream.cc response_header.cc space_monitor.cc stall_monitor.cc v3_server.cc v3_server_auth.cc
-          v3_server_cluster.cc v3_server_leases.cc v3_server_maintenance.cc v3_server_reads.cc version_monitor.cc
+  SOURCES admission.cc auth_precheck.cc authenticator.cc costly_writes.cc downgrades.cc leader_transfer.cc
+          lease_requests.cc long_reads.cc membership_changes.cc mixed_cluster.cc range_stream.cc response_header.cc
+          v3_server.cc v3_server_auth.cc v3_server_cluster.cc v3_server_leases.cc v3_server_maintenance.cc
+          v3_server_reads.cc
   DEPENDS base env limits raft lease auth membership wal backend mvcc watch api apply cluster datadir consensus proto
   PACKAGES absl::flat_hash_map absl::flat_hash_set absl::strings OpenSSL::Crypto)

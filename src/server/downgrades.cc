@@ -10,16 +10,12 @@ namespace holdfast::server {
 
 using membership::Version;
 
-namespace {
-
-std::string set_request(bool enabled, const std::string& target) {
+std::string downgrade_request(bool enabled, const std::string& target) {
   membershippb::DowngradeInfoSetRequest request;
   request.set_enabled(enabled);
   request.set_ver(target);
   return apply::serialize_small(request);
 }
-
-}  // namespace
 
 absl::StatusOr<std::string> Downgrades::cluster_version() const {
   const auto cluster = parts_.member.cluster();
@@ -61,7 +57,7 @@ void Downgrades::enable(const consensus::CallContext& context, const std::string
       parts_.log.warn("reject downgrade request", {{"error", message(version.status())}});
       return done(version.status());
     }
-    parts_.proposer.propose(context, api::Command::downgrade_info_set, set_request(true, version->to_string()),
+    parts_.proposer.propose(context, api::Command::downgrade_info_set, downgrade_request(true, version->to_string()),
                             [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
                               if (result->status.ok()) return done(cluster_version());
                               parts_.log.warn("reject downgrade request", {{"error", message(result->status)}});
@@ -82,48 +78,9 @@ void Downgrades::cancel(const consensus::CallContext& context, Done done) {
     if (!read.ok()) return finish(read);
     if (!parts_.member.cluster()->downgrade().enabled) return finish(error(EtcdError::no_inflight_downgrade));
     parts_.proposer.propose(
-        context, api::Command::downgrade_info_set, set_request(false, ""),
+        context, api::Command::downgrade_info_set, downgrade_request(false, ""),
         [finish = std::move(finish)](std::unique_ptr<apply::Result> result) mutable { finish(result->status); });
   });
-}
-
-// --- DowngradeMonitor ---
-
-bool all_run(const cluster::MemberVersions& versions, const Version& target) {
-  return std::all_of(versions.begin(), versions.end(), [&](const auto& entry) {
-    const auto version = entry.second ? membership::parse_version(entry.second->server) : std::nullopt;
-    return version && version->without_patch() == target.without_patch();
-  });
-}
-
-DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout)
-    : PeriodicJob(parts.executor, interval, FirstRun::after_interval),
-      parts_(std::move(parts)),
-      request_timeout_(request_timeout) {}
-
-void DowngradeMonitor::run() {
-  const auto cluster = parts_.member.cluster();
-  if (busy_ || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
-  const auto target = membership::parse_version(cluster->downgrade().target_version);
-  if (!target) return;
-  busy_ = true;
-  parts_.ask([this, target = *target](const cluster::MemberVersions& versions) {
-    busy_ = false;
-    if (stopped() || !all_run(versions, target)) return;
-    parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});
-    end();
-  });
-}
-
-void DowngradeMonitor::end() {
-  busy_ = true;
-  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
-                          api::Command::downgrade_info_set, set_request(false, ""),
-                          [this](std::unique_ptr<apply::Result> result) {
-                            busy_ = false;
-                            if (!result->status.ok())
-                              parts_.log.warn("failed to cancel downgrade", {{"error", message(result->status)}});
-                          });
 }
 
 }  // namespace holdfast::server

@@ -11,8 +11,7 @@
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
-#include "server/periodic_job.h"
-#include "server/version_monitor.h"
+#include "membership/cluster.h"
 
 namespace holdfast::server {
 
@@ -42,30 +41,7 @@ class Downgrades {
   const Parts parts_;
 };
 
-// Ends a downgrade once all members run the target version. Checks this every `interval` while this member is the
-// leader.
-class DowngradeMonitor : public PeriodicJob {
- public:
-  struct Parts {
-    env::Executor& executor;
-    consensus::Proposer& proposer;
-    const consensus::MemberInfo& member;
-    AskMemberVersions ask;
-    Logger& log;
-  };
-  // `interval`: --downgrade-check-time; 0: off.
-  DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout);
-
- private:
-  void run() override;
-  void end();
-
-  const Parts parts_;
-  const env::Duration request_timeout_;
-  bool busy_ = false;
-};
-
-// Returns whether every member runs `target`. Ignores patch versions.
-bool all_run(const cluster::MemberVersions& versions, const membership::Version& target);
+// Returns the serialized request of api::Command::downgrade_info_set.
+std::string downgrade_request(bool enabled, const std::string& target);
 
 }  // namespace holdfast::server

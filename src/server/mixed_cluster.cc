@@ -136,22 +136,4 @@ absl::Status MixedClusterCheck::refusal(std::string_view what) const {
       member ? fmt::format("member {:x}", member.value) : "a member", parts_.releases.oldest().to_string(), what));
 }
 
-void ReleaseMonitor::run() {
-  const api::Release oldest = parts_.releases.oldest();
-  if (std::exchange(logged_, oldest) != oldest) {
-    parts_.log.info("applying entries by the rules of the oldest member", {{"version", oldest.to_string()}});
-    if (!api::is_safe_in_mixed_clusters(oldest))
-      parts_.log.warn("a member runs a release of etcd that applies some entries differently from later ones",
-                      {{"version", oldest.to_string()}, {"safe-since", api::safe_releases()}});
-  }
-  if (busy_ || oldest == api::kOwnRelease) return;
-  const api::Release present = parts_.releases.oldest_present(*parts_.member.cluster()).value_or(oldest);
-  if (present <= oldest) return;
-  busy_ = true;
-  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, present](const absl::Status& status) {
-    busy_ = false;
-    if (status.ok() && !stopped()) parts_.releases.raise(*parts_.member.cluster(), present);
-  });
-}
-
 }  // namespace holdfast::server

@@ -1,8 +1,6 @@
 // MixedClusterCheck rejects requests that the etcd releases in the cluster would apply differently, before they are
 // proposed (api/etcd_rules.h, docs/decisions/0091). Where an old release lacks a check, this class makes it, so the
 // client gets the newest release's response. It covers every release that the cluster version allows. Thread-safe.
-//
-// ReleaseMonitor lets apply follow newer rules once the oldest member has been upgraded or has left.
 #pragma once
 
 #include <string_view>
@@ -12,7 +10,6 @@
 #include "base/log.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
-#include "server/periodic_job.h"
 
 namespace holdfast::server {
 
@@ -45,26 +42,6 @@ class MixedClusterCheck {
   absl::Status refusal(std::string_view what) const;
 
   const Parts parts_;
-};
-
-class ReleaseMonitor final : public PeriodicJob {
- public:
-  struct Parts {
-    env::Executor& executor;
-    consensus::LinearizableReader& reader;
-    const consensus::MemberInfo& member;
-    apply::PeerReleases& releases;
-    Logger& log;
-  };
-  explicit ReleaseMonitor(Parts parts)
-      : PeriodicJob(parts.executor, std::chrono::seconds(1), FirstRun::at_start), parts_(parts) {}
-
- private:
-  void run() override;
-
-  const Parts parts_;
-  api::Release logged_ = api::kOwnRelease;
-  bool busy_ = false;
 };
 
 }  // namespace holdfast::server

@@ -5,7 +5,7 @@
 // members for theirs, again and again, until one of two things happens:
 //  - All are empty, in two rounds in a row and with the same IDs. It founds the cluster that has these IDs. With
 //    --restore-from-backup, the first member by name founds it alone, and adds the others later.
-//  - A cluster lists its ID, because the founders have, or the leader has added it (server::AutoMembership). It joins.
+//  - A cluster lists its ID, because the founders have, or the leader has added it (jobs::AutoMembership). It joins.
 // An ID is used only once, so a member that has lost its data never votes under its former one.
 #pragma once
 

@@ -1,5 +1,5 @@
 // Tests the limits and shares of prefixes in a whole member, in virtual time.
-#include "server/prefix_quotas.h"
+#include "jobs/prefix_quotas.h"
 
 #include "rpc.pb.h"
 #include "test/member/member_world.h"

@@ -3,6 +3,7 @@
 #include <optional>
 
 #include "gtest/gtest.h"
+#include "jobs/version_monitor.h"
 #include "membership.pb.h"
 #include "test/server/cluster_world.h"
 
@@ -95,13 +96,13 @@ TEST_F(DowngradesTest, CancellingAlwaysSucceeds) {
 TEST_F(DowngradesTest, EndsWhenAllRunTheTarget) {
   int asked = 0;
   cluster::MemberVersions versions{{MemberId(1), cluster::RemoteCluster::Versions{"3.7.1", "3.6.0"}}};
-  DowngradeMonitor monitor({w.world.owner, w.proposer, w.member,
-                            [&](auto done) {
-                              ++asked;
-                              done(versions);
-                            },
-                            w.log},
-                           seconds(5), seconds(7));
+  jobs::DowngradeMonitor monitor({w.world.owner, w.proposer, w.member,
+                                  [&](auto done) {
+                                    ++asked;
+                                    done(versions);
+                                  },
+                                  w.log},
+                                 seconds(5), seconds(7));
   monitor.start();
   w.world.pass(seconds(11));
   EXPECT_EQ(asked, 0) << "no downgrade";

@@ -5,7 +5,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/lease_jobs.h"
+#include "jobs/lease_jobs.h"
 #include "test/server/lease_world.h"
 
 namespace holdfast::server {
@@ -301,7 +301,7 @@ TEST_F(LeaseRequestsTest, ASuspendedExpirerIsPromotedLaterIfItStillLeads) {
   };
   for (const bool is_deposed : {false, true}) {
     l.lessor.demote();
-    LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
+    jobs::LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
     expirer.suspend();
     expirer.on_first_commit_in_term(true);
     EXPECT_FALSE(is_primary());
@@ -315,7 +315,7 @@ TEST_F(LeaseRequestsTest, ASuspendedExpirerIsPromotedLaterIfItStillLeads) {
 // LEA-14: sixteen at a time, and none while leadership is unsure.
 TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
   const auth::AuthStore auth;
-  LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
+  jobs::LeaseExpirer expirer(w.world.owner, l.lessor, auth, l.leadership, w.proposer, w.log, w.metrics, seconds(1));
   for (int64_t id = 1; id <= 40; ++id) grant(id, 2);
   expirer.start();
   pass(seconds(1));
@@ -337,7 +337,7 @@ TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
 }
 
 TEST_F(LeaseRequestsTest, LongLeasesAreCheckpointed) {
-  LeaseCheckpointer checkpointer({w.world.owner, l.lessor, l.leadership, w.proposer, w.log});
+  jobs::LeaseCheckpointer checkpointer({w.world.owner, l.lessor, l.leadership, w.proposer, w.log});
   grant(7, 1000);
   grant(8, 100);  // too short to be worth it
   checkpointer.start();

@@ -1,0 +1,93 @@
+#include "jobs/auto_compactor.h"
+
+#include <algorithm>
+
+#include "base/errors.h"
+#include "base/wire.h"
+
+namespace holdfast::jobs {
+
+namespace {
+constexpr int kSamplesPerInterval = 10;
+constexpr env::Duration kRevisionInterval = std::chrono::minutes(5);
+constexpr env::Duration kLongestInterval = std::chrono::hours(1);
+
+env::Duration interval_of(const cluster::AutoCompaction& options) {
+  using Mode = cluster::AutoCompaction::Mode;
+  if (options.mode == Mode::periodic) return std::min(options.period, kLongestInterval) / kSamplesPerInterval;
+  return options.mode == Mode::off ? env::Duration::zero() : kRevisionInterval;
+}
+
+}  // namespace
+
+AutoCompactor::AutoCompactor(Parts parts, cluster::AutoCompaction options)
+    : PeriodicJob(parts.executor, interval_of(options), FirstRun::after_interval),
+      parts_(std::move(parts)),
+      options_(options),
+      compact_interval_(std::min(options.period, kLongestInterval)),
+      wait_(options.period) {}
+
+void AutoCompactor::on_start() {
+  last_success_ = parts_.executor.now();
+  if (options_.mode == cluster::AutoCompaction::Mode::periodic) sample();
+}
+
+void AutoCompactor::run() {
+  run_after(interval_of(options_));  // never early, or a period would take one sample more
+  if (options_.mode == cluster::AutoCompaction::Mode::periodic) {
+    step_periodic();
+    sample();
+  } else {
+    step_revision();
+  }
+}
+
+void AutoCompactor::sample() {
+  samples_.push_back(parts_.current_revision());
+  const size_t kept = static_cast<size_t>(options_.period / interval_of(options_)) + 1;
+  if (samples_.size() > kept) samples_.pop_front();
+}
+
+void AutoCompactor::step_periodic() {
+  if (compacting_ || !parts_.is_leader()) return;
+  const Revision revision = samples_.front();
+  if (parts_.executor.now() - last_success_ < wait_ || revision == last_) return;
+  wait_ = compact_interval_;
+  parts_.log.info("starting auto periodic compaction",
+                  {{"revision", revision}, {"compact-period", env::in_seconds(options_.period)}});
+  compact(revision);
+}
+
+void AutoCompactor::step_revision() {
+  if (compacting_ || !parts_.is_leader()) return;
+  const Revision revision(parts_.current_revision().value - options_.revisions);
+  if (revision <= Revision(0) || revision == last_) return;
+  parts_.log.info("starting auto revision compaction",
+                  {{"revision", revision}, {"revision-compaction-retention", options_.revisions}});
+  compact(revision);
+}
+
+void AutoCompactor::compact(Revision revision) {
+  compacting_ = true;
+  std::string request;  // etcdserverpb.CompactionRequest{revision = 1}
+  wire::Writer(request).put_nonzero_int64(1, revision.value);
+  const env::Instant began = parts_.executor.now();
+  parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
+                          [this, revision, began](std::unique_ptr<apply::Result> result) {
+                            on_compacted(revision, result->status, began);
+                          });
+}
+
+void AutoCompactor::on_compacted(Revision revision, const absl::Status& status, env::Instant began) {
+  compacting_ = false;
+  if (status.ok() || is(status, EtcdError::compacted)) {
+    last_ = revision;
+    last_success_ = began;
+    parts_.log.info("completed auto compaction",
+                    {{"revision", revision}, {"took", env::in_seconds(parts_.executor.now() - began)}});
+  } else {
+    parts_.log.warn("failed auto compaction", {{"revision", revision}, {"error", message(status)}});
+  }
+}
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,50 @@
+// Compacts the store automatically while this member is the leader (etcd v3compactor; OPS-12, OPS-13, TRP-69). There
+// are two modes:
+//  - periodic: keeps the history of the last `period`. The revision is sampled ten times in min(period, 1 h). The first
+//    compaction runs after one `period`, the next ones every min(period, 1 h).
+//  - revision: keeps the last `revisions` revisions. Runs every five minutes.
+// A failed compaction is retried at the next sample (periodic) or after five minutes (revision).
+#pragma once
+
+#include <deque>
+#include <functional>
+
+#include "base/log.h"
+#include "cluster/member_config.h"
+#include "consensus/request_path.h"
+#include "env/executor.h"
+#include "jobs/periodic_job.h"
+
+namespace holdfast::jobs {
+
+class AutoCompactor : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    consensus::Proposer& proposer;
+    std::function<Revision()> current_revision;
+    std::function<bool()> is_leader;
+    Logger& log;
+  };
+  AutoCompactor(Parts parts, cluster::AutoCompaction options);
+
+ private:
+  void on_start() override;
+  void run() override;
+  void step_periodic();
+  void step_revision();
+  void compact(Revision revision);
+  void on_compacted(Revision revision, const absl::Status& status, env::Instant began);
+  void sample();
+
+  Parts parts_;
+  const cluster::AutoCompaction options_;
+  const env::Duration compact_interval_;  // between two periodic compactions
+  bool compacting_ = false;
+  std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to
+  Revision last_;
+  env::Instant last_success_;
+  env::Duration wait_;  // from last_success_ to the next periodic compaction; at first one period
+};
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,326 @@
+#include "jobs/auto_membership.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "datadir/member_identity.h"
+#include "fmt/format.h"
+#include "fmt/ranges.h"
+#include "mvcc/store.h"
+
+namespace holdfast::jobs {
+
+namespace {
+
+constexpr env::Duration kRoundInterval = std::chrono::milliseconds(500);
+constexpr env::Duration kAnswerTimeoutMin = std::chrono::seconds(2);
+// A learner that is silent for so long gives its place to a machine that waits.
+constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
+constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
+constexpr int kRoundsOfAProbe = 5;  // for which it counts, if each round waits for a silent machine
+
+raft::ConfChange conf_change_for(const cluster::MembershipStep& step) {
+  using enum cluster::MembershipStep::Action;
+  const MemberId id = step.member.id;
+  if (step.action == remove) return {.type = raft::ConfChangeType::remove_node, .node_id = id};
+  if (step.action == add_learner || step.action == update || step.action == probe)
+    return {
+        .type = step.action == add_learner ? raft::ConfChangeType::add_learner_node : raft::ConfChangeType::update_node,
+        .node_id = id,
+        .context = SharedBytes(membership::to_json(step.member))};
+  return {.type = raft::ConfChangeType::add_node,
+          .node_id = id,
+          .context = SharedBytes(membership::to_json(membership::ConfChangeContext{{.id = id}, /*is_promote=*/true}))};
+}
+
+std::string_view log_text(cluster::MembershipStep::Action action) {
+  using enum cluster::MembershipStep::Action;
+  return action == add_learner ? "adding a learner"
+         : action == promote   ? "promoting a learner"
+         : action == remove    ? "removing a member"
+         : action == update    ? "updating a member"
+         : action == probe     ? "checking that the voters can write"
+                               : "handing leadership over";
+}
+
+// A forced cluster keeps only one of the former members. So one that keeps two has really removed this member.
+bool is_removal_confirmed(const cluster::PlanInput& input) {
+  const auto is_known = [&](const membership::MemberRecord& member) {
+    return std::ranges::count(input.self.members, member.id, &membership::MemberRecord::id) != 0;
+  };
+  return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
+    return each.status.ok() && each.status->removed.contains(input.self.id) &&
+           std::ranges::count_if(each.status->members, is_known) > 1;
+  });
+}
+
+std::string describe_move(const cluster::MemberStatus& self, const std::vector<std::string>& advertised) {
+  const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
+  if (own == self.members.end() || cluster::overlap(own->peer_urls, advertised)) return "";
+  return fmt::format("it has moved from {}, and there is no leader to store that", fmt::join(own->peer_urls, ","));
+}
+
+}  // namespace
+
+AutoMembership::AutoMembership(Parts parts)
+    : PeriodicJob(parts.executor, kRoundInterval, FirstRun::at_start),
+      parts_(std::move(parts)),
+      wanted_(parts_.config, parts_.environment.log),
+      in_contact_(parts_.executor.now()),
+      is_wrongly_removed_(datadir::has_marker(parts_.environment.files, parts_.config, datadir::Marker::wrongly_removed)
+                              .value_or(false)) {}
+
+void AutoMembership::describe(cluster::MemberStatus& status) const {
+  status.is_auto = true;
+  status.token = cluster::token_digest(parts_.config.initial_cluster_token);
+  status.wanted = wanted_.list();
+  if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))
+    status.leader_priority = 0;
+  const absl::Status file = wanted_.file_error();
+  const MutexLock lock(mutex_);
+  status.waits_for = file.ok() ? waits_for_ : std::string(message(file));
+}
+
+void AutoMembership::on_removed_by_peers() {
+  parts_.executor.post([this] { retire_unless_needed(); });
+}
+
+void AutoMembership::reload() {
+  if (!parts_.config.read_members_file || std::exchange(is_reloading_, true)) return;
+  parts_.bulk.post([this] {
+    wanted_.reload();
+    parts_.executor.post([this] { is_reloading_ = false; });
+  });
+}
+
+bool AutoMembership::is_as_wanted(const cluster::MemberStatus& self) const {
+  const auto is_there = [&](MemberId id) { return id == self.id || self.connected.contains(id); };
+  if (!is_there(self.leader) || self.removed.contains(self.id)) return false;
+  return std::ranges::all_of(
+      cluster::list_participants(self.wanted, self.members), [&](const cluster::Participant& each) {
+        if (!each.is_wanted) return !parts_.config.read_members_file;
+        const auto member = std::ranges::find(self.members, each.member, &membership::MemberRecord::id);
+        return is_there(each.member) && !member->is_learner && member->name == each.name;
+      });
+}
+
+void AutoMembership::run() {
+  reload();
+  if (is_busy_ || is_retiring_) return;
+  const cluster::MemberStatus self = parts_.own_status();
+  if (is_as_wanted(self)) {
+    probe_.reset();
+    set_wrongly_removed(false);
+    return publish("");
+  }
+  is_busy_ = true;
+  if (!self.leads()) return ask(false);
+  follow_probe(self);
+  // A new leader may not have applied all changes yet.
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, term = self.term](const absl::Status& status) {
+    ask(status.ok() && parts_.member.term() == term);
+  });
+}
+
+// An answer that comes after this round counts in the next one.
+void AutoMembership::follow_probe(const cluster::MemberStatus& self) {
+  if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
+  if (!probe_) return;
+  for (const membership::MemberRecord& member : self.members)
+    parts_.raft.ask_match(member.id, parts_.executor, [this, id = member.id](const auto& match) {
+      if (probe_ && match.ok() && match->member >= probe_->entry) probe_->acknowledged.insert(id);
+    });
+}
+
+void AutoMembership::ask(bool is_current_leader) {
+  cluster::PlanInput input{.self = parts_.own_status(),
+                           .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
+                           .max_learners = parts_.config.max_learners,
+                           .advertised = parts_.config.advertise_peer_urls};
+  input.participants = cluster::list_participants(input.self.wanted, input.self.members);
+  std::vector<std::vector<std::string>> urls;
+  urls.reserve(input.participants.size());
+  for (const cluster::Participant& each : input.participants)
+    urls.push_back(each.member == input.self.id && each.name == input.self.name ? std::vector<std::string>()
+                                                                                : each.urls);
+  const cluster::StatusSurvey survey{parts_.executor, &parts_.remote,
+                                     std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
+                                     parts_.config.advertise_peer_urls};
+  survey.ask(std::move(urls),
+             [this, is_current_leader, input = std::move(input)](cluster::StatusSurvey::Answers answers) mutable {
+               is_busy_ = false;
+               for (size_t i = 0; i < answers.size(); ++i) input.participants[i].status = std::move(answers[i]);
+               if (!stopped()) conclude(std::move(input), is_current_leader);
+             });
+}
+
+// A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
+// One that was restored from a snapshot looks the same, but has revisions.
+bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
+  const cluster::MemberStatus& self = input.self;
+  const bool is_unborn =
+      !self.leader && parts_.member.store()->current_revision() == Revision(1) &&
+      self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
+      membership::founded_cluster_id(self.members) == self.cluster &&
+      std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
+  return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
+    if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) return false;
+    if (each.status->cluster == self.cluster) return each.status->removed.contains(self.id);
+    return is_unborn && each.status->leads() && each.status->token == self.token &&
+           cluster::lists_any(each.status->wanted, parts_.config.advertise_peer_urls);
+  });
+}
+
+// A learner that was removed before it got any entry knows no members. If its list has only itself, nobody can tell it.
+bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
+  const bool has_nobody_to_ask = input.self.members.empty() && input.participants.size() <= 1;
+  if (!has_nobody_to_ask || input.self.leader || parts_.member.committed() != Index(0))
+    in_contact_ = parts_.executor.now();
+  return parts_.executor.now() - in_contact_ > kLearnerSilenceMax;
+}
+
+void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
+  if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
+  if (is_obsolete(input) || is_forgotten(input)) return retire_unless_needed();
+  // The answers say nothing about members that were added since, or about another term.
+  const cluster::MemberStatus now = parts_.own_status();
+  if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
+      now.wanted != input.self.wanted)
+    return;
+  if (!now.leads()) {
+    publish(now.leader ? "" : describe_move(now, parts_.config.advertise_peer_urls));
+    return take_over_if_needed(std::move(input));
+  }
+  if (!is_current_leader) return;
+  if (probe_) input.probe_acks = probe_->acknowledged;
+  measure_learners(input);
+  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  if (step.action != cluster::MembershipStep::Action::probe)
+    publish(step.action == cluster::MembershipStep::Action::none ? step.reason : "");
+  if (step.action != cluster::MembershipStep::Action::none) take(step);
+}
+
+// A learner has caught up when it needs little time for the entries that were committed since its last round (Raft paper
+// 4.2.1).
+void AutoMembership::measure_learners(cluster::PlanInput& input) {
+  const env::Instant now = parts_.executor.now();
+  // A round takes as long as the timeout while a machine is silent.
+  const env::Duration round_max =
+      2 * std::max(kAnswerTimeoutMin, parts_.config.election_timeout()) + 2 * kRoundInterval;
+  std::map<MemberId, Learner> learners;
+  for (const membership::MemberRecord& member : input.self.members) {
+    if (!member.is_learner) continue;
+    const Learner next{parts_.member.committed(), now, now};
+    Learner& learner = learners[member.id] = learners_.try_emplace(member.id, next).first->second;
+    for (const cluster::Participant& each : input.participants) {
+      if (!each.status.ok() || each.status->id != member.id) continue;
+      learner.heard = now;
+      if (each.status->applied < learner.goal) continue;
+      if (now - learner.since <= round_max) input.caught_up.insert(member.id);
+      learner = next;
+    }
+    if (input.self.connected.contains(member.id)) learner.heard = now;
+    if (now - learner.heard > kLearnerSilenceMax) input.abandoned.insert(member.id);
+  }
+  learners_ = std::move(learners);
+}
+
+// A leader of etcd, or one without the flag, changes no members by itself.
+void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
+  const cluster::MemberStatus self = input.self;
+  const auto leader = std::ranges::find(input.participants, self.leader, &cluster::Participant::member);
+  if (!self.leader || leader == input.participants.end() || parts_.member.is_learner() || self.leader_priority == 0 ||
+      parts_.executor.now() < next_takeover_)
+    return;
+  if (leader->status.ok() ? leader->status->is_auto : !absl::IsUnimplemented(leader->status.status())) return;
+  measure_learners(input);
+  const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
+  if (step.action == cluster::MembershipStep::Action::none) return;
+  parts_.environment.log.info("asking for leadership, to change the members", {{"reason", step.reason}});
+  next_takeover_ = parts_.executor.now() + kTakeoverPause;
+  parts_.ask_for_leadership();
+}
+
+void AutoMembership::take(const cluster::MembershipStep& step) {
+  is_busy_ = true;
+  probe_.reset();
+  parts_.environment.log.info(
+      log_text(step.action),
+      {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
+  const auto done = [this, action = step.action](const absl::Status& status) {
+    is_busy_ = false;
+    if (status.ok() && action == cluster::MembershipStep::Action::probe) {
+      const env::Duration round = std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
+      probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
+      return run_after(kRoundInterval);  // so that all voters can save it
+    }
+    if (status.ok()) return run_now();
+    if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
+  };
+  if (step.action == cluster::MembershipStep::Action::hand_over) {
+    mark<"server.unwanted_leader_hands_over">();
+    return parts_.transfer.transfer_to(parts_.executor, step.member.id, done);
+  }
+  consensus::CallContext context{.reply_on = &parts_.executor};
+  context.only_as_leader = true;
+  parts_.proposer.propose_conf_change(context, conf_change_for(step),
+                                      [done](std::unique_ptr<apply::Result> result) { done(result->status); });
+}
+
+void AutoMembership::publish(std::string reason) {
+  const MutexLock lock(mutex_);
+  if (reason != waits_for_ && !reason.empty())
+    parts_.environment.log.info("the members differ from the wanted ones", {{"reason", reason}});
+  waits_for_ = std::move(reason);
+}
+
+// A member that was started with --force-new-cluster says that all others are removed. If they have had a quorum since,
+// they may have writes that it lacks. A read shows that: after it, a member has applied its removal if there is one.
+void AutoMembership::retire_unless_needed() {
+  constexpr int kPatienceTimeouts = 3;
+  const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
+  if (is_removed()) return retire();
+  if (is_wrongly_removed_) return warn_of_forced_member();
+  if (stopped() || std::exchange(is_in_doubt_, true)) return;
+  const uint64_t doubt = ++doubts_;
+  parts_.executor.post_after(kPatienceTimeouts * parts_.config.election_timeout(), [this, doubt] {
+    if (is_in_doubt_ && doubts_ == doubt) retire();
+  });
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, is_removed](const absl::Status& status) {
+    if (!status.ok() && !is(status, EtcdError::leader_changed)) return;
+    is_in_doubt_ = false;
+    if (status.ok() && !is_removed()) set_wrongly_removed(true);
+  });
+}
+
+void AutoMembership::set_wrongly_removed(bool value) {
+  if (stopped() || std::exchange(is_wrongly_removed_, value) == value) return;
+  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value] {
+    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::wrongly_removed, value);
+    if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
+  });
+}
+
+void AutoMembership::warn_of_forced_member() {
+  if (parts_.executor.now() < next_warning_) return;
+  next_warning_ = parts_.executor.now() + std::chrono::minutes(1);
+  parts_.environment.log.error(
+      "another member says that this one was removed, but it has had a quorum since, and keeps its data. If that "
+      "member "
+      "was started with --force-new-cluster, stop it, and run `holdfastctl doctor`");
+}
+
+void AutoMembership::retire() {
+  if (stopped() || std::exchange(is_retiring_, true)) return;
+  mark<"server.member_retires">();
+  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
+    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::retired, true);
+    if (!status.ok())
+      environment.process.die(fmt::format("the member has been removed, and can't store that: {}", message(status)));
+    environment.process.restart(fmt::format("{}, because the cluster has removed it", datadir::kNeedsNewId));
+  });
+}
+
+}  // namespace holdfast::jobs

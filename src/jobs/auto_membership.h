@@ -1,0 +1,90 @@
+// AutoMembership makes the cluster follow the list of wanted members (--initial-cluster-state=auto;
+// docs/decisions/0100).
+//
+// While the cluster differs from the list, or a member isn't connected, it asks all of them for their status. As the
+// leader, it then proposes what plan_next_step() says. As a follower, it takes over from a leader that wouldn't. When it
+// learns that the cluster has removed this member, it restarts the process, which then waits for a new ID.
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+
+#include "base/mutex.h"
+#include "cluster/member_config.h"
+#include "cluster/membership_plan.h"
+#include "cluster/remote_cluster.h"
+#include "cluster/wanted_members.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+#include "jobs/periodic_job.h"
+#include "server/leader_transfer.h"
+
+namespace holdfast::jobs {
+
+class AutoMembership final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    env::Executor& bulk;  // reads and writes files
+    const cluster::MemberConfig& config;
+    const cluster::Environment& environment;
+    const consensus::MemberInfo& member;
+    std::function<cluster::MemberStatus()> own_status;
+    cluster::RemoteCluster& remote;
+    consensus::ConfChangeProposer& proposer;
+    consensus::LinearizableReader& reader;
+    consensus::RaftControl& raft;
+    server::LeaderTransfer& transfer;
+    std::function<void()> ask_for_leadership;
+  };
+  explicit AutoMembership(Parts parts);
+
+  // Adds the list, and what the cluster waits for. An unwanted member has no priority. Any thread.
+  void describe(cluster::MemberStatus& status) const;
+  // Reports that another member has applied this one's removal. Any thread.
+  void on_removed_by_peers();
+
+ private:
+  struct Learner {
+    Index goal;  // the leader's commit index at `since`
+    env::Instant since, heard;
+  };
+  struct Probe {
+    Index entry;
+    env::Instant expires;
+    std::set<MemberId> acknowledged = {};
+  };
+  void run() override;
+  void reload();
+  bool is_as_wanted(const cluster::MemberStatus& self) const;
+  void follow_probe(const cluster::MemberStatus& self);
+  void ask(bool is_current_leader);
+  void conclude(cluster::PlanInput input, bool is_current_leader);
+  bool is_obsolete(const cluster::PlanInput& input) const;
+  bool is_forgotten(const cluster::PlanInput& input);
+  void measure_learners(cluster::PlanInput& input);
+  void take_over_if_needed(cluster::PlanInput input);
+  void take(const cluster::MembershipStep& step);
+  void publish(std::string reason);
+  void retire_unless_needed();
+  void set_wrongly_removed(bool value);
+  void warn_of_forced_member();
+  void retire();
+
+  const Parts parts_;
+  cluster::WantedMembers wanted_;
+  env::Instant in_contact_;  // when it last had a leader, or somebody to ask
+  bool is_wrongly_removed_;  // as the marker
+  bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
+  std::map<MemberId, Learner> learners_;
+  std::optional<Probe> probe_;
+  env::Instant next_takeover_, next_warning_;
+  uint64_t doubts_ = 0;  // counts the reads that have tested a removal
+  bool is_in_doubt_ = false;
+
+  mutable Mutex mutex_;
+  std::string waits_for_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,119 @@
+// Detects corrupted data by comparing this member's hashes with those of the other members (etcd
+// server/etcdserver/corrupt.go; OPS-14). A restarted member checks once before it rejoins the cluster. The leader
+// checks periodically: the current data, and the hashes that all members compute at each compaction. If a member's data
+// differ, the leader raises the alarm CORRUPT for it, which stops writes.
+//
+// Free functions compare the hashes. raise_alarm() and clear_alarm() change a member's alarms, including NOSPACE,
+// through raft.
+#pragma once
+
+#include <functional>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "base/log.h"
+#include "base/task.h"
+#include "base/types.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+#include "env/executor.h"
+#include "jobs/periodic_job.h"
+#include "mvcc/store.h"
+#include "rpc.pb.h"
+
+namespace holdfast::jobs {
+
+// Compares the data hashes of the cluster's members to find corrupted ones (etcd server/etcdserver/corrupt.go; OPS-14).
+// PURE.
+
+// Another member's hash at the requested revision. The member itself returned the errors compacted, future_rev and
+// cluster_id_mismatch; any other error means that it didn't answer.
+struct PeerHash {
+  MemberId member;
+  absl::StatusOr<mvcc::HashResult> hash;
+};
+
+// Returns the members whose data at `own.hash_revision` differ from this member's. Skips members with another compact
+// revision, because their hash covers other records.
+std::vector<MemberId> members_that_differ(const mvcc::HashResult& own, const std::vector<PeerHash>& others);
+
+// For the leader: returns the members whose data can't result from the leader's log. `before` is the leader's hash
+// before it requested those of the others. `after` is its hash after a linearizable read that began when they had
+// answered. Returns the leader itself (`self`) if its hash at one revision has changed, and each member that is ahead
+// of the leader or has different data. Each member appears once: `self` first, then in the order of `others`.
+std::vector<MemberId> members_off_the_log(MemberId self, const mvcc::HashResult& before, const mvcc::HashResult& after,
+                                          const std::vector<PeerHash>& others);
+
+// Result of comparing the hashes that all members compute at the same compaction.
+struct CompactionVerdict {
+  enum class Kind : uint8_t {
+    incomplete,  // no difference found, but some members couldn't be compared
+    equal,
+    different
+  } kind = Kind::incomplete;
+  size_t compared = 0;  // number of other members compared
+  // If `different`: the members outside the majority with equal hashes. Without such a majority, it is the single id 0,
+  // which stands for the whole cluster.
+  std::vector<MemberId> corrupt;
+};
+CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const std::vector<PeerHash>& others);
+
+class CorruptionMonitor : public BackgroundJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    const consensus::MemberInfo& member;
+    consensus::MemberOperations& operations;
+    consensus::Proposer& proposer;
+    consensus::LinearizableReader& reader;
+    cluster::RemoteCluster* remote;  // null: a cluster of one
+    Logger& log;
+  };
+  CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout);
+
+  // Thread-safe; must be called before start(). Returns DataLoss if another member has different data at the same
+  // revision. Returns OK if no other member answers, for example when the whole cluster starts. `done` runs on the
+  // executor.
+  void check_initially(UniqueFunction<void(absl::Status)> done);
+
+  void start() override;
+  void stop() override;
+
+ private:
+  using PeerHashes = std::vector<PeerHash>;
+  using WithHashes = UniqueFunction<void(PeerHashes)>;
+  using WithHash = UniqueFunction<void(const mvcc::HashResult&)>;
+
+  void ask_others(Revision revision, WithHashes then);
+  void check_data();
+  void compare_data(const mvcc::HashResult& before, const PeerHashes& others);
+  void check_compactions();
+  void check_compaction(std::vector<mvcc::CompactionHash> newest_first, size_t next);
+  // Returns true if older compactions needn't be checked.
+  bool judge_compaction(const mvcc::CompactionHash& own, const PeerHashes& others);
+  void report(MemberId member);  // raises the alarm CORRUPT
+  void own_hash(WithHash then);
+  bool stopped() const { return data_checks_.stopped(); }
+  bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
+
+  const Parts parts_;
+  const cluster::CorruptionChecks checks_;
+  const env::Duration request_timeout_;
+  bool checking_data_ = false;
+  bool checking_compactions_ = false;
+  Revision newest_equal_;  // newest compaction whose hashes were equal on all members
+  PeriodicTask data_checks_, compaction_checks_;
+};
+
+// raise_alarm() raises an alarm for a member through raft: out of space, or corrupt data (etcd server.go, corrupt.go;
+// GEN-15, OPS-14). clear_alarm() clears it. Proposes `alarm` for `member`. `done` runs on `reply_on`, with OK if the
+// alarm is active.
+void raise_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
+                 UniqueFunction<void(const absl::Status&)> done);
+// The same, with OK if the alarm isn't active any more.
+void clear_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
+                 UniqueFunction<void(const absl::Status&)> done);
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,60 @@
+// DatabaseRepair acts on the damage that reads and the scrubber have found in the database (docs/decisions/0096).
+//  - It replaces a damaged record by another member's copy, while the member goes on.
+//  - After other damage, it restarts the process as soon as another member has its database ready to send. The start fetches
+//    that (startup::DatabaseFetcher).
+//  - While nobody can help, the member serves what is sound and gives up leadership, and the log says what is damaged and what to do.
+#pragma once
+
+#include <functional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "cluster/remote_cluster.h"
+#include "cluster/repair_messages.h"
+#include "consensus/member_view.h"
+#include "jobs/periodic_job.h"
+#include "server/leader_transfer.h"
+
+namespace holdfast::jobs {
+
+class DatabaseRepair : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    env::Executor& bulk;
+    const consensus::MemberView& member;
+    cluster::RemoteCluster* remote;  // null: no member answers
+    server::StepDown step_down;
+    env::Metrics& metrics;
+    Logger& log;
+  };
+  // `advice` is for a member without others.
+  DatabaseRepair(Parts parts, std::string advice);
+
+ private:
+  void run() override;
+  std::vector<membership::MemberRecord> others() const;
+  void report(const absl::Status& structure, const std::vector<std::string>& records);
+  void report_record(const std::string& key);
+  void restart_if_a_member_can_help(absl::Status damage);
+  void fetch_records(std::vector<std::string> keys);
+  void repair(const std::vector<std::string>& keys, cluster::RepairAnswer answer);
+
+  const Parts parts_;
+  const std::string advice_;
+  env::Gauge& damaged_records_;
+  env::Gauge& damaged_structure_;
+  env::Counter& repaired_records_;
+  bool busy_ = false;
+  bool asks_for_records_ = false;  // in the last attempt
+  size_t record_turns_ = 0;        // selects the member and the records to ask for
+  size_t database_turns_ = 0;
+  Index applied_before_;  // at the last request for a database
+  std::set<std::string> reported_;
+  bool has_reported_structure_ = false;
+  bool has_handed_over_ = false;             // because of the present damage
+  std::optional<env::Instant> next_advice_;  // while there is damage
+};
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,46 @@
+// LeaderPreference moves leadership according to --leader-priority. A member with priority 0 hands over as soon as it
+// leads. One with more than the default asks a leader with less to hand over, once it has followed it for a while. So
+// members with the default do nothing, and may run etcd.
+#pragma once
+
+#include <functional>
+
+#include "base/log.h"
+#include "cluster/remote_cluster.h"
+#include "jobs/periodic_job.h"
+#include "server/leader_transfer.h"
+
+namespace holdfast::jobs {
+
+class LeaderPreference final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    std::function<cluster::MemberStatus()> own_status;
+    cluster::RemoteCluster& remote;
+    server::StepDown step_down;
+    std::function<void()> ask_for_leadership;
+    Logger& log;
+  };
+  struct Options {
+    uint64_t priority;
+    env::Duration heartbeat_interval;
+    env::Duration election_timeout;
+  };
+  LeaderPreference(Parts parts, Options options);
+
+ private:
+  void run() override;
+  void step_down();
+  void take_over(const cluster::MemberStatus& self);
+  void pause(env::Duration time);
+
+  const Parts parts_;
+  const Options options_;
+  bool is_busy_ = false;
+  Term term_;
+  env::Instant next_attempt_, last_request_;
+  env::Duration patience_;  // grows while this member can't keep the leadership
+};
+
+}  // namespace holdfast::jobs

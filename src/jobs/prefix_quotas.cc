@@ -1,0 +1,158 @@
+#include "jobs/prefix_quotas.h"
+
+#include "base/errors.h"
+#include "base/text.h"
+#include "mvcc/key_index.h"
+
+namespace holdfast::jobs {
+
+namespace {
+
+constexpr env::Duration kReloadInterval = std::chrono::seconds(1), kMeasurementInterval = std::chrono::seconds(5);
+constexpr env::Duration kMeasurementTimeMax = std::chrono::milliseconds(100);  // further rules wait for the next one
+constexpr int kMeasurementPauseFactor = 100;  // so that millions of prefixes take 1 % of a core
+constexpr int kBatchTimeoutHeartbeats = 10;
+
+// Finds the fullest prefix of one rule.
+struct FullestPrefix {
+  // `prefix` covers the rule's parts before `next`, with the wildcards after them.
+  void search(std::string prefix, size_t next) {
+    prefix += rule.parts[next];
+    if (next + 1 == rule.parts.size()) {
+      const int64_t used = index.usage(prefix, mvcc::prefix_end(prefix)).bytes;
+      if (used > found.usage.bytes && rules.find(prefix) == &rule) found = {prefix, {.bytes = used}};
+      return;
+    }
+    std::string from = prefix;
+    for (auto step = mvcc::KeyIndex::Step::more; step == mvcc::KeyIndex::Step::more;) {
+      std::vector<std::string> larger;
+      step = index.visit_folders(from, prefix, 1, [&](std::string_view name, const mvcc::Usage& usage) {
+        if (usage.bytes > found.usage.bytes && name.ends_with('/')) larger.emplace_back(name);
+      });
+      for (std::string& folder : larger) search(std::move(folder), next + 1);
+    }
+  }
+
+  const mvcc::KeyIndex& index;
+  const limits::PrefixRules& rules;
+  const limits::PrefixRule& rule;
+  mvcc::NamedUsage found = {};
+};
+
+}  // namespace
+
+PrefixQuotas::PrefixQuotas(Parts parts)
+    : PeriodicJob(parts.executor, parts.config.read_prefix_rules ? kReloadInterval : env::Duration(),
+                  FirstRun::at_start),
+      parts_(parts),
+      last_used_(parts.config.first_prefix_rules),
+      state_{std::make_shared<limits::PrefixRules>()} {
+  enforce(parts_.config.first_prefix_rules);
+}
+
+void PrefixQuotas::run() {
+  reload();
+  const env::Instant began = parts_.executor.now();
+  if (began < next_measurement_) return;
+  measure();
+  next_measurement_ = began + std::max(kMeasurementInterval, kMeasurementPauseFactor * (parts_.executor.now() - began));
+}
+
+// A text counts when it was read twice, because a program may be writing the file.
+void PrefixQuotas::reload() {
+  const absl::StatusOr<std::string> text = parts_.config.read_prefix_rules();
+  if (std::exchange(last_read_, text) == text && std::exchange(last_used_, text) != text) enforce(text);
+}
+
+void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
+  absl::StatusOr<limits::PrefixRules> parsed = text.ok() ? limits::PrefixRules::parse(*text) : text.status();
+  const MutexLock lock(mutex_);
+  state_.file_error = message(parsed.status());
+  if (!parsed.ok())
+    return parts_.log.error("--prefix-quotas-file can't be used; its last valid rules stay",
+                            {{"error", state_.file_error}});
+  const auto former = std::exchange(state_.rules, std::make_shared<limits::PrefixRules>(*std::move(parsed)));
+  if (former->digest() == state_.rules->digest()) return;
+  parts_.log.info("read the rules for prefixes",
+                  {{"rules", state_.rules->all().size()}, {"digest", state_.rules->digest()}});
+  auto before = std::exchange(state_.by_pattern, {});
+  for (const limits::PrefixRule& rule : state_.rules->all())
+    state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;
+  next_measurement_ = {};
+  parts_.auth_precheck.set_checks_permissions(!state_.rules->all().empty());
+  std::unique_ptr<consensus::PrefixGate> gate;
+  if (!state_.rules->all().empty())
+    gate = std::make_unique<consensus::PrefixGate>(
+        consensus::PrefixGate::Parts{state_.rules, [this] { return parts_.member.store(); }, parts_.waits,
+                                     std::bind_front(&PrefixQuotas::on_refused, this)},
+        consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
+                                       kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval});
+  parts_.raft.executor().post(
+      [&raft = parts_.raft, gate = std::move(gate)]() mutable { raft.set_gate(std::move(gate)); });
+}
+
+void PrefixQuotas::measure() {
+  const auto current = rules();
+  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+  const env::Instant end = parts_.executor.now() + kMeasurementTimeMax;
+  for (size_t i = 0; i < current->all().size() && parts_.executor.now() < end; ++i) {
+    const limits::PrefixRule& rule = current->all()[next_rule_++ % current->all().size()];
+    FullestPrefix fullest{store->index(), *current, rule};
+    fullest.search("", 0);
+    const MutexLock lock(mutex_);
+    RuleState& state = state_.by_pattern[rule.pattern];
+    const auto level = [&] { return int{rule.is_nearly_full(state.bytes)} + int{state.bytes > rule.limit_bytes}; };
+    const int before = level();
+    state.fullest = fullest.found.name.substr(0, mvcc::kUsageNameBytesMax);
+    state.bytes = fullest.found.usage.bytes;
+    if (level() > before)
+      parts_.log.warn(
+          state.bytes > rule.limit_bytes ? "a prefix is beyond its limit" : "a prefix has nearly reached its limit",
+          {{"prefix", state.fullest}, {"bytes", state.bytes}, {"limit-bytes", rule.limit_bytes}});
+  }
+}
+
+void PrefixQuotas::on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes) {
+  const env::Instant now = parts_.executor.now();
+  const MutexLock lock(mutex_);
+  RuleState& state = state_.by_pattern[rule.pattern];
+  ++state.refusals;
+  if (bytes >= state.bytes) {  // newer than the last measurement
+    state.fullest = prefix.substr(0, mvcc::kUsageNameBytesMax);
+    state.bytes = bytes;
+  }
+  if (state.warned_at && now - *state.warned_at < std::chrono::minutes(1)) return;
+  state.warned_at = now;
+  parts_.log.warn("refusing writes that don't fit into the limit of their prefix",
+                  {{"prefix", abbreviate(prefix, 200)}, {"rule", rule.pattern}, {"limit-bytes", rule.limit_bytes}});
+}
+
+PrefixQuotas::State PrefixQuotas::state() const {
+  const MutexLock lock(mutex_);
+  return state_;
+}
+
+std::shared_ptr<const limits::PrefixRules> PrefixQuotas::rules() const {
+  const MutexLock lock(mutex_);
+  return state_.rules;
+}
+
+void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {
+  if (!parts_.config.read_prefix_rules) return;
+  const State now = state();
+  metrics.gauge("holdfast_prefix_quota_file_invalid", "1 while --prefix-quotas-file can't be used.")
+      .set(now.file_error.empty() ? 0 : 1);
+  for (const limits::PrefixRule& rule : now.rules->all()) {
+    const RuleState& state = now.by_pattern.at(rule.pattern);
+    const env::Labels labels = {{"rule", names_prefixes ? rule.pattern : "line " + std::to_string(rule.line)}};
+    metrics.gauge("holdfast_prefix_quota_used_bytes", "Size of the rule's fullest prefix, with its history.", labels)
+        .set(static_cast<double>(state.bytes));
+    if (rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;
+    metrics.gauge("holdfast_prefix_quota_limit_bytes", "Limit for each of the rule's prefixes.", labels)
+        .set(static_cast<double>(rule.limit_bytes));
+    metrics.counter("holdfast_prefix_quota_refusals_total", "Writes that didn't fit into the limit.", labels)
+        .add(static_cast<double>(state.refusals));
+  }
+}
+
+}  // namespace holdfast::jobs

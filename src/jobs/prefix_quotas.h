@@ -1,0 +1,68 @@
+// PrefixQuotas follows the changes of --prefix-quotas-file, gives its rules to the raft owner's PrefixGate, and measures
+// how full their prefixes are (docs/quotas.md).
+#pragma once
+
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "base/mutex.h"
+#include "cluster/member_config.h"
+#include "consensus/member_info.h"
+#include "consensus/raft_owner.h"
+#include "jobs/periodic_job.h"
+#include "limits/prefix_rules.h"
+#include "server/auth_precheck.h"
+
+namespace holdfast::jobs {
+
+class PrefixQuotas final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;  // may block
+    const cluster::MemberConfig& config;
+    const consensus::MemberInfo& member;
+    consensus::RaftOwner& raft;
+    consensus::WaitTable& waits;
+    server::AuthPrecheck& auth_precheck;
+    Logger& log;
+  };
+  // Puts the configuration's first rules in force. Without a file, the job never runs.
+  explicit PrefixQuotas(Parts parts);
+
+  struct RuleState {
+    std::string fullest;  // of its prefixes; may be cut
+    int64_t bytes = 0;    // of that one, a few seconds ago
+    uint64_t refusals = 0;
+    std::optional<env::Instant> warned_at;  // of a refusal; at most once a minute
+  };
+  struct State {
+    std::shared_ptr<const limits::PrefixRules> rules;  // never null; shared with the gate
+    std::map<std::string, RuleState> by_pattern;
+    std::string file_error;  // the last valid rules stay meanwhile
+  };
+  // Any thread.
+  State state() const;
+  std::shared_ptr<const limits::PrefixRules> rules() const;
+  // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each page.
+  // Unless `names_prefixes`, the label of a rule is its line.
+  void export_to(env::Metrics& metrics, bool names_prefixes) const;
+
+ private:
+  void run() override;
+  void reload();
+  void enforce(const absl::StatusOr<std::string>& text);
+  void measure();
+  void on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes);
+
+  const Parts parts_;
+  absl::StatusOr<std::string> last_read_, last_used_;
+  env::Instant next_measurement_;
+  size_t next_rule_ = 0;  // to measure, modulo their number
+
+  mutable Mutex mutex_;
+  State state_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::jobs

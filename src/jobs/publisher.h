@@ -1,0 +1,55 @@
+// Publisher announces this member's name and client URLs to the cluster through raft, and retries until it succeeds
+// (etcd publishV3; MEM-08). Only then does the member count as started and serve clients (TRP-65).
+//
+// A member that joins late may receive its own announcement inside a snapshot, and its proposal then gets no answer.
+// etcd waits for the request's timeout (7 s) and proposes again. Publisher looks for the announcement in the snapshot
+// instead.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "base/log.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+#include "env/executor.h"
+#include "jobs/background_job.h"
+
+namespace holdfast::jobs {
+
+class Publisher : public AfterReplayJob {
+ public:
+  struct Attributes {
+    MemberId member;
+    ClusterId cluster;
+    std::string name;
+    std::vector<std::string> client_urls;
+  };
+  struct Parts {
+    env::Executor& executor;
+    consensus::Proposer& proposer;
+    const consensus::MemberInfo& member;
+    Logger& log;
+  };
+  // `published` runs once, on the executor.
+  Publisher(Parts parts, Attributes attributes, env::Duration request_timeout, Task published);
+
+  void stop() override;
+  void on_installed(Index index) override;
+
+ private:
+  void on_started() override {}
+  void on_replayed() override { publish(); }
+  void publish();
+  void on_result(const absl::Status& status);
+  void look();
+  void finish();
+
+  const Parts parts_;
+  const Attributes attributes_;
+  const env::Duration request_timeout_;
+  Task published_;
+  bool stopped_ = false;  // or published
+};
+
+}  // namespace holdfast::jobs

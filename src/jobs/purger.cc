@@ -1,0 +1,73 @@
+#include "jobs/purger.h"
+
+#include <algorithm>
+
+#include "base/errors.h"
+#include "base/mark.h"
+#include "wal/segments.h"
+
+namespace holdfast::jobs {
+
+namespace {
+// It looks at the disk more often than it usually purges, because the log can grow by gigabytes in 30 s.
+constexpr env::Duration kCheckInterval = std::chrono::seconds(2);
+constexpr int kChecksPerPurge = 15;
+// For a follower that doesn't answer, it keeps as much as the database has, but at least this much.
+constexpr uint64_t kKeptBytesMin = uint64_t{2} << 30;
+}  // namespace
+
+Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options)
+    : PeriodicJob(executor, kCheckInterval, FirstRun::at_start),
+      files_(files),
+      process_(process),
+      log_(log),
+      options_(std::move(options)) {}
+
+// The segments get at most half of the space that they share with the free one, and never bring about the alarm
+// NOSPACE.
+size_t Purger::segments_for_followers(const absl::StatusOr<env::DiskSpace>& space) const {
+  const std::vector<consensus::LogNeed> needs = options_.needs ? options_.needs() : std::vector<consensus::LogNeed>();
+  if (needs.empty()) return 0;
+  NullLogger quiet;
+  const auto segments = wal::list_segments(files_, quiet, options_.wal_dir).value_or(std::vector<wal::SegmentName>());
+  uint64_t room = UINT64_MAX;
+  if (space.ok()) {
+    const uint64_t shared = space->available_bytes + segments.size() * options_.segment_bytes;
+    room = std::min(shared / 2, shared - std::min(shared, 4 * space->low_bytes()));
+  }
+  size_t most = 0;
+  for (const consensus::LogNeed& need : needs) {
+    const auto first =
+        std::find_if(segments.rbegin(), segments.rend(), [&](const auto& s) { return s.first_index <= need.index; });
+    const auto count = static_cast<size_t>(first - segments.rbegin()) + 1;
+    const uint64_t wanted = std::max(kKeptBytesMin, static_cast<uint64_t>(options_.database_bytes()));
+    // With only a part of its entries, a follower needs a snapshot anyway.
+    if (first != segments.rend() &&
+        count * options_.segment_bytes <= (need.is_catching_up ? room : std::min(room, wanted)))
+      most = std::max(most, count);
+  }
+  return most;
+}
+
+void Purger::run() {
+  const bool is_due = runs_++ % kChecksPerPurge == 0;
+  // Received databases are not purged here: one may still wait to be installed while later ones arrive.
+  // Snapshotter::release_databases() deletes those that aren't needed any more.
+  if (is_due) purge(options_.snap_dir, {".snap", options_.keep_snaps, wal::Locks::ignored});
+  const absl::StatusOr<env::DiskSpace> space = files_.disk_space(options_.wal_dir);
+  const bool is_short = space.ok() && space->available_bytes < 4 * space->low_bytes();
+  if (options_.keep_wals == 0 || (!is_due && !is_short && !std::exchange(keeps_more_, false))) return;
+  const size_t needed = segments_for_followers(space);
+  keeps_more_ = needed > options_.keep_wals;
+  if (keeps_more_) mark<"server.segments_kept_for_follower">();
+  const bool is_full = space.ok() && space->available_bytes < space->low_bytes();
+  purge(options_.wal_dir, {".wal", is_full ? 1 : std::max(options_.keep_wals, needed),
+                           is_due && !is_full ? wal::Locks::respected : wal::Locks::expected});
+}
+
+void Purger::purge(const std::string& directory, const wal::PurgeRule& rule) {
+  const absl::StatusOr<size_t> gone = wal::purge(files_, log_, directory, rule);
+  if (!gone.ok()) process_.die(message(gone.status()));
+}
+
+}  // namespace holdfast::jobs

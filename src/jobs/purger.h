@@ -1,0 +1,47 @@
+// Purger deletes the oldest log and snapshot files every 30 seconds, except for the configured number to keep (DIR-04).
+// It keeps more segments while followers or the backup need them, and fewer on a full disk (docs/decisions/0098). Log files that are
+// still in use are locked, and stay. wal::Snapshotter deletes received databases. An I/O error ends the process. Runs
+// on the bulk executor.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "base/log.h"
+#include "consensus/log_catch_up.h"
+#include "env/executor.h"
+#include "env/file_system.h"
+#include "env/process.h"
+#include "jobs/periodic_job.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::jobs {
+
+class Purger : public PeriodicJob {
+ public:
+  struct Options {
+    std::string wal_dir;
+    std::string snap_dir;
+    size_t keep_wals;   // 0: all
+    size_t keep_snaps;  // 0: all
+    uint64_t segment_bytes = 1;
+    std::function<std::vector<consensus::LogNeed>()> needs = {};  // may be empty
+    std::function<int64_t()> database_bytes = {};                 // must be set with `needs`
+  };
+  Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
+
+ private:
+  void run() override;
+  size_t segments_for_followers(const absl::StatusOr<env::DiskSpace>& space) const;
+  void purge(const std::string& directory, const wal::PurgeRule& rule);
+
+  env::FileSystem& files_;
+  env::Process& process_;
+  Logger& log_;
+  const Options options_;
+  uint64_t runs_ = 0;
+  bool keeps_more_ = false;  // for followers, at the last purge
+};
+
+}  // namespace holdfast::jobs

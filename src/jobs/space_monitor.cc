@@ -1,0 +1,186 @@
+#include "jobs/space_monitor.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "apply/alarm_store.h"
+#include "base/mark.h"
+#include "base/text.h"
+#include "jobs/corruption_monitor.h"
+#include "membership/cluster.h"
+
+namespace holdfast::jobs {
+
+namespace {
+
+// Writes are accepted again when this part of the quota is free, and a large request fits. Otherwise the alarm would
+// come back with the next writes. For a tiny quota, half of it is enough.
+constexpr double kFreePartAgain = 0.05;
+constexpr double kFreePartOfTinyQuota = 0.5;
+constexpr double kLargeRequestBytes = 2 << 20;
+// How often to look whether the members of etcd are gone.
+constexpr env::Duration kAskInterval = std::chrono::seconds(5);
+// How often a member with a full disk looks whether the others can still go on without it.
+constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
+
+}  // namespace
+
+SpaceMonitor::SpaceMonitor(Parts parts, Options options)
+    : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),
+      parts_(std::move(parts)),
+      options_(std::move(options)),
+      quota_(options_.quota_backend_bytes),
+      used_ratio_(parts_.metrics.gauge("holdfast_server_quota_used_ratio",
+                                       "Used part of the backend quota: 1 means that writes are rejected.")),
+      warning_(parts_.metrics.gauge("holdfast_server_space_warning",
+                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {}
+
+void SpaceMonitor::run() {
+  const double used = used_part_of_quota();
+  used_ratio_.set(used);
+  warn_about_quota(used);
+  const bool disk_full = is_disk_full();
+  stops_puts_ = disk_full && (stops_puts_ || has_alarm());
+  parts_.publish(disk_full, stops_puts_);
+  warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
+  if (busy_ || !parts_.member.leader()) return;
+  const bool alarm = has_alarm();
+  if (!disk_full) {
+    gave_up_leadership_ = has_missed_answers_ = false;
+    if (alarm && has_room_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
+  } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
+    busy_ = true;
+    parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
+      busy_ = false;
+      if (!stopped() && disk_was_full_) decide_about_full_disk(statuses);
+    });
+  }
+}
+
+// Each member publishes its own state before it asks, so two of them can't both count on the other.
+void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuses) {
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  size_t holdfast_with_space = 0, etcd = 0, silent = 0;
+  for (const auto& [id, status] : statuses) {
+    if (std::ranges::count(voters, id) == 0) continue;
+    if (cluster::runs_etcd(status))
+      ++etcd;
+    else if (!status.ok() || !status->is_running() || status->id != id)
+      ++silent;
+    else if (!status->has_full_disk)
+      ++holdfast_with_space;
+  }
+  const size_t with_space = holdfast_with_space + etcd;
+  // One late answer must not stop the whole cluster.
+  const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
+  if (!std::exchange(has_missed_answers_, depends_on_silent) && depends_on_silent) return;
+  next_decision_ = parts_.executor.now() + kDecisionInterval;
+  // If this member leads again, the others may have no space either, but run etcd and not say so.
+  const bool doubts_etcd = leads() && gave_up_leadership_ && holdfast_with_space <= voters.size() / 2 && etcd > 0;
+  stops_puts_ = with_space <= voters.size() / 2 || doubts_etcd;
+  if (stops_puts_) return raise();
+  if (parts_.member.waits_for_space())
+    parts_.process.die("no space left on device; the other members continue without this one");
+  if (leads()) step_down();
+}
+
+void SpaceMonitor::raise() {
+  busy_ = true;
+  raise_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
+              [this](const absl::Status&) { busy_ = false; });  // after an error, the next check tries again
+}
+
+void SpaceMonitor::step_down() {
+  busy_ = true;
+  parts_.step_down(cluster::StepDownReason::full_disk, [this](const absl::Status& status) {
+    busy_ = false;
+    gave_up_leadership_ = gave_up_leadership_ || status.ok();
+  });
+}
+
+double SpaceMonitor::used_part_of_quota() const {
+  if (quota_.limit_bytes() <= 0) return 0;
+  return static_cast<double>(parts_.member.quota_size()) / static_cast<double>(quota_.limit_bytes());
+}
+
+bool SpaceMonitor::has_room_again(double used) const {
+  if (quota_.limit_bytes() <= 0) return true;
+  const double request = kLargeRequestBytes / static_cast<double>(quota_.limit_bytes());
+  return 1 - used >= std::max(kFreePartAgain, std::min(request, kFreePartOfTinyQuota));
+}
+
+// Warns once at each of these levels, and again after the usage was clearly lower.
+void SpaceMonitor::warn_about_quota(double used) {
+  constexpr int kLevels[] = {80, 90, 95};
+  constexpr int kForget = 75;
+  const int percent = static_cast<int>(used * 100);
+  if (percent < kForget) warned_percent_ = 0;
+  int reached = 0;
+  for (const int level : kLevels)
+    if (percent >= level) reached = level;
+  if (reached <= warned_percent_) return;
+  warned_percent_ = reached;
+  const int64_t in_use = parts_.member.db_size_in_use();
+  parts_.log.warn("the database has nearly reached its quota; delete keys and compact, or raise --quota-backend-bytes",
+                  {{"used-percent", percent},
+                   {"quota-size-bytes", quota_.limit_bytes()},
+                   {"quota-size", human_bytes(quota_.limit_bytes())},
+                   {"current-db-size-in-use-bytes", in_use},
+                   {"current-db-size-in-use", human_bytes(in_use)}});
+}
+
+bool SpaceMonitor::is_disk_full() {
+  bool full = parts_.member.disk_full();
+  if (full && !disk_was_full_) parts_.log.error("the disk of the database is full");
+  for (const std::string& directory : options_.directories) {
+    const absl::StatusOr<env::DiskSpace> space = parts_.files.disk_space(directory);
+    if (!space.ok()) continue;
+    // Once full, a disk must have twice as much free space. The log and the database have reserved some space of their
+    // own for deletes and compactions (wal::SegmentPreparer, backend::LmdbEngine).
+    const uint64_t wanted = space->low_bytes() * (disk_was_full_ ? 2 : 1);
+    if (space->available_bytes >= wanted) continue;
+    if (!full && !disk_was_full_)
+      parts_.log.error("the disk is nearly full", {{"path", directory}, {"available-bytes", space->available_bytes}});
+    full = true;
+  }
+  if (disk_was_full_ && !full) parts_.log.info("the disk has space again");
+  disk_was_full_ = full;
+  return full;
+}
+
+bool SpaceMonitor::has_alarm() const {
+  const std::vector<apply::Alarm> alarms = parts_.member.alarms();
+  return std::find(alarms.begin(), alarms.end(), apply::Alarm{parts_.member.member_id(), apply::AlarmType::nospace}) !=
+         alarms.end();
+}
+
+void SpaceMonitor::clear_alarm_without_etcd() {
+  if (parts_.executor.now() < ask_again_) return;
+  busy_ = true;
+  parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
+    busy_ = false;
+    if (stopped()) return;
+    // A member that doesn't answer stays what it was.
+    for (const auto& [id, status] : statuses)
+      if (status.ok())
+        etcd_members_.erase(id);
+      else if (cluster::runs_etcd(status))
+        etcd_members_.insert(id);
+    std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
+    if (etcd_members_.empty()) return clear_alarm();
+    ask_again_ = parts_.executor.now() + kAskInterval;
+  });
+}
+
+void SpaceMonitor::clear_alarm() {
+  mark<"server.space_alarm_cleared">();
+  busy_ = true;
+  holdfast::jobs::clear_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
+                              [this](const absl::Status& status) {
+                                busy_ = false;
+                                if (status.ok())
+                                  parts_.log.info("cleared the alarm NOSPACE of this member: there is room again");
+                              });
+}
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,84 @@
+// SpaceMonitor monitors the database quota and the free disk space, and raises and clears the alarm NOSPACE.
+//  - It warns from 80 % of the quota on.
+//  - It raises the alarm NOSPACE shortly before a disk is full, so that reads, deletes and compactions go on. But if
+//    other members with space are a majority, the cluster continues to write without this one. It gives up leadership, and
+//    ends when it can't store anything more, so that its clients go to the others.
+//  - It clears this member's own alarm when there is room again. etcd leaves that to the operator. So the alarm stays
+//    while etcd members are in the cluster, and with --quota-like-etcd.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "api/quota.h"
+#include "base/log.h"
+#include "consensus/member_info.h"
+#include "consensus/request_path.h"
+#include "env/executor.h"
+#include "env/file_system.h"
+#include "env/metrics.h"
+#include "env/process.h"
+#include "jobs/periodic_job.h"
+#include "server/leader_transfer.h"
+
+namespace holdfast::jobs {
+
+class SpaceMonitor : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    consensus::Proposer& proposer;
+    const consensus::MemberInfo& member;
+    server::StepDown step_down;
+    env::FileSystem& files;
+    env::Process& process;
+    // Gets the status of all other members. The callback runs on the executor.
+    std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)> get_statuses;
+    // For the other members, and for this one's clients: their puts would use up the reserve as soon as the alarm is
+    // disarmed.
+    std::function<void(bool has_low_disk, bool stops_puts)> publish;
+    env::Metrics& metrics;
+    Logger& log;
+  };
+  struct Options {
+    env::Duration interval;
+    int64_t quota_backend_bytes;
+    bool quota_like_etcd;
+    std::vector<std::string> directories;  // of the database and of the log
+  };
+  SpaceMonitor(Parts parts, Options options);
+
+ private:
+  void run() override;
+  double used_part_of_quota() const;
+  bool has_room_again(double used) const;
+  void warn_about_quota(double used);
+  bool is_disk_full();
+  void decide_about_full_disk(const cluster::MemberStatuses& statuses);
+  void raise();
+  void step_down();
+  bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
+  bool has_alarm() const;
+  void clear_alarm_without_etcd();
+  void clear_alarm();
+
+  const Parts parts_;
+  const Options options_;
+  const api::Quota quota_;
+  env::Gauge& used_ratio_;
+  env::Gauge& warning_;
+  int warned_percent_ = 0;
+  bool disk_was_full_ = false;
+  bool stops_puts_ = false;
+  bool gave_up_leadership_ = false;  // since the disk is full
+  bool has_missed_answers_ = false;  // at the last decision
+  env::Instant next_decision_;
+  bool busy_ = false;                // an alarm is being changed
+  env::Instant ask_again_;           // when to look for members of etcd again
+  std::set<MemberId> etcd_members_;  // as far as they have answered
+};
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,176 @@
+#include "jobs/version_monitor.h"
+
+#include <algorithm>
+
+#include "apply/serialize.h"
+#include "base/errors.h"
+#include "membership.pb.h"
+#include "membership/version.h"
+#include "server/downgrades.h"
+
+namespace holdfast::jobs {
+
+using membership::Version;
+
+namespace {
+constexpr env::Duration kVersionCheckInterval = std::chrono::seconds(4);
+const Version kFirstVersion{3, 0, 0, {}};
+
+absl::Status invalid_target() { return make_status(absl::StatusCode::kFailedPrecondition, "invalid downgrade target"); }
+}  // namespace
+
+AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
+                                      std::string max_cluster_version) {
+  return [&member, survey, limit = std::move(max_cluster_version)](UniqueFunction<void(cluster::MemberVersions)> done) {
+    const auto cluster = member.cluster();
+    const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
+    const cluster::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
+                                               true};
+    survey.ask(cluster->members_except(member.member_id()),
+               [self = member.member_id(), own, done = std::move(done)](cluster::MemberVersions versions) mutable {
+                 versions[self] = own;
+                 done(std::move(versions));
+               });
+  };
+}
+
+std::optional<Version> lowest_version(const cluster::MemberVersions& versions) {
+  std::optional<Version> lowest;
+  for (const auto& [id, version] : versions) {
+    const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;
+    if (!parsed) return std::nullopt;
+    lowest = lowest ? std::min(*lowest, *parsed) : *parsed;
+  }
+  return lowest;
+}
+
+absl::StatusOr<std::optional<Version>> next_cluster_version(const membership::RaftCluster& cluster,
+                                                            const std::optional<Version>& lowest) {
+  const std::optional<Version>& current = cluster.version();
+  if (!current) return lowest ? lowest->without_patch() : kFirstVersion;
+  if (!lowest) return std::nullopt;
+  if (cluster.downgrade().enabled) {
+    const auto target = membership::parse_version(cluster.downgrade().target_version);
+    if (!target || *target == *current) return std::nullopt;
+    if (*target != membership::allowed_downgrade(*current) || *target != membership::allowed_downgrade(*lowest))
+      return invalid_target();
+    return target;
+  }
+  if (*current < *lowest && membership::is_valid_cluster_version_change(*current, *lowest))
+    return lowest->without_patch();
+  return std::nullopt;
+}
+
+VersionMonitor::VersionMonitor(Parts parts, env::Duration request_timeout)
+    : PeriodicJob(parts.executor, kVersionCheckInterval, FirstRun::after_interval),
+      parts_(std::move(parts)),
+      request_timeout_(request_timeout) {}
+
+void VersionMonitor::check_soon() {
+  parts_.executor.post([this] { run_now(); });
+}
+
+void VersionMonitor::run() {
+  if (busy_ || parts_.member.leader() != parts_.member.member_id()) return;
+  busy_ = true;
+  parts_.ask([this](cluster::MemberVersions versions) {
+    busy_ = false;
+    if (!stopped()) decide(versions);
+  });
+}
+
+void VersionMonitor::decide(const cluster::MemberVersions& versions) {
+  const Version own = membership::own_version();
+  for (const auto& [id, version] : versions) {
+    const auto parsed = version ? membership::parse_version(version->server) : std::nullopt;
+    if (parsed && own < *parsed)
+      parts_.log.warn("leader found higher-versioned member", {{"local-member-version", membership::kEtcdVersion},
+                                                               {"remote-member-id", id},
+                                                               {"remote-member-version", version->server}});
+  }
+  const auto cluster = parts_.member.cluster();
+  const auto next = next_cluster_version(*cluster, lowest_version(versions));
+  if (!next.ok()) return parts_.log.error("Failed to monitor cluster version", {{"error", message(next.status())}});
+  const std::optional<Version>& version = *next;
+  if (!version) return;
+  if (const std::optional<Version> current = cluster->version())
+    parts_.log.info("updating cluster version using v3 API",
+                    {{"from", current->major_minor()}, {"to", version->major_minor()}});
+  else
+    parts_.log.info("setting up initial cluster version using v3 API", {{"cluster-version", version->major_minor()}});
+  propose(*version);
+}
+
+void VersionMonitor::propose(const Version& version) {
+  busy_ = true;
+  membershippb::ClusterVersionSetRequest request;
+  request.set_ver(version.to_string());
+  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
+                          api::Command::cluster_version_set, apply::serialize_small(request),
+                          [this, version](std::unique_ptr<apply::Result> result) {
+                            busy_ = false;
+                            if (result->status.ok()) {
+                              parts_.log.info("cluster version is updated",
+                                              {{"cluster-version", version.major_minor()}});
+                            } else {
+                              parts_.log.warn("failed to update cluster version", {{"error", message(result->status)}});
+                            }
+                          });
+}
+
+void ReleaseMonitor::run() {
+  const api::Release oldest = parts_.releases.oldest();
+  if (std::exchange(logged_, oldest) != oldest) {
+    parts_.log.info("applying entries by the rules of the oldest member", {{"version", oldest.to_string()}});
+    if (!api::is_safe_in_mixed_clusters(oldest))
+      parts_.log.warn("a member runs a release of etcd that applies some entries differently from later ones",
+                      {{"version", oldest.to_string()}, {"safe-since", api::safe_releases()}});
+  }
+  if (busy_ || oldest == api::kOwnRelease) return;
+  const api::Release present = parts_.releases.oldest_present(*parts_.member.cluster()).value_or(oldest);
+  if (present <= oldest) return;
+  busy_ = true;
+  parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, present](const absl::Status& status) {
+    busy_ = false;
+    if (status.ok() && !stopped()) parts_.releases.raise(*parts_.member.cluster(), present);
+  });
+}
+
+bool all_run(const cluster::MemberVersions& versions, const Version& target) {
+  return std::all_of(versions.begin(), versions.end(), [&](const auto& entry) {
+    const auto version = entry.second ? membership::parse_version(entry.second->server) : std::nullopt;
+    return version && version->without_patch() == target.without_patch();
+  });
+}
+
+DowngradeMonitor::DowngradeMonitor(Parts parts, env::Duration interval, env::Duration request_timeout)
+    : PeriodicJob(parts.executor, interval, FirstRun::after_interval),
+      parts_(std::move(parts)),
+      request_timeout_(request_timeout) {}
+
+void DowngradeMonitor::run() {
+  const auto cluster = parts_.member.cluster();
+  if (busy_ || !cluster->downgrade().enabled || parts_.member.leader() != parts_.member.member_id()) return;
+  const auto target = membership::parse_version(cluster->downgrade().target_version);
+  if (!target) return;
+  busy_ = true;
+  parts_.ask([this, target = *target](const cluster::MemberVersions& versions) {
+    busy_ = false;
+    if (stopped() || !all_run(versions, target)) return;
+    parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});
+    end();
+  });
+}
+
+void DowngradeMonitor::end() {
+  busy_ = true;
+  parts_.proposer.propose({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
+                          api::Command::downgrade_info_set, server::downgrade_request(false, ""),
+                          [this](std::unique_ptr<apply::Result> result) {
+                            busy_ = false;
+                            if (!result->status.ok())
+                              parts_.log.warn("failed to cancel downgrade", {{"error", message(result->status)}});
+                          });
+}
+
+}  // namespace holdfast::jobs
