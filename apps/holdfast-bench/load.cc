@@ -194,12 +194,12 @@ class Worker {
     if (options.tls) {
       const BenchTls& files = *options.tls;
       client_options_.tls =
-          net::TlsClientOptions{.trusted_ca_file = files.ca,
+          tls::TlsClientOptions{.trusted_ca_file = files.ca,
                                 .certificate_file = files.certificate,
                                 .key_file = files.key,
                                 .server_name = options.address,
-                                .verify = files.skip_verification ? net::TlsClientOptions::Verify::nothing
-                                                                  : net::TlsClientOptions::Verify::peer};
+                                .verify = files.skip_verification ? tls::TlsClientOptions::Verify::nothing
+                                                                  : tls::TlsClientOptions::Verify::peer};
     }
   }
 

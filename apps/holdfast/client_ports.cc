@@ -11,9 +11,9 @@
 
 namespace holdfast::app {
 
-net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files) {
-  using Version = net::TlsRestrictions::Version;
-  net::TlsRestrictions restrictions{
+tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files) {
+  using Version = tls::TlsRestrictions::Version;
+  tls::TlsRestrictions restrictions{
       .allowed_common_names = files.allowed_cns,
       .allowed_hostnames = files.allowed_hostnames,
       .revocation_file = files.crl_file,
@@ -28,22 +28,22 @@ net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const 
   return restrictions;
 }
 
-net::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
-  net::TlsServerOptions tls{.certificate_file = files.cert_file,
+tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
+  tls::TlsServerOptions tls{.certificate_file = files.cert_file,
                             .key_file = files.key_file,
                             .trusted_ca_file = files.trusted_ca_file,
                             .restrictions = tls_restrictions(config, files)};
-  if (files.requires_certificates()) tls.client_certificate = net::TlsServerOptions::ClientCertificate::required;
+  if (files.requires_certificates()) tls.client_certificate = tls::TlsServerOptions::ClientCertificate::required;
   return tls;
 }
 
 absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logger& log, const config::TlsFiles& given,
-                                                   net::SelfSignedUse use, const std::string& directory,
+                                                   tls::SelfSignedUse use, const std::string& directory,
                                                    const std::vector<Url>& listen_urls, int64_t unix_seconds,
                                                    uint64_t years) {
   if (!given.auto_tls) return given;
   if (!given.empty()) {
-    log.warn(use == net::SelfSignedUse::peers ? "ignoring peer auto TLS since certs given"
+    log.warn(use == tls::SelfSignedUse::peers ? "ignoring peer auto TLS since certs given"
                                               : "ignoring client auto TLS since certs given");
     config::TlsFiles kept = given;
     kept.auto_tls = false;
@@ -63,7 +63,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   RETURN_IF_ERROR(files.create_directories(directory));
   std::vector<std::string> hosts;
   for (const Url& url : listen_urls) hosts.push_back(url.hostname());
-  const net::PemPair pair = net::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
+  const tls::PemPair pair = tls::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});
   RETURN_IF_ERROR(os::write_private_file(made.cert_file, pair.certificate));
   log.info("created cert file", {{"path", made.cert_file}});

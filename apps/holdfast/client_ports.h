@@ -13,8 +13,8 @@
 #include "config/config.h"
 #include "env/file_system.h"
 #include "http/http.h"
-#include "net/certificate_issuer.h"
 #include "net/listener.h"
+#include "tls/certificate_issuer.h"
 
 namespace holdfast::app {
 
@@ -22,13 +22,13 @@ namespace holdfast::app {
 
 // Return what the flags demand of the other end, and the server options for a port with the certificates `files`.
 // `config` must have passed config::validate_tls().
-net::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files);
-net::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
+tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files);
+tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 
 // Returns the certificate files to use. With --auto-tls or --peer-auto-tls and no given certificate, these are cert.pem
 // and key.pem in `directory`, which are created unless both exist. Otherwise returns the given ones.
 absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logger& log, const config::TlsFiles& given,
-                                                   net::SelfSignedUse use, const std::string& directory,
+                                                   tls::SelfSignedUse use, const std::string& directory,
                                                    const std::vector<Url>& listen_urls, int64_t unix_seconds,
                                                    uint64_t years);
 

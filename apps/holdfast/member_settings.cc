@@ -227,10 +227,10 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
   if (!port.ok()) return port.status();
   net::ListenerOptions options = std::move(port->options);
   if (url.is_tls()) {
-    net::TlsServerOptions& tls = options.tls.emplace(tls_settings(config, files));
+    tls::TlsServerOptions& tls = options.tls.emplace(tls_settings(config, files));
     // TLS-05. A client of a unix socket has no address to check.
     if (!files.skip_client_san_verification && !url.is_unix())
-      tls.client_address = net::TlsServerOptions::ClientAddress::named;
+      tls.client_address = tls::TlsServerOptions::ClientAddress::named;
     options.refusal_message = "rejected connection on peer endpoint";
   }
   options.write_timeout = config.raft_write_timeout;
@@ -255,16 +255,16 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
   settings.snap_dir = member.snap_dir();
   settings.received_snapshots = member.limits.received_snapshots;
   settings.local_address = dialling.local_address;
-  net::TlsClientOptions& tls = settings.tls;
+  tls::TlsClientOptions& tls = settings.tls;
   tls.server_name = dialling.tls_name;
   tls.certificate_file = files.client_cert_file.empty() ? files.cert_file : files.client_cert_file;
   tls.key_file = files.client_key_file.empty() ? files.key_file : files.client_key_file;
   tls.trusted_ca_file = files.trusted_ca_file;
   tls.restrictions = tls_restrictions(config, files);   // the answers to our calls carry raft messages too
   if (files.auto_tls && files.trusted_ca_file.empty())  // TLS-06: each member has its own self-signed certificate
-    tls.verify = net::TlsClientOptions::Verify::nothing;
-  tls.protocols = net::TlsClientOptions::Protocols::http1;
-  tls.cache = std::make_shared<net::TlsFileCache>(std::vector{tls.certificate_file, tls.key_file, tls.trusted_ca_file},
+    tls.verify = tls::TlsClientOptions::Verify::nothing;
+  tls.protocols = tls::TlsClientOptions::Protocols::http1;
+  tls.cache = std::make_shared<tls::TlsFileCache>(std::vector{tls.certificate_file, tls.key_file, tls.trusted_ca_file},
                                                   &log);  // shared by all dials
   return settings;
 }

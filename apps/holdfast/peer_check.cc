@@ -10,11 +10,11 @@
 #include "apps/holdfast/client_ports.h"
 #include "base/mutex.h"
 #include "grpc/protocol_choice.h"
-#include "net/certificate_names.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
 #include "peer/dialer.h"
 #include "peer/remote_calls.h"
+#include "tls/certificate_names.h"
 
 namespace holdfast::app {
 
@@ -73,19 +73,19 @@ class Arrivals final : public http::HttpHandler, public Logger {
 };
 
 // Runs a handshake in memory. The client comes from `address`, if that is an IP address.
-absl::Status shake_hands(const net::TlsServerOptions& server_options, const net::TlsClientOptions& client_options,
+absl::Status shake_hands(const tls::TlsServerOptions& server_options, const tls::TlsClientOptions& client_options,
                          const std::string& address) {
   NullLogger quiet;
-  const auto server_context = net::TlsContext::for_server(server_options, quiet);
+  const auto server_context = tls::TlsContext::for_server(server_options, quiet);
   if (!server_context.ok()) return server_context.status();
-  const auto client_context = net::TlsContext::for_client(client_options);
+  const auto client_context = tls::TlsContext::for_client(client_options);
   if (!client_context.ok()) return client_context.status();
-  net::TlsFilter server(*server_context), client(*client_context);
+  tls::TlsFilter server(*server_context), client(*client_context);
   std::string buffer(16 << 10, '\0');
-  const auto pass = [&](net::TlsFilter& from, net::TlsFilter& to) {
+  const auto pass = [&](tls::TlsFilter& from, tls::TlsFilter& to) {
     std::string bytes;
-    if (from.encrypt({}, bytes) != net::TlsFilter::Outcome::open) return false;
-    return to.feed(bytes, buffer.data(), buffer.size(), [](std::string_view) {}) == net::TlsFilter::Outcome::open;
+    if (from.encrypt({}, bytes) != tls::TlsFilter::Outcome::open) return false;
+    return to.feed(bytes, buffer.data(), buffer.size(), [](std::string_view) {}) == tls::TlsFilter::Outcome::open;
   };
   constexpr int kRoundTripsMax = 4;
   for (int i = 0; i < kRoundTripsMax; ++i) {
@@ -95,7 +95,7 @@ absl::Status shake_hands(const net::TlsServerOptions& server_options, const net:
       return failed_precondition("rejects the certificate with which this member answers: " + client.error());
   }
   const auto names = address.empty() ? std::nullopt : server.names_to_check(address);
-  if (names && net::fits_at_once(*names) == false)
+  if (names && tls::fits_at_once(*names) == false)
     return failed_precondition(fmt::format("rejects calls from {}, which the certificate doesn't name", address));
   return absl::OkStatus();
 }
@@ -271,7 +271,7 @@ class PeerCheck {
     std::string folder = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
     if (mkdtemp(folder.data()) == nullptr) return absl::UnavailableError(folder);
     certificate_folder_ = folder;
-    return self_signed_files(files_, quiet_, {.auto_tls = true}, net::SelfSignedUse::peers, folder,
+    return self_signed_files(files_, quiet_, {.auto_tls = true}, tls::SelfSignedUse::peers, folder,
                              config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
   }
 
@@ -339,13 +339,13 @@ class PeerCheck {
     if (listen_url == config_.listen_peer_urls.end()) return;
     const auto options = peer_listener_settings(config_, *listen_url, tls_);
     if (!options.ok()) return;
-    const auto server = options->tls.value_or(net::TlsServerOptions());
+    const auto server = options->tls.value_or(tls::TlsServerOptions());
     for (const std::string& url : own_urls()) {
       const auto address = peer::parse_address(url);
       if (!address || !address->tls || !address->unix_path.empty()) continue;
-      net::TlsClientOptions client = transport_.tls;
+      tls::TlsClientOptions client = transport_.tls;
       if (client.server_name.empty()) client.server_name = address->name;
-      const absl::Status status = shake_hands(server, client, net::is_ip_address(address->name) ? address->name : "");
+      const absl::Status status = shake_hands(server, client, tls::is_ip_address(address->name) ? address->name : "");
       const std::string text = fmt::format("a peer with this member's settings {}", message(status));
       if (status.ok())
         report_.good(fmt::format("a peer with this member's settings can call {}, and be called", url));

@@ -35,7 +35,7 @@ int64_t requested_seconds(const http::HttpRequest& request) {
 bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls,
                   api::Auditor* auditor) {
   server::Authenticator::Credentials credentials{.token = reply.request().field("authorization")};
-  const net::PeerInfo& peer = reply.exchange().peer();
+  const tls::PeerInfo& peer = reply.exchange().peer();
   if (tls.client_cert_auth && peer.certificate_verified) credentials.common_name = peer.common_name;
   const auto caller = users.identify(credentials);
   const absl::Status status = caller.ok() ? users.permissions().require_admin(*caller) : caller.status();

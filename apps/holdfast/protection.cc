@@ -5,7 +5,7 @@
 
 #include "fmt/format.h"
 #include "fmt/ranges.h"
-#include "net/certificate_issuer.h"
+#include "tls/certificate_issuer.h"
 
 namespace holdfast::app {
 
@@ -53,7 +53,7 @@ bool peers_trust_clients(const config::ServerConfig& config, env::FileSystem& fi
     return env::read_file(files, tls.trusted_ca_file, kFileBytesMax).value_or("");
   };
   return !restricts_names(config.peer_tls) &&
-         net::is_any_trusted_by(authorities(config.client_tls), authorities(config.peer_tls));
+         tls::is_any_trusted_by(authorities(config.client_tls), authorities(config.peer_tls));
 }
 
 }  // namespace

@@ -20,13 +20,13 @@
 #include "config/validate.h"
 #include "fmt/format.h"
 #include "grpc/protocol_choice.h"
-#include "net/certificate_names.h"
 #include "net/system_name_resolver.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
 #include "os/zap_logger.h"
 #include "proxy/grpc_proxy.h"
+#include "tls/certificate_names.h"
 
 namespace holdfast::app {
 
@@ -113,8 +113,8 @@ void check_cluster_certificate(const client::TlsOptions& tls) {
   require(tls.certificate_file.empty() == tls.key_file.empty(), "--cert and --key must both be present");
   if (tls.certificate_file.empty()) return;
   const std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
-  require_ok(net::load_pair(context.get(), tls.certificate_file, tls.key_file));
-  const std::string name = net::common_name(SSL_CTX_get0_certificate(context.get()));
+  require_ok(tls::load_pair(context.get(), tls.certificate_file, tls.key_file));
+  const std::string name = tls::common_name(SSL_CTX_get0_certificate(context.get()));
   require(name.empty(), fmt::format("cert has non empty Common Name ({}): {}", name, tls.certificate_file),
           "The cluster would give the rights of this user to every client without a token.");
 }
@@ -181,7 +181,7 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
   if (!s.metrics_url.empty()) config.listen_metrics_urls = required(parse_urls(s.metrics_url));
   os::PosixFileSystem files;
   const config::TlsFiles tls = required(self_signed_files(
-      files, log, config.client_tls, net::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",
+      files, log, config.client_tls, tls::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",
       config.listen_client_urls, clock.unix_nanoseconds() / 1'000'000'000, config.self_signed_cert_validity_years));
   std::vector<Port> ports = required(client_ports(config, tls, log));
   for (Port& port : required(metrics_ports(config, tls))) ports.push_back(std::move(port));

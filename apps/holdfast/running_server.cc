@@ -318,7 +318,7 @@ absl::Status RunningServer::wait_for_database(const std::function<bool()>& inter
 
 absl::Status RunningServer::open_peer_side() {
   Parts& w = *parts_;
-  auto tls = self_signed_files(w.files, log_, config_.peer_tls, net::SelfSignedUse::peers,
+  auto tls = self_signed_files(w.files, log_, config_.peer_tls, tls::SelfSignedUse::peers,
                                config_.data_dir + "/fixtures/peer", config_.listen_peer_urls,
                                clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
@@ -519,7 +519,7 @@ absl::Status RunningServer::check_for_corruption() {
 absl::Status RunningServer::find_certificates() {
   std::vector<Url> urls = config_.listen_client_urls;
   urls.insert(urls.end(), config_.listen_client_http_urls.begin(), config_.listen_client_http_urls.end());
-  auto files = self_signed_files(parts_->files, log_, config_.client_tls, net::SelfSignedUse::server,
+  auto files = self_signed_files(parts_->files, log_, config_.client_tls, tls::SelfSignedUse::server,
                                  config_.data_dir + "/fixtures/client", urls, clock_.unix_nanoseconds() / 1'000'000'000,
                                  config_.self_signed_cert_validity_years);
   if (!files.ok()) return files.status();

@@ -27,13 +27,13 @@
 #include "fmt/format.h"
 #include "membership/initial_cluster.h"
 #include "net/system_name_resolver.h"
-#include "net/tls.h"
 #include "os/posix_file_system.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
 #include "startup/database_fetcher.h"
+#include "tls/tls.h"
 
 namespace holdfast::app {
 
@@ -122,7 +122,7 @@ class StartCheck {
 
   void check_port(std::string_view use, const std::string& address, net::ListenerOptions options,
                   const config::TlsFiles& tls) {
-    if (options.tls && !tls.auto_tls) report_.expect(net::TlsContext::for_server(*options.tls, report_).status());
+    if (options.tls && !tls.auto_tls) report_.expect(tls::TlsContext::for_server(*options.tls, report_).status());
     options.tls.reset();
     absl::Status status;
     if (options.unix_path.empty()) {
@@ -151,7 +151,7 @@ class StartCheck {
     check_certificate(tls.client_cert_file, {});
     if (!tls.client_cert_file.empty())
       report_.expect(
-          net::TlsContext::for_client({.certificate_file = tls.client_cert_file, .key_file = tls.client_key_file})
+          tls::TlsContext::for_client({.certificate_file = tls.client_cert_file, .key_file = tls.client_key_file})
               .status());
   }
 
@@ -174,7 +174,7 @@ class StartCheck {
       report_.good(fmt::format("{} is valid for {} more days", path, days));
     for (const Url& url : urls) {
       const std::string host = url.hostname();
-      if (url.is_tls() && !url.is_unix() && !net::carries_name(certificate.get(), host))
+      if (url.is_tls() && !url.is_unix() && !tls::carries_name(certificate.get(), host))
         report_.warning(fmt::format("{} doesn't name {}, so it is rejected at {}", path, host, url.text()));
     }
   }

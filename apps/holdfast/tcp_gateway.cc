@@ -55,9 +55,9 @@ bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscover
   bool valid = false;
   {
     http::HttpClientOptions options{.address = endpoint.host, .port = endpoint.port};
-    options.tls = net::TlsClientOptions{.trusted_ca_file = discovery.trusted_ca_file,
+    options.tls = tls::TlsClientOptions{.trusted_ca_file = discovery.trusted_ca_file,
                                         .server_name = discovery.domain,
-                                        .protocols = net::TlsClientOptions::Protocols::http1};
+                                        .protocols = tls::TlsClientOptions::Protocols::http1};
     http::HttpClient client(io, std::move(options));
     std::future<bool> answer = answered.get_future();
     io.post([&] {

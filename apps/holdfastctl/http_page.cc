@@ -15,7 +15,7 @@ absl::StatusOr<http::HttpClientOptions> address_of(const std::string& endpoint, 
   if (!member.ok()) return member.status();
   http::HttpClientOptions to{
       .address = member->address, .port = member->port, .unix_path = member->unix_path, .tls = member->tls};
-  if (to.tls) to.tls->protocols = net::TlsClientOptions::Protocols::http1;
+  if (to.tls) to.tls->protocols = tls::TlsClientOptions::Protocols::http1;
   return to;
 }
 

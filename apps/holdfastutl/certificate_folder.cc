@@ -51,8 +51,8 @@ std::string CertificateFolder::read(const std::string& path) {
   return *std::move(text);
 }
 
-net::CertificateContent CertificateFolder::content_of(const std::string& path) {
-  auto content = net::read_certificate(read(path));
+tls::CertificateContent CertificateFolder::content_of(const std::string& path) {
+  auto content = tls::read_certificate(read(path));
   if (!content.ok()) refuse(fmt::format("{}: {}", path, message(content.status())));
   return *std::move(content);
 }
@@ -70,8 +70,8 @@ void CertificateFolder::load_authorities() {
       // The certificate is handed out, so it must be cut off exactly.
       constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----", kEnd = "-----END CERTIFICATE-----";
       const size_t begin = std::min(text.find(kBegin), text.size());
-      const net::PemPair pair{text.substr(begin, text.find(kEnd, begin) - begin).append(kEnd) + "\n", text};
-      if (!net::is_issued_by(pair, pair.certificate)) refuse(fmt::format("{} has no CA with its key", path));
+      const tls::PemPair pair{text.substr(begin, text.find(kEnd, begin) - begin).append(kEnd) + "\n", text};
+      if (!tls::is_issued_by(pair, pair.certificate)) refuse(fmt::format("{} has no CA with its key", path));
       found.push_back({path, *generation, pair});
     }
     std::ranges::sort(found, {}, &Authority::generation);
@@ -88,7 +88,7 @@ void CertificateFolder::require_authorities() const {
 void CertificateFolder::add_authority(const std::string& kind) {
   const int64_t generation = authorities_[kind].empty() ? 1 : authorities_[kind].back().generation + 1;
   // The time tells the CAs of different clusters apart in error messages.
-  const auto pair = net::make_authority({.common_name = fmt::format("{}-{} ({})", kind, generation, now_),
+  const auto pair = tls::make_authority({.common_name = fmt::format("{}-{} ({})", kind, generation, now_),
                                          .not_before = now_ - kClockSkewSeconds,
                                          .not_after = now_ + std::max(kAuthorityDays, days_) * kDaySeconds});
   expect(pair.status());
@@ -132,9 +132,9 @@ std::vector<CertificateFolder::Holding> CertificateFolder::holdings() {
 // Returns null if no CA of the folder has issued it, or its key is another one.
 const CertificateFolder::Authority* CertificateFolder::issuer_of(const Holding& holding) {
   const bool has_key = console_.files.exists(holding.stem + ".key").value_or(true);
-  const net::PemPair pair{read(holding.stem + ".crt"), has_key ? read(holding.stem + ".key") : ""};
+  const tls::PemPair pair{read(holding.stem + ".crt"), has_key ? read(holding.stem + ".key") : ""};
   for (const Authority& authority : authorities_[holding.kind])
-    if (net::is_issued_by(pair, authority.pair.certificate)) return &authority;
+    if (tls::is_issued_by(pair, authority.pair.certificate)) return &authority;
   return nullptr;
 }
 
@@ -154,12 +154,12 @@ void CertificateFolder::write_bundle(const Holding& holding) {
 }
 
 // The certificate comes last, because it marks the holding as complete.
-void CertificateFolder::issue(const Holding& holding, net::CertificateContent content, const Authority& authority) {
+void CertificateFolder::issue(const Holding& holding, tls::CertificateContent content, const Authority& authority) {
   content.not_before = now_ - kClockSkewSeconds;
   content.not_after = now_ + days_ * kDaySeconds;
   const int64_t end_of_authority = content_of(authority.path).not_after;
   if (end_of_authority <= now_) refuse(fmt::format("{} has expired", authority.path), "Run `certs rotate-ca`.");
-  const auto pair = net::issue_certificate(content, authority.pair);
+  const auto pair = tls::issue_certificate(content, authority.pair);
   expect(pair.status());
   expect(console_.files.create_directories(holding.stem.substr(0, holding.stem.rfind('/'))));
   write_bundle(holding);
@@ -170,7 +170,7 @@ void CertificateFolder::issue(const Holding& holding, net::CertificateContent co
 }
 
 void CertificateFolder::create(const Members& members, const std::vector<std::string>& clients) {
-  std::vector<std::pair<Holding, net::CertificateContent>> wanted;
+  std::vector<std::pair<Holding, tls::CertificateContent>> wanted;
   for (const auto& [name, hosts] : members) {
     std::vector<std::string> with_loopback = hosts;
     for (const char* host : {"localhost", "127.0.0.1", "::1"})
@@ -252,14 +252,14 @@ std::string CertificateFolder::names() {
 
 void CertificateFolder::list() {
   require_authorities();
-  const auto last_day = [&](const net::CertificateContent& content) {
+  const auto last_day = [&](const tls::CertificateContent& content) {
     return fmt::format("{} {}", content.not_after > now_ ? "valid until" : "EXPIRED on", day_of(content.not_after));
   };
   for (const auto& [kind, authorities] : authorities_)
     for (const Authority& authority : authorities)
       fmt::print("{}: {}\n", authority.path, last_day(content_of(authority.path)));
   for (const Holding& holding : holdings()) {
-    const net::CertificateContent content = content_of(holding.stem + ".crt");
+    const tls::CertificateContent content = content_of(holding.stem + ".crt");
     const Authority* issuer = issuer_of(holding);
     fmt::print(
         "{}.crt: {}, {}, for {}\n", holding.stem, last_day(content),

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "apps/holdfastutl/console.h"
-#include "net/certificate_issuer.h"
+#include "tls/certificate_issuer.h"
 
 namespace holdfast::utl {
 
@@ -42,7 +42,7 @@ class CertificateFolder {
   struct Authority {
     std::string path;
     int64_t generation;
-    net::PemPair pair;
+    tls::PemPair pair;
   };
   // One certificate with its key, and the file of the CAs that its holder trusts.
   struct Holding {
@@ -56,13 +56,13 @@ class CertificateFolder {
   Holding holding_of_client(const std::string& name) const;
   std::vector<Holding> holdings();
   std::string read(const std::string& path);
-  net::CertificateContent content_of(const std::string& path);
+  tls::CertificateContent content_of(const std::string& path);
   const Authority* issuer_of(const Holding& holding);
   const Authority& signer(const std::string& kind);
   void load_authorities();
   void require_authorities() const;
   void add_authority(const std::string& kind);
-  void issue(const Holding& holding, net::CertificateContent content, const Authority& authority);
+  void issue(const Holding& holding, tls::CertificateContent content, const Authority& authority);
   void write_bundle(const Holding& holding);
 
   Console& console_;

@@ -1,6 +1,6 @@
 holdfast_library(client_grpc
   SOURCES connect.cc local_transport.cc network_transport.cc
-  DEPENDS base env client net http grpc os proto)
+  DEPENDS base env client tls net http grpc os proto)
 
 # The client SDK: one archive with all code that system packages don't provide, the headers, and
 # files for pkg-config and CMake. Installed as the component "client".

@@ -64,8 +64,8 @@ class InProcessCall final : public TransportCall, private grpc::LocalClient {
 };
 
 // The result is shared by the calls.
-std::shared_ptr<const net::PeerInfo> peer_for(const grpc::Call& call) {
-  auto peer = std::make_shared<net::PeerInfo>(call.peer());
+std::shared_ptr<const tls::PeerInfo> peer_for(const grpc::Call& call) {
+  auto peer = std::make_shared<tls::PeerInfo>(call.peer());
   peer->on_behalf_of = call.method().path;
   return peer;
 }
@@ -97,7 +97,7 @@ class LocalTransport::LocalChannel final : public Channel {
 };
 
 LocalTransport::LocalTransport(const grpc::GrpcServer& server, net::IoThread& thread)
-    : server_(server), thread_(thread), peer_(std::make_shared<net::PeerInfo>()) {}
+    : server_(server), thread_(thread), peer_(std::make_shared<tls::PeerInfo>()) {}
 
 LocalTransport::LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of)
     : server_(server), thread_(on_behalf_of.executor()), peer_(peer_for(on_behalf_of)) {

@@ -27,7 +27,7 @@ class LocalTransport final : public Transport {
   const grpc::GrpcServer& server_;
   net::IoThread& thread_;
   grpc::HeaderFields credentials_;
-  const std::shared_ptr<const net::PeerInfo> peer_;  // shared with the calls
+  const std::shared_ptr<const tls::PeerInfo> peer_;  // shared with the calls
 };
 
 }  // namespace holdfast::client

@@ -23,13 +23,13 @@ absl::Status unusable_endpoint(const std::string& endpoint) {
   return invalid_argument(fmt::format("endpoint \"{}\" isn't host:port", endpoint));
 }
 
-net::TlsClientOptions tls_options(const TlsOptions& options) {
-  net::TlsClientOptions tls;
+tls::TlsClientOptions tls_options(const TlsOptions& options) {
+  tls::TlsClientOptions tls;
   tls.trusted_ca_file = options.ca_file;
   tls.certificate_file = options.certificate_file;
   tls.key_file = options.key_file;
   tls.server_name = options.server_name;
-  tls.verify = options.verify_server ? net::TlsClientOptions::Verify::peer : net::TlsClientOptions::Verify::nothing;
+  tls.verify = options.verify_server ? tls::TlsClientOptions::Verify::peer : tls::TlsClientOptions::Verify::nothing;
   return tls;
 }
 
@@ -136,14 +136,14 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
 }
 
 NetworkTransport::NetworkTransport(net::IoThread& thread, const Options& options)
-    : thread_(thread), options_(options), tls_files_(std::make_shared<net::TlsFileCache>(files_of(options))) {}
+    : thread_(thread), options_(options), tls_files_(std::make_shared<tls::TlsFileCache>(files_of(options))) {}
 
 absl::StatusOr<std::unique_ptr<Channel>> NetworkTransport::open(const std::string& endpoint) {
   auto client = parse_endpoint(endpoint, options_);
   if (!client.ok()) return client.status();
   if (client->tls) {
     client->tls->cache = tls_files_;
-    if (const auto tls = net::TlsContext::for_client(*client->tls); !tls.ok()) return tls.status();
+    if (const auto tls = tls::TlsContext::for_client(*client->tls); !tls.ok()) return tls.status();
   }
   return std::make_unique<NetworkChannel>(thread_, *std::move(client));
 }

@@ -9,7 +9,7 @@
 #include "client/transport.h"
 #include "grpc/grpc_client.h"
 #include "net/io_thread.h"
-#include "net/tls_files.h"
+#include "tls/tls_files.h"
 
 namespace holdfast::client {
 
@@ -24,7 +24,7 @@ class NetworkTransport final : public Transport {
  private:
   net::IoThread& thread_;
   const Options options_;
-  const std::shared_ptr<net::TlsFileCache> tls_files_;  // shared with the connections
+  const std::shared_ptr<tls::TlsFileCache> tls_files_;  // shared with the connections
 };
 
 // Parses an endpoint like etcd's clients (CLI-02). Returns INVALID_ARGUMENT if it can't be dialled.

@@ -63,7 +63,7 @@ absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_vie
 }
 
 absl::StatusOr<grpc::LocalCall::Request> local_request(const Gateway::Route& route, net::IoThread& thread,
-                                                       const http::HttpRequest& request, const net::PeerInfo& peer,
+                                                       const http::HttpRequest& request, const tls::PeerInfo& peer,
                                                        std::optional<std::string_view> authorization) {
   auto metadata = gateway_metadata(request, peer.address, authorization);
   if (!metadata.ok()) return metadata.status();
@@ -71,7 +71,7 @@ absl::StatusOr<grpc::LocalCall::Request> local_request(const Gateway::Route& rou
   call.path = route.grpc_path;
   call.metadata = std::move(metadata->fields);
   if (metadata->timeout) call.deadline = thread.now() + *metadata->timeout;
-  auto caller = std::make_shared<net::PeerInfo>(peer);  // only the call shares it
+  auto caller = std::make_shared<tls::PeerInfo>(peer);  // only the call shares it
   // The gateway calls with its own identity: a client's certificate isn't passed on (GW-12, TRP-31).
   caller->certificate_verified = false;
   caller->common_name.clear();
@@ -566,7 +566,7 @@ void call_unary(const GatewayTarget& target, http::HttpExchangeRef exchange, htt
 }
 
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const http::HttpRequest& request, const net::PeerInfo& peer,
+                                           const http::HttpRequest& request, const tls::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out) {
   auto stream = std::make_shared<Stream>(target, std::move(out));

@@ -85,7 +85,7 @@ std::unique_ptr<GatewayOut> make_http_out(http::HttpExchangeRef exchange, http::
 void call_unary(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common);
 // Starts a streaming call. The stream keeps itself alive until the call is over; the caller may hold it to feed it.
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
-                                           const http::HttpRequest& request, const net::PeerInfo& peer,
+                                           const http::HttpRequest& request, const tls::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out);
 std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, const http::HttpExchangeRef& exchange,

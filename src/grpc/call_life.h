@@ -23,7 +23,7 @@ class CallLife {
     const GrpcServer::Method& method;
     GrpcObserver* observer;  // may be null
     net::IoThread& thread;
-    const std::shared_ptr<const net::PeerInfo>& peer;  // shared by the connection's calls
+    const std::shared_ptr<const tls::PeerInfo>& peer;  // shared by the connection's calls
     std::optional<env::Instant> deadline;
     env::Instant arrived;
     HeaderFields& fields;  // the call takes them

@@ -31,7 +31,7 @@
 #include "env/clock.h"
 #include "limits/requester.h"
 #include "net/io_thread.h"
-#include "net/peer_info.h"
+#include "tls/peer_info.h"
 
 namespace holdfast::grpc {
 
@@ -119,7 +119,7 @@ class Call : public limits::Requester {
   // These may be called on any thread, while a handle is held:
   const MethodInfo& method() const { return *method_; }
   net::IoThread& executor() const { return *thread_; }
-  const net::PeerInfo& peer() const { return *peer_; }
+  const tls::PeerInfo& peer() const { return *peer_; }
   // Returns the first value of a request header. `key` must be in lower case. Values of keys ending in "-bin" are
   // decoded. Of the names reserved to HTTP/2 and gRPC only ":authority" and "content-type" are available.
   std::optional<std::string_view> metadata(std::string_view key) const;
@@ -179,7 +179,7 @@ class Call : public limits::Requester {
   bool done_ = false;
   const MethodInfo* method_ = nullptr;
   net::IoThread* thread_ = nullptr;
-  std::shared_ptr<const net::PeerInfo> peer_;  // shared by the connection's calls, which may outlive it
+  std::shared_ptr<const tls::PeerInfo> peer_;  // shared by the connection's calls, which may outlive it
   std::optional<env::Instant> deadline_;
   env::Instant started_at_;
   absl::Status cancel_reason_;

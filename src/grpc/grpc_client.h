@@ -17,7 +17,7 @@
 #include "base/task.h"
 #include "grpc/grpc_call.h"
 #include "net/io_thread.h"
-#include "net/tls.h"
+#include "tls/tls.h"
 
 namespace holdfast::grpc {
 
@@ -26,7 +26,7 @@ struct GrpcClientOptions {
   uint16_t port = 0;
   std::string unix_path;  // path of a unix socket, instead of address and port
   std::string authority;  // ":authority"; empty: address:port
-  std::optional<net::TlsClientOptions> tls;
+  std::optional<tls::TlsClientOptions> tls;
   env::Duration connect_timeout = std::chrono::seconds(20);  // the TLS handshake gets the same again; grpc-go's default
   // While calls are open: sends a ping after this much time without input, and closes the connection if no answer comes
   // within ping_timeout. 0: never. Servers disconnect clients that ping too often: use at least 10 s, as grpc-go does.

@@ -67,7 +67,7 @@ class Http2Session final : public net::Protocol {
 
   // For the connection's streams.
   net::IoThread& thread() { return connection_.thread(); }
-  const std::shared_ptr<const net::PeerInfo>& peer() const { return connection_.peer(); }  // shared with the calls
+  const std::shared_ptr<const tls::PeerInfo>& peer() const { return connection_.peer(); }  // shared with the calls
   nghttp2_session* nghttp2() { return session_; }
   const GrpcServer* grpc() const { return grpc_; }
   const GrpcOptions& grpc_options() const;

@@ -44,7 +44,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
     std::string_view path;
     HeaderFields metadata;  // names in lower case; "-bin" values decoded
     std::optional<env::Instant> deadline;
-    std::shared_ptr<const net::PeerInfo> peer;  // shared with the client's connection
+    std::shared_ptr<const tls::PeerInfo> peer;  // shared with the client's connection
   };
   // Whether the server's observer sees the call. etcd's gateway makes real calls, which count in its metrics; the
   // internal calls of its services don't.
@@ -101,7 +101,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   const Counted counted_;
   const GrpcServer::Method* method_ = nullptr;
   HeaderFields metadata_;
-  std::shared_ptr<const net::PeerInfo> peer_;  // see Request
+  std::shared_ptr<const tls::PeerInfo> peer_;  // see Request
   std::optional<env::Instant> deadline_;
   env::TimerId deadline_timer_ = 0;
   env::Instant started_;

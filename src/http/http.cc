@@ -106,7 +106,7 @@ bool HttpExchange::try_retain() {
   return false;
 }
 
-HttpExchangeRef HttpStream::open_exchange(HttpRequest request, std::shared_ptr<const net::PeerInfo> peer,
+HttpExchangeRef HttpStream::open_exchange(HttpRequest request, std::shared_ptr<const tls::PeerInfo> peer,
                                           net::IoThread& thread) {
   exchange_ = new HttpExchange();
   exchange_->request_ = std::move(request);

@@ -19,7 +19,7 @@
 #include "limits/memory_budget.h"
 #include "limits/requester.h"
 #include "net/io_thread.h"
-#include "net/peer_info.h"
+#include "tls/peer_info.h"
 
 namespace holdfast::http {
 
@@ -55,7 +55,7 @@ class HttpExchange final : public limits::Requester {
   HttpExchange& operator=(const HttpExchange&) = delete;
 
   const HttpRequest& request() const { return request_; }                        // any thread
-  const net::PeerInfo& peer() const { return *peer_; }                           // any thread
+  const tls::PeerInfo& peer() const { return *peer_; }                           // any thread
   net::IoThread& executor() const { return *thread_; }                           // any thread
   bool cancelled() const { return cancelled_.load(std::memory_order_acquire); }  // any thread
   limits::StopReason stop_reason() const override {
@@ -110,7 +110,7 @@ class HttpExchange final : public limits::Requester {
   enum class Progress : uint8_t { none, started, ended };
   Progress progress_ = Progress::none;
   HttpRequest request_;
-  std::shared_ptr<const net::PeerInfo> peer_;  // shared by the connection's exchanges
+  std::shared_ptr<const tls::PeerInfo> peer_;  // shared by the connection's exchanges
   net::IoThread* thread_ = nullptr;
   Task cancel_hook_;
   std::unique_ptr<limits::AbandonedCharge> abandoned_;  // from the cancellation on
@@ -188,7 +188,7 @@ class HttpStream {
 
  protected:
   HttpExchangeRef open_exchange(HttpRequest request,
-                                std::shared_ptr<const net::PeerInfo> peer,  // shared by the connection's exchanges
+                                std::shared_ptr<const tls::PeerInfo> peer,  // shared by the connection's exchanges
                                 net::IoThread& thread);
   bool has_exchange() const { return exchange_ != nullptr; }
   std::string& request_body() { return exchange_->request_.body; }

@@ -13,7 +13,7 @@
 #include "base/task.h"
 #include "http/http.h"
 #include "net/io_thread.h"
-#include "net/tls.h"
+#include "tls/tls.h"
 
 namespace holdfast::http {
 
@@ -23,7 +23,7 @@ struct HttpClientOptions {
   std::string unix_path;      // path of a unix socket, instead of address and port
   std::string local_address;  // source IP address; empty: the system's choice
   std::string host;           // "Host" field; empty: address:port
-  std::optional<net::TlsClientOptions> tls;
+  std::optional<tls::TlsClientOptions> tls;
   env::Duration connect_timeout = std::chrono::seconds(5);
   // Closes the connection if the server accepts no output for this long (0: never).
   env::Duration write_timeout{};

@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "fmt/format.h"
 #include "net/addresses.h"
+#include "net/resolver.h"
 
 namespace holdfast::net {
 namespace {
@@ -77,6 +78,34 @@ int released(StreamSocket& socket) {
   return socket.release(error);
 }
 
+// Collects the results of concurrent look-ups. The first that fits decides.
+struct Verdict {
+  void add(bool fits) {
+    if ((--open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
+  }
+  std::function<void(bool)> done;
+  size_t open = 1;
+};
+
+// Resolves the address to names and the names to addresses, all at once. `done` runs later, on `thread`.
+void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
+                    std::function<void(bool)> done) {
+  const auto verdict = std::make_shared<Verdict>(Verdict{std::move(done)});  // shared by the look-ups
+  boost::system::error_code ignored;  // the address of a Unix socket matches no host
+  const boost::asio::ip::address client =
+      unmapped(boost::asio::ip::make_address(address.substr(0, address.find('%')), ignored));
+  for (const std::string& host : hosts) {
+    if (host.starts_with("*.")) continue;
+    ++verdict->open;
+    look_up_addresses(thread.context(), host, [verdict, client](const absl::StatusOr<Addresses>& found) {
+      verdict->add(found.ok() && std::ranges::count(*found, client) != 0);
+    });
+  }
+  look_up_names(thread.context(), client, [verdict, hosts = std::move(hosts)](const std::vector<std::string>& names) {
+    verdict->add(std::ranges::any_of(names, [&](const std::string& name) { return tls::fits_name(name, hosts); }));
+  });
+}
+
 }  // namespace
 
 Connection::Connection(Parts parts, StreamSocket socket)
@@ -87,7 +116,7 @@ Connection::Connection(Parts parts, StreamSocket socket)
       socket_(released(socket)),
       remote_address_(remote_address_of(socket_)),
       memory_(parts.memory, limits::HostId(remote_address_)) {
-  auto peer = std::make_shared<PeerInfo>();
+  auto peer = std::make_shared<tls::PeerInfo>();
   const auto remote = tcp_end(socket_, ::getpeername);
   peer->address = text_of(remote);
   // The descriptor alone would be reused at once, while calls of the closed connection still wait in queues.
@@ -112,20 +141,20 @@ Connection::~Connection() {
   }
 }
 
-void Connection::use_tls(std::shared_ptr<TlsContext> context, env::Duration handshake_timeout) {
+void Connection::use_tls(std::shared_ptr<tls::TlsContext> context, env::Duration handshake_timeout) {
   tls_context_ = std::move(context);
   handshake_timeout_ = handshake_timeout;
   tls_choice_ = TlsChoice::decided;
 }
 
-void Connection::allow_tls(std::shared_ptr<TlsContext> context, env::Duration handshake_timeout) {
+void Connection::allow_tls(std::shared_ptr<tls::TlsContext> context, env::Duration handshake_timeout) {
   use_tls(std::move(context), handshake_timeout);
   tls_choice_ = TlsChoice::by_first_byte;
 }
 
 void Connection::start(std::unique_ptr<Protocol> protocol) {
   protocol_ = std::move(protocol);
-  if (tls_choice_ == TlsChoice::decided) tls_ = std::make_unique<TlsFilter>(tls_context_);
+  if (tls_choice_ == TlsChoice::decided) tls_ = std::make_unique<tls::TlsFilter>(tls_context_);
   if (tls_choice_ != TlsChoice::plain) arm_handshake_timer();
   flush_soon();
 }
@@ -246,7 +275,7 @@ void Connection::receive(std::string_view bytes) {
   if (tls_choice_ == TlsChoice::by_first_byte) {
     tls_choice_ = TlsChoice::decided;
     if (bytes[0] == kTlsHandshakeRecord) {
-      tls_ = std::make_unique<TlsFilter>(tls_context_);
+      tls_ = std::make_unique<tls::TlsFilter>(tls_context_);
     } else {
       thread_.cancel(std::exchange(timer_, 0));
     }
@@ -267,7 +296,7 @@ void Connection::receive(std::string_view bytes) {
   };
   auto outcome = tls_->feed(bytes, thread_.scratch().decrypted.get(), IoThread::Scratch::kBytes, plain);
   if (tls_->established()) identify_peer();
-  if (outcome == TlsFilter::Outcome::failed) {
+  if (outcome == tls::TlsFilter::Outcome::failed) {
     if (in_handshake()) {
       refuse(tls_->error());
     } else {
@@ -275,7 +304,7 @@ void Connection::receive(std::string_view bytes) {
       tls_error_ = tls_->error();
     }
     failed_ = true;
-  } else if (outcome == TlsFilter::Outcome::closed) {
+  } else if (outcome == tls::TlsFilter::Outcome::closed) {
     input_ended();
   }
 }
@@ -284,7 +313,7 @@ void Connection::receive(std::string_view bytes) {
 void Connection::identify_peer() {
   if (peer_->tls) return;
   thread_.cancel(std::exchange(timer_, 0));
-  auto peer = std::make_shared<PeerInfo>(*peer_);
+  auto peer = std::make_shared<tls::PeerInfo>(*peer_);
   tls_->describe_peer(*peer);
   peer_ = std::move(peer);
   check_address();
@@ -296,8 +325,8 @@ std::string Connection::read_error(std::string_view why) const {
 }
 
 std::string Connection::address_error() const {
-  const AlternativeNames names = tls_->peer_names().value_or(AlternativeNames());
-  if (names.hosts.empty()) return names_do_not_fit(names, remote_address_);
+  const tls::AlternativeNames names = tls_->peer_names().value_or(tls::AlternativeNames());
+  if (names.hosts.empty()) return tls::names_do_not_fit(names, remote_address_);
   return fmt::format("tls: \"{}\" does not match any of DNSNames [\"{}\"]", remote_address_,
                      fmt::join(names.hosts, "\" \""));
 }
@@ -305,7 +334,7 @@ std::string Connection::address_error() const {
 void Connection::check_address() {
   auto names = tls_->names_to_check(remote_address_);
   if (!names) return;
-  if (const auto fits = fits_at_once(*names)) {
+  if (const auto fits = tls::fits_at_once(*names)) {
     if (!*fits) address_checked(false);
     return;
   }
@@ -410,7 +439,7 @@ bool Connection::write_out(bool& more) {
   }
   if (tls_) {
     scratch.encrypted.clear();
-    if (tls_->encrypt(scratch.write, scratch.encrypted) != TlsFilter::Outcome::open) failed_ = true;
+    if (tls_->encrypt(scratch.write, scratch.encrypted) != tls::TlsFilter::Outcome::open) failed_ = true;
     bytes = scratch.encrypted;
   }
   return bytes.empty() || send_now(bytes);
@@ -421,7 +450,7 @@ void Connection::encrypt_on(env::Executor& helper, std::string plain) {
   reading_ = false;
   helper.post([weak = weak_from_this(), &thread = thread_, tls = tls_, plain = std::move(plain)] {
     std::string cipher;
-    const bool failed = tls->encrypt(plain, cipher) != TlsFilter::Outcome::open;
+    const bool failed = tls->encrypt(plain, cipher) != tls::TlsFilter::Outcome::open;
     thread.post([weak, failed, cipher = std::move(cipher)] {
       const auto self = weak.lock();
       if (!self || self->closed_) return;

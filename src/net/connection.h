@@ -15,8 +15,8 @@
 
 #include "limits/memory_budget.h"
 #include "net/io_thread.h"
-#include "net/peer_info.h"
-#include "net/tls.h"
+#include "tls/peer_info.h"
+#include "tls/tls.h"
 
 namespace holdfast::net {
 
@@ -55,7 +55,7 @@ class Protocol {
 struct TlsRefusal {
   std::string peer;                                    // as PeerInfo::address
   std::string server_name;                             // requested by the client
-  std::optional<AlternativeNames> certificate;         // of the peer, if its chain was verified
+  std::optional<tls::AlternativeNames> certificate;    // of the peer, if its chain was verified
   std::string error;                                   // with Go's text
   enum class Cause : uint8_t { end_of_input, other };  // the peer closed the connection, or a real error
   Cause cause = Cause::other;
@@ -79,10 +79,10 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   ~Connection() override;
 
   // Puts TLS between socket and protocol. Must be called before start().
-  void use_tls(std::shared_ptr<TlsContext> context, env::Duration handshake_timeout);
+  void use_tls(std::shared_ptr<tls::TlsContext> context, env::Duration handshake_timeout);
   // Chooses by the first byte: a TLS handshake record starts TLS, other input is plain text. Must be called before
   // start().
-  void allow_tls(std::shared_ptr<TlsContext> context, env::Duration handshake_timeout);
+  void allow_tls(std::shared_ptr<tls::TlsContext> context, env::Duration handshake_timeout);
   void start(std::unique_ptr<Protocol> protocol);
   // Closes the connection if the socket accepts no output for this long (0: never).
   void set_write_timeout(env::Duration timeout) { write_timeout_ = timeout; }
@@ -119,7 +119,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
 
   IoThread& thread() { return thread_; }
   TrafficCounters& counters() { return counters_; }
-  const std::shared_ptr<const PeerInfo>& peer() const { return peer_; }
+  const std::shared_ptr<const tls::PeerInfo>& peer() const { return peer_; }
   bool tls() const { return tls_ != nullptr; }
   // Why TLS failed; empty if it didn't.
   const std::string& tls_error() const { return tls_error_; }
@@ -164,13 +164,13 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   TrafficCounters& counters_;
   std::function<void(Connection&)> on_gone_;
   std::function<void(const TlsRefusal&)> on_refused_;
-  const int socket_;                      // closed once closed_ is true
-  const std::string remote_address_;      // kept, because getpeername() fails once the peer has reset the connection
-  std::shared_ptr<const PeerInfo> peer_;  // shared with the calls, which may outlive the connection
+  const int socket_;                  // closed once closed_ is true
+  const std::string remote_address_;  // kept, because getpeername() fails once the peer has reset the connection
+  std::shared_ptr<const tls::PeerInfo> peer_;  // shared with the calls, which may outlive the connection
   std::unique_ptr<Protocol> protocol_;
   std::unique_ptr<Protocol> replaced_;
-  std::shared_ptr<TlsContext> tls_context_;  // shared with the listener's other connections
-  std::shared_ptr<TlsFilter> tls_;           // shared with a helper thread while that encrypts
+  std::shared_ptr<tls::TlsContext> tls_context_;  // shared with the listener's other connections
+  std::shared_ptr<tls::TlsFilter> tls_;           // shared with a helper thread while that encrypts
   std::string tls_error_;
   TlsChoice tls_choice_ = TlsChoice::plain;
   env::Duration handshake_timeout_{};

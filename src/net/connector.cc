@@ -27,7 +27,7 @@ void ClientLink::open(std::shared_ptr<void> owner, UniqueFunction<void(const abs
 // Creates the TLS context. With a file cache it does so for each connection, to notice replaced files.
 absl::Status ClientLink::prepare_tls() {
   if (!server_.tls || (tls_ && !server_.tls->cache)) return absl::OkStatus();
-  auto tls = TlsContext::for_client(*server_.tls);
+  auto tls = tls::TlsContext::for_client(*server_.tls);
   if (tls.ok()) tls_ = *std::move(tls);
   return tls.status();
 }

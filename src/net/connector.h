@@ -14,7 +14,7 @@
 #include "net/connection.h"
 #include "net/dial.h"
 #include "net/io_thread.h"
-#include "net/tls.h"
+#include "tls/tls.h"
 
 namespace holdfast::net {
 
@@ -26,7 +26,7 @@ class ClientLink {
     uint16_t port;
     std::string unix_path;
     std::string local_address;
-    std::optional<TlsClientOptions> tls;
+    std::optional<tls::TlsClientOptions> tls;
     env::Duration timeout;         // for dial(); the TLS handshake gets the same again
     bool uses_https_proxy = true;  // if the environment names one for this server
   };
@@ -50,7 +50,7 @@ class ClientLink {
   IoThread& thread_;
   const Server server_;
   TrafficCounters counters_;
-  std::shared_ptr<TlsContext> tls_;         // shared with connections
+  std::shared_ptr<tls::TlsContext> tls_;    // shared with connections
   std::shared_ptr<Connection> connection_;  // shared with its pending reads
   UniqueFunction<void(const absl::Status&)> opened_;
   bool opening_ = false;

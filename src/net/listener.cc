@@ -20,7 +20,7 @@
 #include "fmt/format.h"
 #include "net/addresses.h"
 #include "net/connection.h"
-#include "net/tls.h"
+#include "tls/tls.h"
 
 namespace holdfast::net {
 namespace {
@@ -126,8 +126,8 @@ class Listener::Core final : public Pollable, public std::enable_shared_from_thi
   Logger& log_;
   ChooseProtocol choose_early_;
   ChooseProtocol choose_;
-  std::atomic<bool> started_{false};  // choose_ is set
-  std::shared_ptr<TlsContext> tls_;   // shared with connections
+  std::atomic<bool> started_{false};      // choose_ is set
+  std::shared_ptr<tls::TlsContext> tls_;  // shared with connections
   size_t max_connections_ = 0;
   bool bound_ = false;
   uint16_t port_ = 0;
@@ -198,7 +198,7 @@ class Listener::Core::Sniffer final : public Protocol {
 absl::Status Listener::Core::prepare() {
   if (bound_) return absl::OkStatus();
   if (options_.tls) {
-    auto tls = TlsContext::for_server(*options_.tls, log_);
+    auto tls = tls::TlsContext::for_server(*options_.tls, log_);
     if (!tls.ok()) return tls.status();
     tls_ = std::move(*tls);
   }

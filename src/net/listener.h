@@ -18,7 +18,7 @@
 #include "limits/client_quota.h"
 #include "limits/memory_budget.h"
 #include "net/io_thread.h"
-#include "net/tls.h"
+#include "tls/tls.h"
 
 namespace holdfast::net {
 
@@ -39,7 +39,7 @@ struct ListenerOptions {
   // Path of a unix socket, instead of address and port. The path must not exist. The caller must remove the file
   // afterwards.
   std::string unix_path;
-  std::optional<TlsServerOptions> tls;
+  std::optional<tls::TlsServerOptions> tls;
   // With TLS: whether plain-text clients are served on the same port (HTTP-01). The first byte distinguishes them.
   enum class PlainText : uint8_t { refused, served };
   PlainText plain_text_beside_tls = PlainText::refused;

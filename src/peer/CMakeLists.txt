@@ -1,4 +1,4 @@
 holdfast_library(peer
   SOURCES dialer.cc headers.cc lease_forwarder.cc peer.cc peer_endpoints.cc peer_status.cc raft_endpoints.cc
           raft_transport.cc remote_calls.cc snapshot_receiver.cc snapshots.cc stream_codec.cc streams.cc
-  DEPENDS base env limits json raft auth membership mvcc cluster startup consensus server net http)
+  DEPENDS base env limits json raft auth membership mvcc cluster consensus server startup tls net http)

@@ -62,7 +62,7 @@ std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const Trans
   if (address.tls) {
     options.tls = settings.tls;
     if (options.tls->server_name.empty()) options.tls->server_name = address.name;
-    options.tls->protocols = net::TlsClientOptions::Protocols::http1;
+    options.tls->protocols = tls::TlsClientOptions::Protocols::http1;
   }
   return std::make_unique<http::HttpClient>(thread, std::move(options));
 }

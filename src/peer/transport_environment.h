@@ -16,9 +16,9 @@
 #include "env/metrics.h"
 #include "limits/limit_table.h"
 #include "net/io_thread.h"
-#include "net/tls.h"
 #include "peer/headers.h"
 #include "raft/raftpb.h"
+#include "tls/tls.h"
 
 namespace holdfast::peer {
 
@@ -28,7 +28,7 @@ struct TransportSettings {
   env::Duration write_timeout = std::chrono::seconds(5);  // --raft-write-timeout: longest time with stuck output
   env::Duration redial_interval = std::chrono::milliseconds(100);
   // For peers with https URLs. If server_name is empty, each peer's certificate must match the host name in its URL.
-  net::TlsClientOptions tls;
+  tls::TlsClientOptions tls;
   std::string local_address;  // source address of connections; empty: the system's choice
   std::string snap_dir;
   limits::Limit received_snapshots = limits::Limits().received_snapshots;

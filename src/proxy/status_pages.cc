@@ -119,7 +119,7 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   const std::vector<std::string>& endpoints = upstream_.client.endpoints();
   auto member = client::parse_endpoint(endpoints[member_index_ % endpoints.size()], cluster_);
   if (!member.ok()) return answer_member_metrics(member.status(), {});
-  if (member->tls) member->tls->protocols = net::TlsClientOptions::Protocols::http1;
+  if (member->tls) member->tls->protocols = tls::TlsClientOptions::Protocols::http1;
   http::HttpClientOptions options{.address = member->address,
                                   .port = member->port,
                                   .unix_path = member->unix_path,

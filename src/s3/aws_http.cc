@@ -158,7 +158,7 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
   if (to.is_tls)
     options.tls = {.trusted_ca_file = ca_file_,
                    .server_name = options.address,
-                   .protocols = net::TlsClientOptions::Protocols::http1};
+                   .protocols = tls::TlsClientOptions::Protocols::http1};
   MutexLock lock(mutex_);
   const bool is_last = std::exchange(allows_last_, false);
   if (cancelled_ && !is_last) return absl::CancelledError("stopped");

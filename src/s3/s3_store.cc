@@ -265,7 +265,7 @@ absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_bucket(const std::stri
   fill_in(url->style,
           {url->endpoint.empty() && url->bucket.find_first_of("._") == std::string::npos ? "host" : "path"});
   if (!is_plain_name(url->region)) return invalid_argument("the region is malformed");
-  if (!url->ca_file.empty()) RETURN_IF_ERROR(net::TlsContext::for_client({.trusted_ca_file = url->ca_file}).status());
+  if (!url->ca_file.empty()) RETURN_IF_ERROR(tls::TlsContext::for_client({.trusted_ca_file = url->ca_file}).status());
   std::optional<ServiceUrl> endpoint;
   if (!url->endpoint.empty()) {
     absl::StatusOr<ServiceUrl> parsed = parse_service_url(url->endpoint);

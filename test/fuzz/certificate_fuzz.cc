@@ -6,9 +6,9 @@
 #include <cstdint>
 #include <memory>
 
-#include "net/certificate_chain.h"
-#include "net/certificate_names.h"
-#include "net/name_constraints.h"
+#include "tls/certificate_chain.h"
+#include "tls/certificate_names.h"
+#include "tls/name_constraints.h"
 
 namespace {
 
@@ -20,7 +20,7 @@ std::unique_ptr<T, void (*)(T*)> owned(void* object, void (*free)(T*)) {
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using namespace holdfast::net;
+  using namespace holdfast::tls;
   ERR_clear_error();
   const auto certificate = owned(d2i_X509(nullptr, &data, static_cast<long>(size)), X509_free);
   if (!certificate) return 0;

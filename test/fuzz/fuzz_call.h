@@ -25,7 +25,7 @@ class FuzzCall final : public grpc::LocalClient {
  public:
   FuzzCall(const grpc::GrpcServer& server, net::IoThread& thread, const std::string& path, const std::string& token)
       : method(method_at(path)) {
-    grpc::LocalCall::Request request{.path = path, .peer = std::make_shared<net::PeerInfo>()};
+    grpc::LocalCall::Request request{.path = path, .peer = std::make_shared<tls::PeerInfo>()};
     if (!token.empty()) request.metadata.add("token", token);
     call = grpc::LocalCall::start(server, thread, std::move(request), *this, grpc::LocalCall::Counted::yes);
   }

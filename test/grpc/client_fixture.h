@@ -28,7 +28,7 @@ struct Answer {
 
 class BlockingGrpc {
  public:
-  explicit BlockingGrpc(uint16_t port, std::optional<net::TlsClientOptions> tls = std::nullopt)
+  explicit BlockingGrpc(uint16_t port, std::optional<tls::TlsClientOptions> tls = std::nullopt)
       : BlockingGrpc(GrpcClientOptions{.port = port, .tls = std::move(tls)}) {}
   explicit BlockingGrpc(GrpcClientOptions options) : pool_(clock_, 1, "client") {
     pool_.start();

@@ -1,4 +1,3 @@
 holdfast_test(net_test
   SOURCES https_proxy_test.cc io_thread_test.cc socket_poller_test.cc tcp_proxy_test.cc
   DEPENDS net grpc)
-holdfast_test(net_tls_test SOURCES tls_test.cc DEPENDS grpc PARTS core)

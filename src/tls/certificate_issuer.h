@@ -8,7 +8,7 @@
 
 #include "absl/status/statusor.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 struct PemPair {
   std::string certificate;
@@ -41,4 +41,4 @@ bool is_issued_by(const PemPair& pair, const std::string& authority_pem);
 // trusts `trusted` then accepts what that CA issues.
 bool is_any_trusted_by(const std::string& authorities, const std::string& trusted);
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -1,4 +1,4 @@
-#include "net/tls_files.h"
+#include "tls/tls_files.h"
 
 #include <arpa/inet.h>
 #include <openssl/bn.h>
@@ -24,9 +24,9 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "net/certificate_chain.h"
+#include "tls/certificate_chain.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 namespace {
 
@@ -260,4 +260,4 @@ uint64_t TlsFileCache::times_made() const {
   return times_made_;
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

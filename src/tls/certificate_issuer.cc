@@ -1,4 +1,4 @@
-#include "net/certificate_issuer.h"
+#include "tls/certificate_issuer.h"
 
 #include <arpa/inet.h>
 #include <openssl/err.h>
@@ -11,9 +11,9 @@
 
 #include "base/check.h"
 #include "base/errors.h"
-#include "net/certificate_names.h"
+#include "tls/certificate_names.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 namespace {
 
@@ -202,4 +202,4 @@ bool is_any_trusted_by(const std::string& authorities, const std::string& truste
   return is_trusted;
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -1,18 +1,14 @@
 // Reads the names in a TLS certificate, and writes Go's error text if a wanted name isn't among them (crypto/x509
-// HostnameError). Also checks whether a client's address matches the names in its certificate (TLS-05). That check may
-// need DNS look-ups; nothing else does I/O.
+// HostnameError). Also checks whether a client's address matches the names in its certificate (TLS-05). No I/O.
 #pragma once
 
-#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "net/io_thread.h"
-
 typedef struct x509_st X509;
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 // Subject alternative names.
 struct AlternativeNames {
@@ -44,11 +40,7 @@ struct CertificateNames {
 // Returns the result if it doesn't need a DNS look-up; otherwise nothing.
 std::optional<bool> fits_at_once(const CertificateNames& names);
 
-// Resolves the address to names and the names to addresses, all at once. `done` runs later, on `thread`.
-void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
-                    std::function<void(bool fits)> done);
-
 // Compares a name of the address with the certificate's `hosts`. As in etcd, a wildcard matches any number of labels.
 bool fits_name(std::string_view name, const std::vector<std::string>& hosts);
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

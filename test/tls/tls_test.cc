@@ -1,5 +1,5 @@
 // Tests TLS of servers and clients: certificates, their verification and replacement, versions and ciphers.
-#include "net/tls.h"
+#include "tls/tls.h"
 
 #include <gtest/gtest.h>
 #include <openssl/ssl.h>
@@ -12,12 +12,12 @@
 #include "gmock/gmock.h"
 #include "grpc/grpc_client.h"
 #include "http/http_client.h"
-#include "net/tls_files.h"
 #include "test/grpc/programs.h"
 #include "test/support/eventually.h"
 #include "test/support/recording_logger.h"
+#include "tls/tls_files.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 namespace {
 
 // TRP-68, TLS-08
@@ -91,7 +91,7 @@ TEST_F(Tls, ClientCertificates) {
 }
 
 TEST_F(Tls, PlainTextBesideTls) {
-  grpc::EchoServer server(1, {.tls = options(), .plain_text_beside_tls = ListenerOptions::PlainText::served});
+  grpc::EchoServer server(1, {.tls = options(), .plain_text_beside_tls = net::ListenerOptions::PlainText::served});
   EXPECT_EQ(grpc::output_of("curl -s -m 20 " + grpc::url(server, "/later")), "later\n");
   EXPECT_EQ(
       grpc::output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " " + grpc::url(server, "/later", "https")),
@@ -101,7 +101,7 @@ TEST_F(Tls, PlainTextBesideTls) {
 TEST_F(Tls, OwnClients) {
   grpc::EchoServer server(1, {.tls = options()});
   grpc::SystemClock clock;
-  IoPool pool(clock, 1, "client");
+  net::IoPool pool(clock, 1, "client");
   pool.start();
   auto ask = [&](TlsClientOptions tls) {
     std::promise<absl::Status> answer;
@@ -122,7 +122,7 @@ TEST_F(Tls, OwnClients) {
   pool.stop();
 }
 
-std::string why_refused(IoPool& pool, uint16_t port, const TlsClientOptions& tls) {
+std::string why_refused(net::IoPool& pool, uint16_t port, const TlsClientOptions& tls) {
   std::promise<absl::Status> answer;
   std::unique_ptr<http::HttpClient> client;
   pool.at(0).post([&] {
@@ -136,7 +136,7 @@ std::string why_refused(IoPool& pool, uint16_t port, const TlsClientOptions& tls
 TEST_F(Tls, FilesAreParsedOncePerChange) {
   grpc::EchoServer server(1, {.tls = options()});
   grpc::SystemClock clock;
-  IoPool pool(clock, 1, "client");
+  net::IoPool pool(clock, 1, "client");
   pool.start();
   const std::string authority = folder.write("authority.pem", grpc::output_of("cat " + folder.file("ca.pem")));
   const auto cache = std::make_shared<TlsFileCache>(std::vector{authority});
@@ -161,13 +161,13 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
 TEST_F(Tls, RejectionsAreReported) {
   RecordingLogger log(LogLevel::warn);
   grpc::SystemClock clock;
-  IoPool pool(clock, 2, "refusing");
+  net::IoPool pool(clock, 2, "refusing");
   pool.start();
   grpc::EchoHttp http;
-  ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
-                            .refusal_message = "rejected"};
+  net::ListenerOptions listening{.tls = options(TlsServerOptions::ClientCertificate::required),
+                                 .refusal_message = "rejected"};
   listening.tls->restrictions.allowed_common_names = {"somebody-else"};
-  Listener listener(pool, listening, log);
+  net::Listener listener(pool, listening, log);
   ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
   TlsClientOptions client{.trusted_ca_file = folder.file("ca.pem"),
                           .server_name = "localhost",
@@ -218,7 +218,7 @@ TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   issue("middle", "ca", "basicConstraints=critical,CA:TRUE");
   issue("member", "middle");
   grpc::SystemClock clock;
-  IoPool pool(clock, 1, "client");
+  net::IoPool pool(clock, 1, "client");
   pool.start();
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.certificate_file = folder.file("member.pem");
@@ -238,14 +238,14 @@ TEST_F(Tls, IntermediateAuthorityIsTrusted) {
 
 TEST_F(Tls, TrustedAuthorityIsReloaded) {
   grpc::SystemClock clock;
-  IoPool pool(clock, 1, "io");
+  net::IoPool pool(clock, 1, "io");
   pool.start();
   grpc::EchoHttp http;
   RecordingLogger log(LogLevel::warn);
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
   serving.trusted_ca_file = folder.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
-  Listener listener(pool, {.tls = serving}, log);
+  net::Listener listener(pool, {.tls = serving}, log);
   ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
   EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
   copy("server.pem", "trusted.pem");
@@ -337,4 +337,4 @@ TEST_F(Tls, KeyUpdatesHaveALimit) {
 }
 
 }  // namespace
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

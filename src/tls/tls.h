@@ -14,13 +14,13 @@
 
 #include "absl/status/statusor.h"
 #include "base/log.h"
-#include "net/certificate_names.h"
-#include "net/peer_info.h"
-#include "net/tls_files.h"
+#include "tls/certificate_names.h"
+#include "tls/peer_info.h"
+#include "tls/tls_files.h"
 
 typedef struct x509_store_ctx_st X509_STORE_CTX;
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 // What the other end must fulfil besides a valid chain, whichever end has opened the connection.
 struct TlsRestrictions {
@@ -142,4 +142,4 @@ class TlsFilter {
   std::optional<AlternativeNames> refused_names_;
 };
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -7,7 +7,7 @@
 
 #include <cstdint>
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 enum class CertificateUse : uint8_t { server, client };
 
@@ -19,4 +19,4 @@ int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store,
 // the usage in the parsed copy of a leaf. It must be called before OpenSSL has looked at the extensions.
 void allow_signing(X509* certificate);
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -19,7 +19,7 @@
 typedef struct ssl_ctx_st SSL_CTX;
 typedef struct ssl_st SSL;
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 // Translates OpenSSL's errors into the texts of Go's crypto/tls and crypto/x509, which people and etcd's tests look for
 // in etcd's log. Errors that Go doesn't have keep OpenSSL's text.
@@ -78,4 +78,4 @@ class TlsFileCache {
   uint64_t times_made_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -1,4 +1,4 @@
-#include "net/certificate_chain.h"
+#include "tls/certificate_chain.h"
 
 #include <openssl/core_names.h>
 #include <openssl/err.h>
@@ -10,9 +10,9 @@
 #include <string_view>
 #include <vector>
 
-#include "net/name_constraints.h"
+#include "tls/name_constraints.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 namespace {
 
 using Chain = std::vector<X509*>;  // from the leaf to the trusted certificate
@@ -298,4 +298,4 @@ int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store,
   return code;
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

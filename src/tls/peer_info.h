@@ -8,7 +8,7 @@
 #include "limits/client_id.h"
 #include "limits/memory_budget.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 struct PeerInfo {
   std::string address;  // "10.0.0.1:40312", "[::1]:40312"
@@ -28,4 +28,4 @@ struct PeerInfo {
   }
 };
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

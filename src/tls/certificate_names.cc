@@ -1,18 +1,17 @@
-#include "net/certificate_names.h"
+#include "tls/certificate_names.h"
 
 #include <arpa/inet.h>
 #include <openssl/x509v3.h>
 
 #include <algorithm>
+#include <array>
 #include <memory>
 #include <utility>
 
 #include "base/text.h"
 #include "fmt/format.h"
-#include "net/addresses.h"
-#include "net/resolver.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 AlternativeNames alternative_names(X509* certificate) {
   AlternativeNames names;
@@ -51,10 +50,13 @@ std::string common_name(X509* certificate) {
 namespace {
 
 // Ignores a zone. An IPv4 address equals its mapped form.
-std::optional<boost::asio::ip::address> parse_address(const std::string& text) {
-  boost::system::error_code error;
-  const auto address = boost::asio::ip::make_address(text.substr(0, text.find('%')), error);
-  return error ? std::nullopt : std::optional(unmapped(address));
+std::optional<std::array<uint8_t, 16>> parse_address(const std::string& text) {
+  const std::string plain = text.substr(0, text.find('%'));
+  const std::string as_v6 = plain.find(':') == std::string::npos ? "::ffff:" + plain : plain;
+  std::array<uint8_t, 16> bytes{};
+  const bool is_valid =
+      plain.find_first_of(".:") != std::string::npos && inet_pton(AF_INET6, as_v6.c_str(), bytes.data()) == 1;
+  return is_valid ? std::optional(bytes) : std::nullopt;
 }
 
 // A wildcard stands for exactly one whole label, the first. Both are in lower case.
@@ -98,15 +100,6 @@ namespace {
 
 bool is_wildcard(std::string_view host) { return host.starts_with("*."); }
 
-// Collects the results of concurrent look-ups. The first that fits decides.
-struct Verdict {
-  void add(bool fits) {
-    if ((--open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
-  }
-  std::function<void(bool)> done;
-  size_t open = 1;
-};
-
 }  // namespace
 
 std::optional<bool> fits_at_once(const CertificateNames& names) {
@@ -123,20 +116,4 @@ bool fits_name(std::string_view name, const std::vector<std::string>& hosts) {
   });
 }
 
-void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
-                    std::function<void(bool)> done) {
-  const auto verdict = std::make_shared<Verdict>(Verdict{std::move(done)});  // shared by the look-ups
-  const boost::asio::ip::address client = parse_address(address).value_or(boost::asio::ip::address());
-  for (const std::string& host : hosts) {
-    if (is_wildcard(host)) continue;
-    ++verdict->open;
-    look_up_addresses(thread.context(), host, [verdict, client](const absl::StatusOr<Addresses>& found) {
-      verdict->add(found.ok() && std::ranges::count(*found, client) != 0);
-    });
-  }
-  look_up_names(thread.context(), client, [verdict, hosts = std::move(hosts)](const std::vector<std::string>& names) {
-    verdict->add(std::ranges::any_of(names, [&](const std::string& name) { return fits_name(name, hosts); }));
-  });
-}
-
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

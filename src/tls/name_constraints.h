@@ -4,7 +4,7 @@
 
 #include <openssl/x509v3.h>
 
-namespace holdfast::net {
+namespace holdfast::tls {
 
 // True for the kinds of names that Go knows. It ignores the others.
 bool is_known(const GENERAL_NAME& name);
@@ -14,4 +14,4 @@ bool is_known(const NAME_CONSTRAINTS& constraints);
 // `names` may be null.
 bool satisfies(const GENERAL_NAMES* names, const NAME_CONSTRAINTS& constraints);
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

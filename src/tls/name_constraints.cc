@@ -1,4 +1,4 @@
-#include "net/name_constraints.h"
+#include "tls/name_constraints.h"
 
 #include <algorithm>
 #include <string>
@@ -6,9 +6,9 @@
 
 #include "base/text.h"
 #include "base/url.h"
-#include "net/certificate_names.h"
+#include "tls/certificate_names.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 namespace {
 
 enum class List : uint8_t { permitted, excluded };
@@ -91,4 +91,4 @@ bool satisfies(const GENERAL_NAMES* names, const NAME_CONSTRAINTS& constraints) 
   return true;
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -1,4 +1,4 @@
-#include "net/tls.h"
+#include "tls/tls.h"
 
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -10,10 +10,10 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "net/certificate_chain.h"
-#include "net/tls_files.h"
+#include "tls/certificate_chain.h"
+#include "tls/tls_files.h"
 
-namespace holdfast::net {
+namespace holdfast::tls {
 namespace {
 
 // Chooses by the server's order of preference. gRPC clients request "h2".
@@ -387,4 +387,4 @@ void TlsFilter::describe_peer(PeerInfo& peer) const {
   peer.common_name = common_name(certificate.get());
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::tls

@@ -1,0 +1,3 @@
+holdfast_test(tls_test
+  SOURCES tls_test.cc
+  DEPENDS grpc PARTS core)
