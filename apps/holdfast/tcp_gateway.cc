@@ -18,9 +18,9 @@
 #include "net/addresses.h"
 #include "net/resolver.h"
 #include "net/system_name_resolver.h"
-#include "net/tcp_proxy.h"
 #include "os/system.h"
 #include "os/zap_logger.h"
+#include "proxy/tcp_proxy.h"
 
 namespace holdfast::app {
 
@@ -38,7 +38,7 @@ struct Settings {
 }
 
 // Parses "host:port", or a URL, of which only host and port matter.
-net::ProxyEndpoint parse_endpoint(const std::string& text) {
+proxy::ProxyEndpoint parse_endpoint(const std::string& text) {
   const Url url = split_url(text);
   const uint16_t port = url.port_number().value_or(0);
   if (port == 0)
@@ -47,7 +47,7 @@ net::ProxyEndpoint parse_endpoint(const std::string& text) {
 }
 
 // Returns true if the endpoint has a certificate for `domain` that the trusted CAs have signed.
-bool has_valid_certificate(const net::ProxyEndpoint& endpoint, const SrvDiscovery& discovery) {
+bool has_valid_certificate(const proxy::ProxyEndpoint& endpoint, const SrvDiscovery& discovery) {
   os::SystemClock clock;
   net::IoThread io(clock, "discovery");
   std::thread thread([&io] { io.run(); });
@@ -79,9 +79,9 @@ std::vector<std::string> resolve(const std::string& host, std::string_view role)
 }
 
 // An endpoint that leads back to the gateway would make it connect to itself without end.
-void reject_own_address(const net::ProxyEndpoint& own, const std::vector<net::ProxyEndpoint>& endpoints) {
+void reject_own_address(const proxy::ProxyEndpoint& own, const std::vector<proxy::ProxyEndpoint>& endpoints) {
   const std::vector<std::string> own_addresses = resolve(own.host.empty() ? "0.0.0.0" : own.host, "listen");
-  for (const net::ProxyEndpoint& endpoint : endpoints) {
+  for (const proxy::ProxyEndpoint& endpoint : endpoints) {
     for (const std::string& address : resolve(endpoint.host, "endpoint"))
       if (endpoint.port == own.port && std::count(own_addresses.begin(), own_addresses.end(), address) > 0)
         fail(fmt::format("SRV or endpoint ({}->{}:{}) should not resolve to the gateway listen addr ({})",
@@ -89,7 +89,7 @@ void reject_own_address(const net::ProxyEndpoint& own, const std::vector<net::Pr
   }
 }
 
-boost::asio::ip::tcp::acceptor listen(boost::asio::io_context& io, const net::ProxyEndpoint& own) {
+boost::asio::ip::tcp::acceptor listen(boost::asio::io_context& io, const proxy::ProxyEndpoint& own) {
   using boost::asio::ip::tcp;
   boost::system::error_code error;
   const auto found = net::wait_for_addresses(own.host.empty() ? "0.0.0.0" : own.host);
@@ -115,20 +115,20 @@ void start(const Settings& settings, const std::vector<std::string>& arguments) 
   log.info("Running: ", {{"args", arguments}});
   config::warn_if_unoptimized(log);
 
-  std::vector<net::ProxyEndpoint> endpoints;
+  std::vector<proxy::ProxyEndpoint> endpoints;
   for (const SrvEndpoint& found : discover_endpoints(settings.discovery, log)) endpoints.push_back(found.endpoint);
   if (endpoints.empty())
     for (const std::string& text : settings.endpoints)
       if (!text.empty()) endpoints.push_back(parse_endpoint(text));
   if (endpoints.empty()) fail("no endpoints found");
-  for (net::ProxyEndpoint& endpoint : endpoints)
+  for (proxy::ProxyEndpoint& endpoint : endpoints)
     if (endpoint.host.empty()) endpoint.host = "localhost";
-  const net::ProxyEndpoint own = parse_endpoint(settings.listen_address);
+  const proxy::ProxyEndpoint own = parse_endpoint(settings.listen_address);
   reject_own_address(own, endpoints);
 
   boost::asio::io_context io(1);
-  net::TcpProxy proxy(io, listen(io, own), {.endpoints = std::move(endpoints), .retry_delay = settings.retry_delay},
-                      random, log);
+  proxy::TcpProxy proxy(io, listen(io, own), {.endpoints = std::move(endpoints), .retry_delay = settings.retry_delay},
+                        random, log);
   proxy.start();
   os::notify_systemd("READY=1");
   io.run();
@@ -149,8 +149,8 @@ std::vector<SrvEndpoint> discover_endpoints(const SrvDiscovery& discovery, Logge
     if (!records.ok()) errors.emplace_back(message(records.status()));
     if (!records.ok() || (!secure && !discovery.insecure)) continue;
     for (const env::NameResolver::Service& record : *records) {
-      net::ProxyEndpoint endpoint{record.target.substr(0, record.target.find_last_not_of('.') + 1), record.port,
-                                  record.priority, record.weight};
+      proxy::ProxyEndpoint endpoint{record.target.substr(0, record.target.find_last_not_of('.') + 1), record.port,
+                                    record.priority, record.weight};
       if (discovery.insecure || has_valid_certificate(endpoint, discovery))
         found.push_back({std::move(endpoint), secure});
       else

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "base/log.h"
-#include "net/tcp_proxy.h"
+#include "proxy/tcp_proxy.h"
 
 namespace holdfast::app {
 
@@ -16,7 +16,7 @@ struct SrvDiscovery {
   std::string trusted_ca_file;
 };
 struct SrvEndpoint {
-  net::ProxyEndpoint endpoint;
+  proxy::ProxyEndpoint endpoint;
   bool secure;
 };
 // Finds the client endpoints of a domain in its SRV records. Blocks. Throws cli::Exit if DNS fails.

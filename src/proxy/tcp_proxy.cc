@@ -1,4 +1,4 @@
-#include "net/tcp_proxy.h"
+#include "proxy/tcp_proxy.h"
 
 #include <array>
 #include <memory>
@@ -11,7 +11,7 @@
 #include "fmt/format.h"
 #include "net/dial.h"
 
-namespace holdfast::net {
+namespace holdfast::proxy {
 
 namespace asio = boost::asio;
 using asio::ip::tcp;
@@ -87,8 +87,8 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
  private:
   using Buffer = std::array<char, 64 * 1024>;
   struct Direction {
-    StreamSocket& from;
-    StreamSocket& to;
+    net::StreamSocket& from;
+    net::StreamSocket& to;
     Buffer buffer;
   };
 
@@ -107,16 +107,16 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   template <class Done>
   void reach(int index, Done done) {
     const ProxyEndpoint& to = endpoint(index);
-    dial(proxy_.io_, {.address = to.host, .port = to.port, .timeout = proxy_.options_.connect_timeout},
-         [self = shared_from_this(), done](const absl::Status& status, StreamSocket socket) {
-           self->server_ = std::move(socket);
-           done(status);
-         });
+    net::dial(proxy_.io_, {.address = to.host, .port = to.port, .timeout = proxy_.options_.connect_timeout},
+              [self = shared_from_this(), done](const absl::Status& status, net::StreamSocket socket) {
+                self->server_ = std::move(socket);
+                done(status);
+              });
   }
 
   void forward() {
     error_code ignored;
-    for (StreamSocket* socket : {&client_, &server_}) socket->set_option(tcp::no_delay(true), ignored);
+    for (net::StreamSocket* socket : {&client_, &server_}) socket->set_option(tcp::no_delay(true), ignored);
     for (Direction* direction : {&up_, &down_}) {
       direction->from.set_option(asio::socket_base::keep_alive(true), ignored);
       copy(*direction);
@@ -138,7 +138,7 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
   void end(Direction& d, const error_code& error) {
     error_code ignored;
     if (error == asio::error::eof) {
-      d.to.shutdown(StreamSocket::shutdown_send, ignored);
+      d.to.shutdown(net::StreamSocket::shutdown_send, ignored);
       return;
     }
     client_.close(ignored);
@@ -147,8 +147,8 @@ class TcpProxy::Connection : public std::enable_shared_from_this<Connection> {
 
   TcpProxy& proxy_;
   std::set<int> tried_;
-  StreamSocket client_;
-  StreamSocket server_;
+  net::StreamSocket client_;
+  net::StreamSocket server_;
   Direction up_{client_, server_, {}};
   Direction down_{server_, client_, {}};
 };
@@ -199,4 +199,4 @@ void TcpProxy::retry_later() {
   });
 }
 
-}  // namespace holdfast::net
+}  // namespace holdfast::proxy

@@ -1,4 +1,4 @@
-#include "net/tcp_proxy.h"
+#include "proxy/tcp_proxy.h"
 
 #include <optional>
 #include <string>
@@ -10,7 +10,7 @@
 #include "boost/asio/write.hpp"
 #include "gtest/gtest.h"
 
-namespace holdfast::net {
+namespace holdfast::proxy {
 namespace {
 
 namespace asio = boost::asio;
@@ -146,4 +146,4 @@ TEST_F(TcpProxyTest, ClosesConnectionsIfNoEndpointIsUp) {
 }
 
 }  // namespace
-}  // namespace holdfast::net
+}  // namespace holdfast::proxy

@@ -15,7 +15,7 @@
 #include "boost/asio/steady_timer.hpp"
 #include "env/process.h"
 
-namespace holdfast::net {
+namespace holdfast::proxy {
 
 // An endpoint with the priority and weight of its DNS SRV record (RFC 2782).
 struct ProxyEndpoint {
@@ -76,4 +76,4 @@ class TcpProxy {
   boost::asio::steady_timer accept_timer_;
 };
 
-}  // namespace holdfast::net
+}  // namespace holdfast::proxy
