@@ -191,13 +191,13 @@ struct RunningServer::Parts {
   std::unique_ptr<MemberBackup> backup;        // null without --backup-url
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
-  std::unique_ptr<rpc::Traffic> traffic;
+  std::unique_ptr<monitor::Traffic> traffic;
   std::unique_ptr<rpc::GrpcServices> services;
   std::unique_ptr<rpc::WatchService> watch;
   // Both are null without --enable-distributed-tracing.
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
-  std::unique_ptr<rpc::ClusterHistory> history;
+  std::unique_ptr<monitor::ClusterHistory> history;
   std::unique_ptr<rpc::MonitorService> monitor;
   std::unique_ptr<grpc::GrpcServer> grpc;
   std::unique_ptr<gateway::Gateway> gateway;
@@ -223,7 +223,7 @@ RunningServer::RunningServer(const config::ServerConfig& config, const env::Cloc
     parts_->profiles = std::make_unique<ProfileEndpoints>(clock);
   std::vector<env::Executor*> threads;
   for (size_t i = 0; i < parts_->io.size(); ++i) threads.push_back(&parts_->io.at(i));
-  parts_->traffic = std::make_unique<rpc::Traffic>(threads, config.traffic_prefix_depth);
+  parts_->traffic = std::make_unique<monitor::Traffic>(threads, config.traffic_prefix_depth);
 }
 
 RunningServer::~RunningServer() = default;
@@ -669,9 +669,9 @@ void RunningServer::open_monitor() {
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
     const auto [seconds, count] = w.metrics.total_of(name, labels);
-    return rpc::ClusterHistory::Durations{seconds, count};
+    return monitor::ClusterHistory::Durations{seconds, count};
   };
-  w.history = std::make_unique<rpc::ClusterHistory>(rpc::ClusterHistory::Parts{
+  w.history = std::make_unique<monitor::ClusterHistory>(monitor::ClusterHistory::Parts{
       w.io.at(0), w.member->info(), *w.traffic, w.peers->remote(), [&w] { return w.member->status(); },
       [&w](const cluster::MemberLoad& load) { w.member->publish_load(load); },
       [durations] { return durations("etcd_disk_wal_fsync_duration_seconds", {}); },

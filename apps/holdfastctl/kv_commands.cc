@@ -9,7 +9,7 @@
 #include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "rpc/value_text.h"
+#include "monitor/value_text.h"
 
 namespace holdfast::ctl {
 
@@ -28,10 +28,10 @@ struct DecodeOptions {
   bool decodes = false, shows_secrets = false;
 };
 
-void decode_values(pb::RangeResponse& response, rpc::Secrets secrets) {
+void decode_values(pb::RangeResponse& response, monitor::Secrets secrets) {
   constexpr size_t kTextBytesMax = 64 << 20;
   for (auto& pair : *response.mutable_kvs()) {
-    const rpc::DecodedValue decoded = rpc::decode_value(pair.key(), pair.value(), secrets, kTextBytesMax);
+    const monitor::DecodedValue decoded = monitor::decode_value(pair.key(), pair.value(), secrets, kTextBytesMax);
     pair.set_value(decoded.is_hidden ? "(a secret; --show-secrets prints it)" : decoded.text);
   }
 }
@@ -49,7 +49,7 @@ void get(CommandContext& session, const GetOptions& options, const DecodeOptions
   require_format<pb::RangeResponse>(session.format());
   pb::RangeResponse response = options.stream ? get_in_parts(session, request) : session.call(request);
   if (decode.decodes && !options.keys_only)
-    decode_values(response, decode.shows_secrets ? rpc::Secrets::shown : rpc::Secrets::hidden);
+    decode_values(response, decode.shows_secrets ? monitor::Secrets::shown : monitor::Secrets::hidden);
   const Show show = options.values_only ? Show::value : Show::key_and_value;
   session.print(response, [&] { return simple_text(response, session.options().hex, show); });
 }

@@ -7,9 +7,9 @@
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "monitor/usage_messages.h"
 #include "mvcc/key_index.h"
 #include "mvcc/key_value.h"
-#include "rpc/usage_messages.h"
 
 namespace holdfast::utl {
 
@@ -58,15 +58,15 @@ holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& pat
     return absl::OkStatus();
   })));
   limits::StopToken never(limits::kOwnRequest);
-  return expect_value(rpc::answer_usage(index, {}, request, never));
+  return expect_value(monitor::answer_usage(index, {}, request, never));
 }
 
 }  // namespace
 
 std::vector<cli::Flag> DuOptions::flags() {
   return {{"depth", &depth, 0, 100, "show the folders `N` levels below the prefix (default: 1, or 2 without a prefix)"},
-          {"limit", &rows, 0, rpc::kUsageRowsMax, "show the `N` largest folders and keys"},
-          {"revised", &revised_keys, 0, rpc::kUsageRowsMax, "show the `N` keys with most revisions"}};
+          {"limit", &rows, 0, monitor::kUsageRowsMax, "show the `N` largest folders and keys"},
+          {"revised", &revised_keys, 0, monitor::kUsageRowsMax, "show the `N` keys with most revisions"}};
 }
 
 holdfastpb::UsageRequest DuOptions::request(const std::string& prefix) const {

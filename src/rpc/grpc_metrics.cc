@@ -106,23 +106,24 @@ void GrpcMetrics::call_handled(const grpc::Call& call, const grpc::CallSummary& 
   const Counting counting = method.counting;
   if (!counting.counted) return;
   const std::string_view bytes = static_cast<const grpc::UnaryCall&>(call).request();
-  Traffic::Request request{
+  monitor::Traffic::Request request{
       .kind = counting.kind,
       .failed = summary.code != absl::StatusCode::kOk,
       .address = call.peer().address,
-      .key = counting.key == Counting::Key::first_field ? key_of_request(bytes) : std::string_view(),
+      .key = counting.key == Counting::Key::first_field ? monitor::key_of_request(bytes) : std::string_view(),
       .bytes = summary.bytes_received + summary.bytes_sent,
-      .latency = counting.timed ? summary.duration : Traffic::kNotTimed};
-  if (counting.key == Counting::Key::txn) request.key = key_of_txn(bytes, request.kind);
+      .latency = counting.timed ? summary.duration : monitor::Traffic::kNotTimed};
+  if (counting.key == Counting::Key::txn) request.key = monitor::key_of_txn(bytes, request.kind);
   if (traffic_->count(call.executor(), request)) name_user(call);
 }
 
-void GrpcMetrics::count_traffic(Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of) {
+void GrpcMetrics::count_traffic(monitor::Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of) {
   traffic_ = &traffic;
   user_of_ = std::move(user_of);
 }
 
-void GrpcMetrics::count_message(const grpc::Call& call, RequestKind kind, std::string_view key, size_t bytes) const {
+void GrpcMetrics::count_message(const grpc::Call& call, monitor::RequestKind kind, std::string_view key,
+                                size_t bytes) const {
   if (traffic_ != nullptr &&
       traffic_->count(call.executor(), {.kind = kind, .address = call.peer().address, .key = key, .bytes = bytes}))
     name_user(call);
@@ -138,9 +139,9 @@ GrpcMetrics::Counting GrpcMetrics::counting_of(const grpc::MethodInfo& method) {
   Counting counting{
       .counted = method.kind == grpc::MethodKind::unary,
       .timed = (method.service == "etcdserverpb.KV" && name != "Compact") || method.service == "etcdserverpb.Lease"};
-  if (name == "Range") counting.kind = RequestKind::read;
-  if (name == "Put" || name == "DeleteRange") counting.kind = RequestKind::write;
-  if (name == "LeaseGrant") counting.kind = RequestKind::lease_grant;
+  if (name == "Range") counting.kind = monitor::RequestKind::read;
+  if (name == "Put" || name == "DeleteRange") counting.kind = monitor::RequestKind::write;
+  if (name == "LeaseGrant") counting.kind = monitor::RequestKind::lease_grant;
   for (const char* with_key : {"Range", "Put", "DeleteRange", "Lock", "Unlock", "Campaign", "Leader"})
     if (name == with_key) counting.key = Counting::Key::first_field;
   if (name == "Txn") counting.key = Counting::Key::txn;

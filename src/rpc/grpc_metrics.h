@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "env/metrics.h"
 #include "grpc/grpc_server.h"
-#include "rpc/traffic.h"
+#include "monitor/traffic.h"
 
 namespace holdfast::rpc {
 
@@ -40,9 +40,9 @@ class GrpcMetrics : public grpc::GrpcObserver {
   // Must be called after all methods are registered and before the first call.
   void prepare(const grpc::GrpcServer& server);
   // Also counts requests by prefix and client. Must be called before prepare().
-  void count_traffic(Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of);
+  void count_traffic(monitor::Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of);
   // Counts a request that is a message of a stream. Unary calls are counted by call_handled().
-  void count_message(const grpc::Call& call, RequestKind kind, std::string_view key, size_t bytes) const;
+  void count_message(const grpc::Call& call, monitor::RequestKind kind, std::string_view key, size_t bytes) const;
 
   void call_started(const grpc::MethodInfo& method) override;
   void message_received(const grpc::MethodInfo& method, size_t bytes) override;
@@ -56,7 +56,7 @@ class GrpcMetrics : public grpc::GrpcObserver {
     enum class Key : uint8_t { none, first_field, txn };
     bool counted = false;
     bool timed = false;
-    RequestKind kind = RequestKind::other;
+    monitor::RequestKind kind = monitor::RequestKind::other;
     Key key = Key::none;
   };
   static Counting counting_of(const grpc::MethodInfo& method);
@@ -75,7 +75,7 @@ class GrpcMetrics : public grpc::GrpcObserver {
   const Histograms histograms_;
   env::Counter& received_bytes_;
   env::Counter& sent_bytes_;
-  Traffic* traffic_ = nullptr;
+  monitor::Traffic* traffic_ = nullptr;
   std::function<std::string(const grpc::Call&)> user_of_;
   std::vector<Method> methods_;  // by MethodInfo::index; constant after prepare()
 };

@@ -41,8 +41,8 @@ class GrpcServices {
     Histograms histograms = Histograms::off;
     HealthDuringDefragment during_defragment = HealthDuringDefragment::serving;
     CommonName common_name = CommonName::ignored;
-    AuditLog* audit = nullptr;   // null: none
-    Traffic* traffic = nullptr;  // null: nothing is counted by prefix and client
+    AuditLog* audit = nullptr;            // null: none
+    monitor::Traffic* traffic = nullptr;  // null: nothing is counted by prefix and client
   };
   GrpcServices(Parts parts, Options options);
   GrpcServices(const GrpcServices&) = delete;

@@ -61,7 +61,7 @@ class RangeStreamSession : public grpc::StreamSession {
     exchange_->request.assign(message);
     const auto request = api::parse_range(exchange_->request);
     if (!request) return exchange_->call->finish(malformed_stream_message());
-    rpc_.metrics.count_message(*exchange_->call, RequestKind::read, request->key, message.size());
+    rpc_.metrics.count_message(*exchange_->call, monitor::RequestKind::read, request->key, message.size());
     rpc_.services.kv.range_stream(context_, *request, *exchange_->call,
                                   [exchange = exchange_](absl::StatusOr<std::unique_ptr<api::ResponseStream>> stream) {
                                     if (!stream.ok()) return exchange->call->finish(to_wire(stream.status()));

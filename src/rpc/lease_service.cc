@@ -33,7 +33,7 @@ class KeepAliveSession : public grpc::StreamSession {
   void on_message(std::string_view message) override {
     const auto id = requested_lease(message);
     if (!id) return fail(malformed_stream_message());
-    rpc_.metrics.count_message(*call_, RequestKind::lease_renewal, {}, message.size());
+    rpc_.metrics.count_message(*call_, monitor::RequestKind::lease_renewal, {}, message.size());
     const auto context = rpc_.gate.context(*call_);
     if (!context.ok()) return call_->finish(to_wire(context.status()));
     if (auto response = rpc_.services.lease.keep_alive_at_once(*context, *id))

@@ -7,8 +7,8 @@
 #include "cluster/membership_plan.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
-#include "rpc/usage_messages.h"
-#include "rpc/value_text.h"
+#include "monitor/usage_messages.h"
+#include "monitor/value_text.h"
 
 namespace holdfast::rpc {
 
@@ -26,18 +26,18 @@ constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
 uint32_t whole_us(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::microseconds(1)); }
 uint32_t whole_ms(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::milliseconds(1)); }
 
-void add_rows(const std::vector<Traffic::Row>& rows,
+void add_rows(const std::vector<monitor::Traffic::Row>& rows,
               google::protobuf::RepeatedPtrField<holdfastpb::TopResponse::Row>& out) {
-  for (const Traffic::Row& row : rows) {
+  for (const monitor::Traffic::Row& row : rows) {
     if (row.recent.all() == 0 && row.gauges.watchers == 0 && row.gauges.leases == 0) continue;
     holdfastpb::TopResponse::Row& to = *out.Add();
     to.set_name(row.name);
     to.set_example(row.example);
     to.set_requests(row.recent.all());
-    to.set_reads(row.recent.of(RequestKind::read));
-    to.set_writes(row.recent.of(RequestKind::write));
-    to.set_lease_grants(row.recent.of(RequestKind::lease_grant));
-    to.set_lease_renewals(row.recent.of(RequestKind::lease_renewal));
+    to.set_reads(row.recent.of(monitor::RequestKind::read));
+    to.set_writes(row.recent.of(monitor::RequestKind::write));
+    to.set_lease_grants(row.recent.of(monitor::RequestKind::lease_grant));
+    to.set_lease_renewals(row.recent.of(monitor::RequestKind::lease_renewal));
     to.set_errors(row.recent.errors);
     to.set_bytes(row.recent.bytes);
     to.set_p50_us(whole_us(row.recent.quantile(0.5)));
@@ -49,14 +49,14 @@ void add_rows(const std::vector<Traffic::Row>& rows,
 }
 
 // `by` is "prefix" or "client".
-void export_row(const Traffic::Row& row, const std::string& by, env::Metrics& metrics) {
+void export_row(const monitor::Traffic::Row& row, const std::string& by, env::Metrics& metrics) {
   const std::string name = "holdfast_" + by;
   const env::Labels labels = {{by, row.name}};
-  for (size_t kind = 0; kind < kRequestKinds.size(); ++kind)
+  for (size_t kind = 0; kind < monitor::kRequestKinds.size(); ++kind)
     if (row.total.requests[kind] > 0)
       metrics
           .counter(name + "_requests_total", "Requests that this member has served.",
-                   {labels[0], {"kind", std::string(kRequestKinds[kind])}})
+                   {labels[0], {"kind", std::string(monitor::kRequestKinds[kind])}})
           .add(static_cast<double>(row.total.requests[kind]));
   metrics.counter(name + "_errors_total", "Requests that failed.", labels).add(static_cast<double>(row.total.errors));
   metrics.counter(name + "_bytes_total", "Size of the requests and their answers, without watch events.", labels)
@@ -71,8 +71,9 @@ void export_row(const Traffic::Row& row, const std::string& by, env::Metrics& me
 
 absl::StatusOr<holdfastpb::DecodeResponse> answer_decode(const holdfastpb::DecodeRequest& request, limits::StopToken&) {
   constexpr size_t kTextBytesMax = 256 << 10;
-  DecodedValue decoded = decode_value(request.key(), request.value(),
-                                      request.shows_secrets() ? Secrets::shown : Secrets::hidden, kTextBytesMax);
+  monitor::DecodedValue decoded = monitor::decode_value(
+      request.key(), request.value(), request.shows_secrets() ? monitor::Secrets::shown : monitor::Secrets::hidden,
+      kTextBytesMax);
   holdfastpb::DecodeResponse response;
   response.set_format(decoded.format);
   response.set_kind(decoded.kind);
@@ -101,9 +102,9 @@ void describe_rules(const jobs::PrefixQuotas::State& quotas, env::Instant now, h
 
 }  // namespace
 
-void export_traffic(const Traffic::Report& report, env::Metrics& metrics) {
-  for (const Traffic::Row& row : report.clients) export_row(row, "client", metrics);
-  for (const Traffic::Row& row : report.prefixes) {
+void export_traffic(const monitor::Traffic::Report& report, env::Metrics& metrics) {
+  for (const monitor::Traffic::Row& row : report.clients) export_row(row, "client", metrics);
+  for (const monitor::Traffic::Row& row : report.prefixes) {
     export_row(row, "prefix", metrics);
     metrics.gauge("holdfast_prefix_leases", "Leases whose newest key has this prefix.", {{"prefix", row.name}})
         .set(row.gauges.leases);
@@ -118,10 +119,10 @@ MonitorService::MonitorService(Parts parts)
                                   parts_.operations.hash_state(reply_on, std::move(done));
                                 });
       }) {
-  parts_.traffic.start([this](env::Executor& thread, Traffic::Found found) { survey(thread, found); });
+  parts_.traffic.start([this](env::Executor& thread, monitor::Traffic::Found found) { survey(thread, found); });
 }
 
-void MonitorService::survey(env::Executor& thread, Traffic::Found found) {
+void MonitorService::survey(env::Executor& thread, monitor::Traffic::Found found) {
   parts_.watch.hub(thread)->sample(kSurveyedMax, [&](const watch::WatchHub::Sampled& watcher) {
     found(watcher.key, watcher.client,
           {.watchers = watcher.weight, .slow_watchers = watcher.behind ? watcher.weight : 0});
@@ -161,7 +162,7 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
             !status.ok())
           return parts_.rpc.replies.answer(*call, status);
         answer_by_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
-          return answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
+          return monitor::answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
         });
       });
   register_unary<holdfastpb::DecodeRequest>(
@@ -273,9 +274,9 @@ void MonitorService::overview(grpc::UnaryCall& call) {
   holdfastpb::OverviewResponse response;
   add_members(response);
   response.set_metrics(parts_.console_metrics());
-  const std::vector<Traffic::Sample> history = parts_.traffic.history();
+  const std::vector<monitor::Traffic::Sample> history = parts_.traffic.history();
   const env::Instant now = call.executor().now();
-  for (const Traffic::Sample& sample : history) {
+  for (const monitor::Traffic::Sample& sample : history) {
     auto& to = *response.add_history();
     to.set_age_ms(whole_ms(now - sample.end));
     to.set_duration_ms(whole_ms(sample.duration));
@@ -349,7 +350,7 @@ void MonitorService::refresh_contacts() {
 }
 
 void MonitorService::top(grpc::UnaryCall& call) {
-  const Traffic::Report report = parts_.traffic.report();
+  const monitor::Traffic::Report report = parts_.traffic.report();
   holdfastpb::TopResponse response;
   response.set_member_id(parts_.member.member_id().value);
   response.set_window_ms(whole_ms(report.window));

@@ -17,9 +17,9 @@
 #include "consensus/request_path.h"
 #include "env/metrics.h"
 #include "jobs/prefix_quotas.h"
-#include "rpc/cluster_history.h"
+#include "monitor/cluster_history.h"
+#include "monitor/traffic.h"
 #include "rpc/rpc.h"
-#include "rpc/traffic.h"
 #include "rpc/watch_service.h"
 #include "server/long_reads.h"
 #include "server/shared_runs.h"
@@ -39,7 +39,7 @@ class MonitorService {
     const apply::GuardedLessor& lessor;
     const auth::Permissions& permissions;
     WatchService& watch;
-    Traffic& traffic;
+    monitor::Traffic& traffic;
     env::Executor& first_thread;  // one of Traffic's
     cluster::RemoteCluster& remote;
     Logger& log;
@@ -53,7 +53,7 @@ class MonitorService {
     std::function<std::string()> backup_history;
     server::LongReads& readers;
     const jobs::PrefixQuotas& quotas;
-    ClusterHistory& history;                       // on `first_thread`
+    monitor::ClusterHistory& history;              // on `first_thread`
     std::function<std::string()> console_metrics;  // see OverviewResponse
   };
   // Starts `traffic`.
@@ -74,7 +74,7 @@ class MonitorService {
   template <class Request, class Read>
   void answer_by_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
                         std::unique_ptr<Request> request, Read read);
-  void survey(env::Executor& thread, Traffic::Found found);
+  void survey(env::Executor& thread, monitor::Traffic::Found found);
   void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);
   Contacts contacts();
@@ -99,6 +99,6 @@ class MonitorService {
 
 // Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. Names come and go, so `metrics` must be a new
 // registry for each page.
-void export_traffic(const Traffic::Report& report, env::Metrics& metrics);
+void export_traffic(const monitor::Traffic::Report& report, env::Metrics& metrics);
 
 }  // namespace holdfast::rpc

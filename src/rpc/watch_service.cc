@@ -113,7 +113,7 @@ class WatchSession : public grpc::StreamSession, public watch::WatchSink {
       count_failure(malformed);
       return call_->finish(malformed);
     }
-    rpc_.metrics.count_message(*call_, RequestKind::other, request.create_request().key(), message.size());
+    rpc_.metrics.count_message(*call_, monitor::RequestKind::other, request.create_request().key(), message.size());
     const absl::Status permission = requests_->handle(request);
     if (!permission.ok() && rpc_.on_error) rpc_.on_error(*call_, permission);
   }

@@ -12,8 +12,8 @@
 #include "api/request_views.h"
 #include "base/check.h"
 #include "membership/v2_store.h"
+#include "monitor/traffic.h"
 #include "raft_internal.pb.h"
-#include "rpc/traffic.h"
 
 namespace {
 
@@ -101,9 +101,9 @@ void check_spliced(std::string_view bytes) {
 
 // The counts by prefix also read requests that were rejected as malformed.
 void check_counted_keys(std::string_view bytes) {
-  rpc::RequestKind kind{};
-  for (const std::string_view key : {rpc::key_of_request(bytes), rpc::key_of_txn(bytes, kind)})
-    CHECK(bytes.find(key) != std::string_view::npos && key.starts_with(rpc::prefix_of(key, 2)));
+  monitor::RequestKind kind{};
+  for (const std::string_view key : {monitor::key_of_request(bytes), monitor::key_of_txn(bytes, kind)})
+    CHECK(bytes.find(key) != std::string_view::npos && key.starts_with(monitor::prefix_of(key, 2)));
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
 holdfast_test(rpc_test
-  SOURCES audit_log_test.cc json_test.cc traffic_test.cc value_text_test.cc
+  SOURCES audit_log_test.cc json_test.cc
   DEPENDS gateway backend membership)
 
 # Not unit tests: grpc++ doesn't work under sanitizers.

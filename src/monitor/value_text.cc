@@ -1,4 +1,4 @@
-#include "rpc/value_text.h"
+#include "monitor/value_text.h"
 
 #include <algorithm>
 #include <bit>
@@ -12,7 +12,7 @@
 #include "json/reader.h"
 #include "json/scanner.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 namespace {
 
@@ -326,4 +326,4 @@ DecodedValue decode_value(std::string_view key, std::string_view value, Secrets 
   return decoded;
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

@@ -1,10 +1,10 @@
-#include "rpc/usage_messages.h"
+#include "monitor/usage_messages.h"
 
 #include <algorithm>
 
 #include "base/errors.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
                                                        const holdfastpb::UsageRequest& request,
@@ -42,4 +42,4 @@ absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& ind
   return response;
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

@@ -1,4 +1,4 @@
-#include "rpc/cluster_history.h"
+#include "monitor/cluster_history.h"
 
 #include <algorithm>
 #include <utility>
@@ -7,7 +7,7 @@
 #include "fmt/format.h"
 #include "monitor.pb.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 namespace {
 
@@ -174,4 +174,4 @@ env::Duration ClusterHistory::time_down(MemberId id) const {
   return found == series_.end() ? env::Duration() : now - found->second.down_since.value_or(now);
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

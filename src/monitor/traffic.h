@@ -21,7 +21,7 @@
 #include "base/mutex.h"
 #include "env/executor.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 enum class RequestKind : uint8_t { read, write, lease_grant, lease_renewal, other };
 inline constexpr std::array<std::string_view, 5> kRequestKinds = {"read", "write", "lease_grant", "lease_renewal",
@@ -151,4 +151,4 @@ std::string_view key_of_request(std::string_view request);
 // The same for a TxnRequest: returns its first key, and sets `kind` to read if it evidently changes nothing.
 std::string_view key_of_txn(std::string_view request, RequestKind& kind);
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

@@ -1,4 +1,4 @@
-#include "rpc/traffic.h"
+#include "monitor/traffic.h"
 
 #include <gtest/gtest.h>
 #include <malloc.h>
@@ -6,7 +6,7 @@
 #include "fmt/format.h"
 #include "test/manual_executor.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 namespace {
 
 struct TrafficTest : testing::Test {
@@ -131,4 +131,4 @@ TEST_F(TrafficTest, FullTablesNeedLessThanAMegabyte) {
 }
 
 }  // namespace
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

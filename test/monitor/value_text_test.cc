@@ -1,10 +1,10 @@
-#include "rpc/value_text.h"
+#include "monitor/value_text.h"
 
 #include "absl/strings/escaping.h"
 #include "base/wire.h"
 #include "gtest/gtest.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 namespace {
 
 std::string bytes_field(uint32_t number, std::string_view bytes) {
@@ -80,4 +80,4 @@ TEST(ValueText, SecretsAreHiddenInEachFormat) {
 }
 
 }  // namespace
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

@@ -5,7 +5,7 @@
 #include "monitor.pb.h"
 #include "mvcc/usage.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 inline constexpr uint32_t kUsageRowsMax = 1000;
 
@@ -14,4 +14,4 @@ absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& ind
                                                        const holdfastpb::UsageRequest& request,
                                                        limits::StopToken& stop);
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

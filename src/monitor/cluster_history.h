@@ -11,13 +11,13 @@
 #include "base/mutex.h"
 #include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
-#include "rpc/traffic.h"
+#include "monitor/traffic.h"
 
 namespace holdfastpb {
 class HistoryResponse;
 }  // namespace holdfastpb
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 class ClusterHistory {
  public:
@@ -85,4 +85,4 @@ class ClusterHistory {
   std::deque<Event> events_ ABSL_GUARDED_BY(mutex_);
 };
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor

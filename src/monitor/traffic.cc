@@ -1,4 +1,4 @@
-#include "rpc/traffic.h"
+#include "monitor/traffic.h"
 
 #ifdef __SSE2__
 #include <emmintrin.h>
@@ -16,7 +16,7 @@
 #include "base/text.h"
 #include "base/wire.h"
 
-namespace holdfast::rpc {
+namespace holdfast::monitor {
 
 namespace {
 
@@ -372,4 +372,4 @@ std::vector<Traffic::Sample> Traffic::history() const {
   return {history_.begin(), history_.end()};
 }
 
-}  // namespace holdfast::rpc
+}  // namespace holdfast::monitor
