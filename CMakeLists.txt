@@ -29,7 +29,7 @@ include(holdfast)
 # Dependency order: a library may depend only on those listed before it.
 set(HOLDFAST_LIBRARIES base env limits json raft lease auth membership wal backend mvcc watch api apply client recipes
                        cluster datadir recovery consensus server startup jobs backup member tls net http grpc s3 os
-                       client_grpc monitor rpc gateway tracing proxy peer config cli)
+                       client_grpc monitor rpc gateway tracing proxy peer config cli doctor)
 
 # The parts of the client library.
 set(HOLDFAST_CLIENT_LIBRARIES base env limits json client recipes client_grpc tls net http grpc os proto)

@@ -1,10 +1,10 @@
 holdfast_app(holdfastctl PROFILE cold
-             SOURCES main.cc auth_commands.cc check_command.cc cluster_report.cc concurrency_commands.cc console_command.cc diagnosis.cc
+             SOURCES main.cc auth_commands.cc check_command.cc cluster_report.cc concurrency_commands.cc console_command.cc
                      doctor_command.cc endpoint_command.cc http_page.cc kv_commands.cc
                      kv_requests.cc lease_command.cc maintenance_commands.cc make_mirror_command.cc
-                     member_changes.cc member_command.cc member_diagnosis.cc
+                     member_changes.cc member_command.cc
                      output.cc session.cc state_comparison.cc terminal.cc top_command.cc
                      undo_command.cc utility_commands.cc watch_command.cc
-             DEPENDS api client_grpc recipes cli config json membership startup net http grpc os proto rpc utl console)
+             DEPENDS api client_grpc recipes cli config doctor json membership startup net http grpc os proto rpc utl console)
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
 holdfast_ship(holdfastctl)

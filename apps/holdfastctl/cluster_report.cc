@@ -15,11 +15,11 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
-#include "apps/holdfastctl/diagnosis.h"
 #include "apps/holdfastctl/http_page.h"
 #include "apps/holdfastutl/du_command.h"
 #include "base/errors.h"
 #include "base/url.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "net/resolver.h"
 
@@ -103,7 +103,7 @@ absl::Status with_cause(const absl::Status& status) {
 }
 
 // Reads what a member tells without gRPC, and so without a login.
-void read_pages(const client::Options& options, env::Duration timeout, MemberReport& report) {
+void read_pages(const client::Options& options, env::Duration timeout, doctor::MemberReport& report) {
   const auto urls = parse_urls(report.endpoint);
   if (!urls.ok()) return;
   report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
@@ -125,7 +125,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
   if (!page.ok() || page->status != 200) return;
   // A load balancer may have led this connection to another member.
   if (report.answers() && page->body.find("etcd_server_id{") != std::string::npos &&
-      page->body.find(id_metric(report.status.header().member_id())) == std::string::npos)
+      page->body.find(doctor::id_metric(report.status.header().member_id())) == std::string::npos)
     return;
   report.metrics_page = std::move(page->body);
   report.metrics = parse_metrics(report.metrics_page);
@@ -141,7 +141,7 @@ void read_pages(const client::Options& options, env::Duration timeout, MemberRep
 }
 
 // Asks for what only members of Holdfast tell.
-absl::Status inspect_member(CommandContext& session, MemberReport& report) {
+absl::Status inspect_member(CommandContext& session, doctor::MemberReport& report) {
   const client::CallOptions call = session.short_call(report.endpoint);
   holdfastpb::InspectRequest clock_only;
   clock_only.set_clock_only(true);
@@ -167,10 +167,10 @@ absl::Status inspect_member(CommandContext& session, MemberReport& report) {
 }
 
 // Runs `work` for all reports at the same time.
-void for_all(std::vector<MemberReport>& reports, const std::function<void(MemberReport&)>& work) {
+void for_all(std::vector<doctor::MemberReport>& reports, const std::function<void(doctor::MemberReport&)>& work) {
   std::vector<std::thread> threads;
   threads.reserve(reports.size());
-  for (MemberReport& report : reports) threads.emplace_back([&] { work(report); });
+  for (doctor::MemberReport& report : reports) threads.emplace_back([&] { work(report); });
   for (std::thread& thread : threads) thread.join();
 }
 
@@ -198,8 +198,8 @@ void choose_endpoint_for_login(CommandContext& session, client::Options options)
 }
 
 // Asks whoever is at the URL.
-MemberReport probe(CommandContext& session, const client::Options& options, const std::string& url) {
-  MemberReport report{.endpoint = url};
+doctor::MemberReport probe(CommandContext& session, const client::Options& options, const std::string& url) {
+  doctor::MemberReport report{.endpoint = url};
   report.member.set_name(url);
   const auto ask = [&](client::Client& client) {
     auto status = client.call(pb::StatusRequest(), session.short_call(url));
@@ -219,24 +219,24 @@ MemberReport probe(CommandContext& session, const client::Options& options, cons
   return report;
 }
 
-std::vector<MemberReport> probe_endpoints(CommandContext& session, const client::Options& options) {
-  std::vector<MemberReport> given;
+std::vector<doctor::MemberReport> probe_endpoints(CommandContext& session, const client::Options& options) {
+  std::vector<doctor::MemberReport> given;
   for (const std::string& endpoint : options.endpoints) {
     const bool has_scheme = !split_url(endpoint).scheme.empty();
     given.push_back({.endpoint = (has_scheme ? "" : options.tls ? "https://" : "http://") + endpoint});
   }
-  for_all(given, [&](MemberReport& report) { report = probe(session, options, report.endpoint); });
+  for_all(given, [&](doctor::MemberReport& report) { report = probe(session, options, report.endpoint); });
   return given;
 }
 
 // Asks the endpoints that know most. A learner lists no members, but one of Holdfast tells them in its status.
-absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<MemberReport> given) {
-  std::ranges::stable_sort(given, std::greater(), [](const MemberReport& each) {
+absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<doctor::MemberReport> given) {
+  std::ranges::stable_sort(given, std::greater(), [](const doctor::MemberReport& each) {
     return std::tuple(each.answers(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
                       each.status.raftappliedindex());
   });
   absl::Status failure;
-  for (const MemberReport& each : given) {
+  for (const doctor::MemberReport& each : given) {
     failure.Update(each.error);
     if (!each.answers()) continue;
     auto list = session.client().call(pb::MemberListRequest(), session.short_call(each.endpoint));
@@ -262,24 +262,24 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
   return failure.ok() ? absl::UnavailableError("no endpoint was given") : failure;
 }
 
-bool is_answer_of(const MemberReport& report, const pb::Member& member, uint64_t cluster) {
+bool is_answer_of(const doctor::MemberReport& report, const pb::Member& member, uint64_t cluster) {
   return report.answers() && report.status.header().member_id() == member.id() &&
          report.status.header().cluster_id() == cluster;
 }
 
 // Prefers a given endpoint, because this machine may be unable to reach the advertised URLs. Another member may answer
 // at those, for example if all advertise localhost.
-MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member, uint64_t cluster,
-                   const std::vector<MemberReport>& given) {
-  std::optional<MemberReport> first;
-  for (const MemberReport& each : given) {
+doctor::MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member,
+                           uint64_t cluster, const std::vector<doctor::MemberReport>& given) {
+  std::optional<doctor::MemberReport> first;
+  for (const doctor::MemberReport& each : given) {
     if (!is_answer_of(each, member, cluster)) continue;
     if (!each.metrics.empty()) return each;
     first = each;
   }
   for (const std::string& url : member.clienturls()) {
-    const auto known = std::ranges::find(given, url, &MemberReport::endpoint);
-    MemberReport report = known != given.end() ? *known : probe(session, options, url);
+    const auto known = std::ranges::find(given, url, &doctor::MemberReport::endpoint);
+    doctor::MemberReport report = known != given.end() ? *known : probe(session, options, url);
     if (is_answer_of(report, member, cluster)) return report;
     const pb::ResponseHeader& header = report.status.header();
     if (report.answers())
@@ -289,15 +289,15 @@ MemberReport reach(CommandContext& session, const client::Options& options, cons
                                                       header.cluster_id() == cluster ? "this" : "another"))};
     if (!first) first = std::move(report);
   }
-  return first.value_or(MemberReport{.error = absl::UnavailableError("it has published no client URL")});
+  return first.value_or(doctor::MemberReport{.error = absl::UnavailableError("it has published no client URL")});
 }
 
 // Lets each member ask its peers. So one member that answers tells about all that it reaches.
-void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& report) {
-  std::vector<MemberReport>& members = report.members;
+void collect_views(CommandContext& session, ClusterId cluster, doctor::ClusterReport& report) {
+  std::vector<doctor::MemberReport>& members = report.members;
   constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
   std::vector<holdfastpb::PeersResponse> answers(members.size());
-  for_all(members, [&](MemberReport& member) {
+  for_all(members, [&](doctor::MemberReport& member) {
     if (!member.answers()) return;
     answers[static_cast<size_t>(&member - members.data())] =
         session.client()
@@ -308,7 +308,7 @@ void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& re
   for (size_t i = 0; i < members.size(); ++i) members[i].view = cluster::parse_member_status(answers[i].status());
   for (size_t i = 0; i < members.size(); ++i)
     for (const holdfastpb::PeersResponse::Peer& peer : answers[i].peers()) {
-      const auto other = std::ranges::find(members, MemberId(peer.member_id()), &MemberReport::id);
+      const auto other = std::ranges::find(members, MemberId(peer.member_id()), &doctor::MemberReport::id);
       const auto status = cluster::parse_member_status(peer.status());
       if (other == members.end()) {
         if (status) report.outsiders[peer.name()] = *status;
@@ -317,7 +317,7 @@ void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& re
       if (!peer.error().empty()) members[i].dial_errors[other->id()] = peer.error();
       if (!other->view) other->view = status;
     }
-  for (MemberReport& member : members) {
+  for (doctor::MemberReport& member : members) {
     if (!member.view || !member.view->is_running()) continue;
     member.is_own_view = member.view->id == member.id() && member.view->cluster == cluster;
     if (member.is_own_view) member.connected = member.view->connected;
@@ -325,14 +325,15 @@ void collect_views(CommandContext& session, ClusterId cluster, ClusterReport& re
 }
 
 // Members that were started alone with the same name and peer URL have the same IDs.
-bool are_different_processes(const MemberReport& a, const MemberReport& b) {
+bool are_different_processes(const doctor::MemberReport& a, const doctor::MemberReport& b) {
   constexpr const char* kStart = "process_start_time_seconds";
   if (!a.metrics.contains(kStart) || !b.metrics.contains(kStart)) return false;
   return a.metrics.at(kStart) != b.metrics.at(kStart);
 }
 
-bool is_stranger(const MemberReport& given, const std::vector<MemberReport>& members, uint64_t cluster) {
-  return std::ranges::none_of(members, [&](const MemberReport& each) {
+bool is_stranger(const doctor::MemberReport& given, const std::vector<doctor::MemberReport>& members,
+                 uint64_t cluster) {
+  return std::ranges::none_of(members, [&](const doctor::MemberReport& each) {
     if (!given.answers()) return each.endpoint == given.endpoint;
     return is_answer_of(given, each.member, cluster) && !are_different_processes(given, each);
   });
@@ -340,14 +341,14 @@ bool is_stranger(const MemberReport& given, const std::vector<MemberReport>& mem
 
 // Heartbeats can get through while entries don't, so to know a leader proves little. Listing the alarms needs an entry in
 // the log, as a write does, but changes nothing. Reads take another path, and need no role.
-void probe_voter(CommandContext& session, MemberReport& voter) {
+void probe_voter(CommandContext& session, doctor::MemberReport& voter) {
   const auto call = [&](const auto& request, std::string_view name) {
     auto answer = session.client().call(request, session.short_call(voter.endpoint));
     if (absl::IsUnavailable(answer.status()))  // the leader may just have changed
       answer = session.client().call(request, session.short_call(voter.endpoint));
     const absl::Status& status = answer.status();
     if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) || is(status, EtcdError::too_many_requests))
-      voter.stall = fmt::format("{} through it fails: {}", name, cause_of(with_cause(status)));
+      voter.stall = fmt::format("{} through it fails: {}", name, doctor::cause_of(with_cause(status)));
     return answer;
   };
   voter.alarms = call(pb::AlarmRequest(), "a proposal");
@@ -355,7 +356,7 @@ void probe_voter(CommandContext& session, MemberReport& voter) {
 }
 
 // A learner serves neither call, but it must apply entries while it is behind.
-void probe_learner(CommandContext& session, uint64_t committed, MemberReport& learner) {
+void probe_learner(CommandContext& session, uint64_t committed, doctor::MemberReport& learner) {
   const uint64_t applied = learner.status.raftappliedindex();
   if (applied >= committed) return;
   for (const auto began = session.client().now(); session.client().now() - began < session.options().command_timeout;) {
@@ -366,10 +367,10 @@ void probe_learner(CommandContext& session, uint64_t committed, MemberReport& le
   learner.stall = fmt::format("it stays at entry {} of {}", applied, committed);
 }
 
-void probe_replication(CommandContext& session, std::vector<MemberReport>& members) {
+void probe_replication(CommandContext& session, std::vector<doctor::MemberReport>& members) {
   uint64_t committed = 0;
-  for (const MemberReport& each : members) committed = std::max(committed, each.status.raftindex());
-  for_all(members, [&](MemberReport& each) {
+  for (const doctor::MemberReport& each : members) committed = std::max(committed, each.status.raftindex());
+  for_all(members, [&](doctor::MemberReport& each) {
     if (each.status.leader() == 0) return;
     if (each.member.islearner() || each.status.islearner())
       probe_learner(session, committed, each);
@@ -388,11 +389,11 @@ void probe_replication(CommandContext& session, std::vector<MemberReport>& membe
 }
 
 // The revision may be compacted soon, so a failure isn't an error.
-void compare_data(CommandContext& session, ClusterReport& report) {
-  std::vector<MemberReport>& members = report.members;
+void compare_data(CommandContext& session, doctor::ClusterReport& report) {
+  std::vector<doctor::MemberReport>& members = report.members;
   std::vector<std::string> with_leader, of_holdfast;
   pb::HashKVRequest request;
-  for (const MemberReport& member : members) {
+  for (const doctor::MemberReport& member : members) {
     if (!member.answers()) continue;
     // Members without a leader, and stalled ones, can't catch up.
     const int64_t revision = member.status.header().revision();
@@ -406,7 +407,7 @@ void compare_data(CommandContext& session, ClusterReport& report) {
     request.set_revision(report.common.revision);
   }
   if (of_holdfast.size() > 1) report.state = compare_state(session, of_holdfast);
-  for (MemberReport& member : members) {
+  for (doctor::MemberReport& member : members) {
     if (!member.answers()) continue;
     auto hash = session.client().call(request, session.short_call(member.endpoint));
     member.hash_error = with_cause(hash.status());
@@ -427,41 +428,41 @@ std::map<std::string, double> parse_metrics(std::string_view page) {
   return metrics;
 }
 
-ClusterReport survey_members(CommandContext& session) {
+doctor::ClusterReport survey_members(CommandContext& session) {
   session.client();
   const client::Options options = session.client_options();
-  const std::vector<MemberReport> given = probe_endpoints(session, options);
+  const std::vector<doctor::MemberReport> given = probe_endpoints(session, options);
   const auto list = list_members(session, given);
   if (!list.ok()) return {.error = list.status(), .members = given};
 
-  ClusterReport report;
+  doctor::ClusterReport report;
   const uint64_t cluster = list->header().cluster_id();
   for (const pb::Member& member : list->members()) report.members.push_back({.member = member});
-  for_all(report.members, [&](MemberReport& each) {
+  for_all(report.members, [&](doctor::MemberReport& each) {
     const pb::Member member = each.member;
     each = reach(session, options, member, cluster, given);
     each.member = member;
   });
-  for (const MemberReport& each : given)
+  for (const doctor::MemberReport& each : given)
     if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
   probe_replication(session, report.members);
   collect_views(session, ClusterId(cluster), report);
   return report;
 }
 
-ClusterReport inspect_members(CommandContext& session) {
-  ClusterReport report = survey_members(session);
+doctor::ClusterReport inspect_members(CommandContext& session) {
+  doctor::ClusterReport report = survey_members(session);
   if (!report.error.ok()) return report;
-  for_all(report.members, [&](MemberReport& each) {
+  for_all(report.members, [&](doctor::MemberReport& each) {
     if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
   });
   return report;
 }
 
-ClusterReport collect_report(CommandContext& session) {
+doctor::ClusterReport collect_report(CommandContext& session) {
   session.client();
   choose_endpoint_for_login(session, session.client_options());
-  ClusterReport report = inspect_members(session);
+  doctor::ClusterReport report = inspect_members(session);
   if (report.error.ok()) compare_data(session, report);
   return report;
 }

@@ -11,6 +11,7 @@
 #include "apps/holdfastctl/session.h"
 #include "apps/holdfastctl/state_comparison.h"
 #include "cluster/member_status.h"
+#include "doctor/report.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
 
@@ -45,64 +46,12 @@ constexpr holdfast::client::Method<DecodeResponse> method_of(const DecodeRequest
 
 namespace holdfast::ctl {
 
-inline std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
-
-struct MemberReport {
-  pb::Member member;
-  std::string endpoint;       // the client URL that answered, or the first one; empty if the member was never started
-  absl::Status error;         // why the member doesn't answer this machine, with the cause
-  pb::StatusResponse status;  // empty if it doesn't answer
-  std::string stall;          // what it fails to do although it knows a leader; empty if it makes progress
-  std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are asked
-  std::optional<pb::HashKVResponse> hash;
-  absl::Status hash_error;
-  std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
-  std::map<std::string, double> metrics;  // value by name with labels, as in the page
-  std::optional<double> clock_ahead;      // of this machine's clock, in seconds: at least so much
-  std::optional<int> certificate_days;    // until the server's certificate expires
-  double lagging_watchers = 0;            // behind at two moments, a second apart
-  // Empty for a member of etcd, and after `inspection_error`.
-  holdfastpb::InspectResponse inspection;
-  holdfastpb::TopResponse top;
-  holdfastpb::UsageResponse usage;  // the largest prefixes, if the database may be full
-  absl::Status inspection_error;
-
-  std::string starting;  // what /readyz says that it waits for; empty once it serves
-  // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
-  std::optional<cluster::MemberStatus> view;
-  // True if that process runs as this member. One that was started alone may have the same ID in another cluster.
-  bool is_own_view = false;
-  std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
-  std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
-
-  MemberId id() const { return MemberId(member.id()); }
-  std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
-  bool answers() const { return error.ok(); }
-  bool serves() const { return status.leader() != 0 && stall.empty() && !member.islearner(); }
-  bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }
-  // The metrics need no login, so they also tell about a member that can't check one.
-  bool has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
-  std::optional<bool> metrics_show_leader() const {
-    const auto found = metrics.find("etcd_server_has_leader");
-    return found == metrics.end() ? std::nullopt : std::optional(found->second != 0);
-  }
-};
-
-struct ClusterReport {
-  absl::Status error;                   // why no member could list the others
-  std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
-  std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
-  std::map<std::string, cluster::MemberStatus> outsiders;  // wanted machines that are no members, by name
-  CommonRevision common;
-  StateComparison state;
-};
-
 // Asks all members at the same time. Takes at most a few times --command-timeout.
-ClusterReport collect_report(CommandContext& session);
+doctor::ClusterReport collect_report(CommandContext& session);
 // The same without the comparison of their data, which reads all of it.
-ClusterReport inspect_members(CommandContext& session);
+doctor::ClusterReport inspect_members(CommandContext& session);
 // Finds out only which members run, make progress and reach each other. It reads none of their data.
-ClusterReport survey_members(CommandContext& session);
+doctor::ClusterReport survey_members(CommandContext& session);
 
 // Parses the text format of Prometheus. Leaves out lines that it doesn't understand.
 std::map<std::string, double> parse_metrics(std::string_view page);

@@ -5,10 +5,10 @@
 
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/diagnosis.h"
 #include "base/errors.h"
 #include "base/url.h"
 #include "config/settings_report.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "http/gzip.h"
 #include "json/reader.h"
@@ -18,23 +18,23 @@ namespace holdfast::ctl {
 
 namespace {
 
-std::string_view name_of(Severity severity) {
+std::string_view name_of(doctor::Severity severity) {
   switch (severity) {
-    case Severity::critical:
+    case doctor::Severity::critical:
       return "critical";
-    case Severity::warning:
+    case doctor::Severity::warning:
       return "warning";
-    case Severity::note:
+    case doctor::Severity::note:
       return "note";
   }
   return "";
 }
 
 // Returns what is protected and what is open: one line, unless the members differ. Members of etcd don't say it.
-std::vector<std::string> protection_lines(const ClusterReport& report) {
+std::vector<std::string> protection_lines(const doctor::ClusterReport& report) {
   if (!report.error.ok()) return {};
   std::map<std::string, std::vector<std::string>> members;
-  for (const MemberReport& member : report.members) {
+  for (const doctor::MemberReport& member : report.members) {
     const auto is_plain = [](const std::string& url) { return split_url(url).scheme == "http"; };
     const std::string unknown = std::ranges::any_of(member.member.peerurls(), is_plain)
                                     ? "open: peer port (no TLS); not checked: the rest"
@@ -49,9 +49,9 @@ std::vector<std::string> protection_lines(const ClusterReport& report) {
   return lines;
 }
 
-std::string to_json(const ClusterReport& report, const std::vector<Finding>& findings) {
+std::string to_json(const doctor::ClusterReport& report, const std::vector<doctor::Finding>& findings) {
   std::string text = "{\"findings\":[";
-  for (const Finding& finding : findings) {
+  for (const doctor::Finding& finding : findings) {
     if (&finding != &findings.front()) text += ',';
     text += '{';
     for (const auto& [name, value] :
@@ -71,9 +71,9 @@ std::string to_json(const ClusterReport& report, const std::vector<Finding>& fin
   return text + "}\n";
 }
 
-std::string to_text(const ClusterReport& report, const std::vector<Finding>& findings) {
+std::string to_text(const doctor::ClusterReport& report, const std::vector<doctor::Finding>& findings) {
   std::string text;
-  for (const Finding& finding : findings)
+  for (const doctor::Finding& finding : findings)
     text += fmt::format("{}: {}\n  {}\n  {}\n", name_of(finding.severity), finding.problem, finding.meaning,
                         finding.advice);
   if (findings.empty())
@@ -102,9 +102,9 @@ void append_to_archive(std::string& archive, const std::string& path, std::strin
   archive.resize((archive.size() + kBlock - 1) / kBlock * kBlock);
 }
 
-std::string versions_text(const ClusterReport& report) {
+std::string versions_text(const doctor::ClusterReport& report) {
   std::string text = fmt::format("holdfastctl: {}\n", config::kHoldfastVersion);
-  for (const MemberReport& member : report.members) {
+  for (const doctor::MemberReport& member : report.members) {
     const std::string& own = member.inspection.version();
     text += fmt::format("{}: {}{}\n", member.name(), own.empty() ? "" : "Holdfast " + own + ", ",
                         member.answers() ? "API " + member.status.version() : "unknown");
@@ -112,7 +112,7 @@ std::string versions_text(const ClusterReport& report) {
   return text;
 }
 
-std::string measurements_json(const MemberReport& member) {
+std::string measurements_json(const doctor::MemberReport& member) {
   return fmt::format(R"({{"clock_ahead_seconds":{},"disk_sync_microseconds":[{}]}})",
                      member.clock_ahead ? fmt::format("{:.6f}", *member.clock_ahead) : "null",
                      fmt::join(member.inspection.sync_us(), ","));
@@ -120,12 +120,13 @@ std::string measurements_json(const MemberReport& member) {
 
 // Writes everything that was collected into one archive for support. It has no values or secrets, but the log and the
 // counts name keys, users and addresses.
-void write_bundle(const std::string& path, const ClusterReport& report, const std::vector<Finding>& findings) {
+void write_bundle(const std::string& path, const doctor::ClusterReport& report,
+                  const std::vector<doctor::Finding>& findings) {
   std::string archive;
   append_to_archive(archive, "report.txt", to_text(report, findings));
   append_to_archive(archive, "report.json", to_json(report, findings));
   append_to_archive(archive, "versions.txt", versions_text(report));
-  for (const MemberReport& member : report.members) {
+  for (const doctor::MemberReport& member : report.members) {
     const std::string folder = report.error.ok() ? fmt::format("{:x}/", member.member.id())
                                                  : fmt::format("endpoint-{}/", &member - report.members.data() + 1);
     append_to_archive(archive, folder + "member.json", json_text(member.member, true) + "\n");
@@ -142,10 +143,10 @@ void write_bundle(const std::string& path, const ClusterReport& report, const st
     throw cli::Exit{cli::kExitError, fmt::format("can't write {} ({})", path, message(status)), ""};
 }
 
-AdviceCommand advice_command_of(CommandContext& session, const ClusterReport& report) {
-  const bool has_service = std::ranges::any_of(report.members, &MemberReport::serves);
+doctor::AdviceCommand advice_command_of(CommandContext& session, const doctor::ClusterReport& report) {
+  const bool has_service = std::ranges::any_of(report.members, &doctor::MemberReport::serves);
   std::vector<std::string> endpoints;
-  for (const MemberReport& member : report.members)
+  for (const doctor::MemberReport& member : report.members)
     if (member.answers() && !member.member.islearner() && (member.serves() || !has_service))
       endpoints.push_back(member.endpoint);
   const char* variable = std::getenv("ETCDCTL_ENDPOINTS");
@@ -156,23 +157,25 @@ AdviceCommand advice_command_of(CommandContext& session, const ClusterReport& re
 void examine_cluster(CommandContext& session, const std::string& bundle, uint64_t flood_rate) {
   const Format format = session.format();
   if (format != Format::simple && format != Format::json) refuse_format(format);
-  const ClusterReport report = collect_report(session);
-  const std::vector<Finding> findings = diagnose(report, advice_command_of(session, report), flood_rate);
+  const doctor::ClusterReport report = collect_report(session);
+  const std::vector<doctor::Finding> findings =
+      doctor::diagnose(report, advice_command_of(session, report), flood_rate);
   write(format == Format::json ? to_json(report, findings) : to_text(report, findings));
   if (!bundle.empty()) write_bundle(bundle, report, findings);
-  if (!findings.empty() && findings.front().severity != Severity::note) throw cli::Exit{cli::kExitError, "", ""};
+  if (!findings.empty() && findings.front().severity != doctor::Severity::note)
+    throw cli::Exit{cli::kExitError, "", ""};
 }
 
 }  // namespace
 
 std::string quick_diagnosis_json(CommandContext& session) {
-  const ClusterReport report = inspect_members(session);
-  return to_json(report, diagnose(report, advice_command_of(session, report)));
+  const doctor::ClusterReport report = inspect_members(session);
+  return to_json(report, doctor::diagnose(report, advice_command_of(session, report)));
 }
 
 cli::Command doctor_command(CommandContext& session) {
   const auto bundle = std::make_shared<std::string>();
-  const auto flood_rate = std::make_shared<uint64_t>(kDefaultFloodRate);
+  const auto flood_rate = std::make_shared<uint64_t>(doctor::kDefaultFloodRate);
   return {
       .usage = "doctor [options]",
       .summary = "Find out what is wrong with the cluster, and what helps",

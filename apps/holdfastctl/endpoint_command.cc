@@ -200,19 +200,19 @@ using KeyHashes = std::map<int64_t, std::map<uint32_t, std::vector<std::string>>
 // Compares everything, and fails unless it is equal on all endpoints. Writes to stderr, which keeps the output's
 // format.
 void require_equal(CommandContext& session, const std::vector<std::string>& endpoints, const KeyHashes& keys) {
-  StateComparison state = compare_state(session, endpoints);
+  doctor::StateComparison state = compare_state(session, endpoints);
   if (keys.size() > 1) state.unsettled.insert("keys");
   for (const auto& [compacted, hashes] : keys) {
-    StateComparison::Groups groups;
+    doctor::StateComparison::Groups groups;
     for (const auto& [hash, group] : hashes) groups.push_back(group);
     if (groups.size() > 1) state.different.emplace("keys", groups);
   }
   for (const auto& [part, groups] : state.different)
-    fmt::print(stderr, "The {} differ: {}.\n", part, list_groups(groups));
+    fmt::print(stderr, "The {} differ: {}.\n", part, doctor::list_groups(groups));
   if (!state.passwords.empty())
     fmt::print(stderr,
                "The hashes of passwords aren't the same on {}. Unless they were set under etcd 3.4, set them again.\n",
-               list_groups(state.passwords));
+               doctor::list_groups(state.passwords));
   for (const std::string& part : state.unsettled)
     fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
   bool is_complete = state.unsettled.empty();
@@ -249,7 +249,7 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
   });
   constexpr int kAttempts = 7;
   for (int attempt = 1;; ++attempt) {
-    const CommonRevision common = find_common_revision(session, endpoints);
+    const doctor::CommonRevision common = find_common_revision(session, endpoints);
     if (!common.lacking.empty())
       throw cli::Exit{cli::kExitError,
                       fmt::format("the members differ: revision {} is missing at {}", common.revision,

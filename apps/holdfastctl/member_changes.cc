@@ -8,11 +8,11 @@
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastctl/diagnosis.h"
 #include "apps/holdfastctl/terminal.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "base/url.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 
 namespace holdfast::ctl {
@@ -32,9 +32,9 @@ env::Duration probe_timeout(CommandContext& session) {
   return std::min<env::Duration>(session.options().command_timeout, std::chrono::seconds(5));
 }
 
-ClusterReport survey(CommandContext& session) {
+doctor::ClusterReport survey(CommandContext& session) {
   const env::Duration timeout = session.exchange_command_timeout(probe_timeout(session));
-  ClusterReport report = survey_members(session);
+  doctor::ClusterReport report = survey_members(session);
   session.exchange_command_timeout(timeout);
   return report;
 }
@@ -50,13 +50,13 @@ void wait_until_connected(CommandContext& session, MemberId old, MemberId learne
     const auto list = session.client().call(request, session.short_call());
     if (!list.ok() && !is_temporary(list.status())) session.fail(list.status());
     if (!list.ok()) {
-      report("the members can't be listed: " + cause_of(list.status()));
+      report("the members can't be listed: " + doctor::cause_of(list.status()));
       continue;
     }
     const auto found = std::ranges::find(list->members(), learner.value, &pb::Member::id);
     if (found == list->members().end() || !found->islearner()) return;  // the promotion reports that
     if (found->name().empty()) continue;
-    const std::string objection = objection_to_removal(survey(session), old, learner);
+    const std::string objection = doctor::objection_to_removal(survey(session), old, learner);
     if (objection.empty()) return;
     report(objection);
   }
@@ -105,10 +105,10 @@ std::string client_url_of(CommandContext& session, uint64_t id) {
 void require_quorum_without(CommandContext& session, const pb::Member& old, bool may_be_removed) {
   constexpr int kSurveys = 3;  // one may meet an election
   for (int attempt = 1;; ++attempt) {
-    const ClusterReport report = survey(session);
-    const std::string objection = objection_to_removal(report, MemberId(old.id()));
+    const doctor::ClusterReport report = survey(session);
+    const std::string objection = doctor::objection_to_removal(report, MemberId(old.id()));
     const bool is_listed =
-        report.error.ok() && std::ranges::count(report.members, MemberId(old.id()), &MemberReport::id) > 0;
+        report.error.ok() && std::ranges::count(report.members, MemberId(old.id()), &doctor::MemberReport::id) > 0;
     if (objection.empty() || (may_be_removed && !is_listed)) return;
     if (attempt == kSurveys)
       throw cli::Exit{cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
@@ -197,7 +197,7 @@ pb::MemberListResponse current_members(CommandContext& session) {
 
 // `member remove` has only the server's check, and etcd takes a silent machine for connected.
 std::string advice_to_finish(CommandContext& session, const pb::Member& old, MemberId successor) {
-  const std::string objection = objection_to_removal(survey(session), MemberId(old.id()), successor);
+  const std::string objection = doctor::objection_to_removal(survey(session), MemberId(old.id()), successor);
   if (!objection.empty())
     return fmt::format("Check the names. Don't remove {} now, because {}. Run the doctor.", describe(old), objection);
   return fmt::format(

@@ -123,15 +123,6 @@ class CommandContext {
   std::unique_ptr<client::Client> client_;
 };
 
-// Quotes the text if a shell would change it.
-inline std::string shell_word(const std::string& text) {
-  const auto is_plain = [](char c) {
-    return absl::ascii_isalnum(c) || std::string_view("-_./:,=@").find(c) != std::string_view::npos;
-  };
-  if (!text.empty() && std::ranges::all_of(text, is_plain)) return text;
-  return "'" + absl::StrReplaceAll(text, {{"'", "'\\''"}}) + "'";
-}
-
 // Waits. A signal ends the program as usual.
 void wait_for(env::Duration duration);
 

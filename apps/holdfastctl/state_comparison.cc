@@ -17,7 +17,7 @@ using PartHashes = std::map<std::string, uint32_t>;  // by endpoint
 
 // Asks all endpoints that haven't failed at the same time. Returns their hashes by part.
 std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::vector<std::string>& endpoints,
-                                            StateComparison& result) {
+                                            doctor::StateComparison& result) {
   client::Client& client = session.client();
   std::map<std::string, std::future<absl::StatusOr<holdfastpb::HashStateResponse>>> calls;
   for (const std::string& endpoint : endpoints) {
@@ -40,10 +40,10 @@ std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::
   return parts;
 }
 
-StateComparison::Groups group_by_hash(const PartHashes& hashes) {
+doctor::StateComparison::Groups group_by_hash(const PartHashes& hashes) {
   std::map<uint32_t, std::vector<std::string>> by_hash;
   for (const auto& [endpoint, hash] : hashes) by_hash[hash].push_back(endpoint);
-  StateComparison::Groups groups;
+  doctor::StateComparison::Groups groups;
   for (auto& [hash, endpoints] : by_hash) groups.push_back(std::move(endpoints));
   std::ranges::sort(groups);
   return groups;
@@ -54,20 +54,20 @@ std::string whole_of(const std::string& part) { return part.substr(0, part.find(
 
 }  // namespace
 
-StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints) {
+doctor::StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints) {
   struct History {
     PartHashes last;
     int repetitions = 0;
     bool settled = false;
   };
-  StateComparison result;
+  doctor::StateComparison result;
   std::map<std::string, History> histories;
   for (int round = 0; round < kRoundsMax && (round == 0 || !result.unsettled.empty()); ++round) {
     result.unsettled.clear();
     for (const auto& [part, hashes] : ask_round(session, endpoints, result)) {
       History& history = histories[part];
       if (history.settled) continue;
-      const StateComparison::Groups groups = group_by_hash(hashes);
+      const doctor::StateComparison::Groups groups = group_by_hash(hashes);
       history.repetitions = std::exchange(history.last, hashes) == hashes ? history.repetitions + 1 : 0;
       history.settled = groups.size() == 1 || history.repetitions == kRepetitionsOfADifference;
       if (!history.settled)
@@ -88,8 +88,8 @@ pb::RangeRequest health_read() {
   return read;
 }
 
-CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
-  CommonRevision common;
+doctor::CommonRevision find_common_revision(CommandContext& session, const std::vector<std::string>& endpoints) {
+  doctor::CommonRevision common;
   for (const std::string& endpoint : endpoints)
     if (const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint)); status.ok())
       common.revision = std::max(common.revision, status->header().revision());

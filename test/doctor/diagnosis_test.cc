@@ -1,8 +1,8 @@
-#include "apps/holdfastctl/diagnosis.h"
+#include "doctor/diagnosis.h"
 
 #include "gtest/gtest.h"
 
-namespace holdfast::ctl {
+namespace holdfast::doctor {
 
 namespace {
 
@@ -247,4 +247,4 @@ TEST(Diagnosis, ReleasesOfHoldfastDiffer) {
 }
 
 }  // namespace
-}  // namespace holdfast::ctl
+}  // namespace holdfast::doctor

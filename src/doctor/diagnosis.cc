@@ -1,4 +1,4 @@
-#include "apps/holdfastctl/diagnosis.h"
+#include "doctor/diagnosis.h"
 
 #include <algorithm>
 #include <cmath>
@@ -11,7 +11,7 @@
 #include "base/text.h"
 #include "fmt/format.h"
 
-namespace holdfast::ctl {
+namespace holdfast::doctor {
 
 namespace {
 
@@ -523,4 +523,4 @@ std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& 
   return Examination(report, command, flood_rate).run();
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::doctor

@@ -3,12 +3,13 @@
 #include <set>
 
 #include "absl/strings/str_join.h"
-#include "apps/holdfastctl/diagnosis.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/text.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 
-namespace holdfast::ctl {
+namespace holdfast::doctor {
 
 namespace {
 
@@ -160,7 +161,7 @@ class MemberExamination {
   }
   size_t majority() const { return voters_ / 2 + 1; }
 
-  bool runs(const MemberReport& member) const { return ctl::runs(cluster_, member); }
+  bool runs(const MemberReport& member) const { return doctor::runs(cluster_, member); }
 
   // A learner never campaigns, so it remembers a leader that has died or stepped down.
   bool knows_leader(const MemberReport& member) const {
@@ -475,4 +476,4 @@ std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceC
   return MemberExamination(report, command).run();
 }
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::doctor

@@ -4,9 +4,9 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastctl/cluster_report.h"
+#include "doctor/report.h"
 
-namespace holdfast::ctl {
+namespace holdfast::doctor {
 
 enum class Severity : uint8_t {
   critical,  // the cluster doesn't work, or will lose data
@@ -53,4 +53,4 @@ bool is_refusal(const absl::Status& status);
 // that is promoted first, or 0. `old` may have been removed already.
 std::string objection_to_removal(const ClusterReport& report, MemberId old, MemberId successor = {});
 
-}  // namespace holdfast::ctl
+}  // namespace holdfast::doctor
