@@ -5,6 +5,6 @@ holdfast_app(holdfastctl PROFILE cold
                      member_changes.cc member_command.cc
                      output.cc session.cc state_comparison.cc terminal.cc top_command.cc
                      undo_command.cc utility_commands.cc watch_command.cc
-             DEPENDS api client_grpc recipes cli config doctor json membership startup net http grpc os proto rpc utl console)
+             DEPENDS api client_grpc recipes cli config doctor json membership startup net http grpc os proto rpc offline console)
 target_link_libraries(holdfastctl PRIVATE OpenSSL::Crypto OpenSSL::SSL)
 holdfast_ship(holdfastctl)

@@ -16,7 +16,7 @@
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
 #include "apps/holdfastctl/http_page.h"
-#include "apps/holdfastutl/du_command.h"
+#include "apps/offline/du_command.h"
 #include "base/errors.h"
 #include "base/url.h"
 #include "doctor/diagnosis.h"

@@ -6,7 +6,7 @@
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
-#include "apps/holdfastutl/du_command.h"
+#include "apps/offline/du_command.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "monitor/value_text.h"

@@ -8,7 +8,7 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
-#include "apps/holdfastutl/snapshot_commands.h"
+#include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"

@@ -12,7 +12,7 @@
 #include "absl/strings/escaping.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastutl/du_command.h"
+#include "apps/offline/du_command.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "json/reader.h"

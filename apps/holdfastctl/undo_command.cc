@@ -7,7 +7,7 @@
 
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/holdfastutl/backup_commands.h"
+#include "apps/offline/backup_commands.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "client/key_prefix.h"

@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 #include "tls/certificate_issuer.h"
 
 namespace holdfast::utl {

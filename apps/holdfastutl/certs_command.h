@@ -1,7 +1,7 @@
 // Declares the command `certs`, which creates and renews a cluster's certificates (docs/tls.md).
 #pragma once
 
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 #include "cli/command_tree.h"
 
 namespace holdfast::utl {

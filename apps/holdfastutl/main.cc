@@ -3,13 +3,13 @@
 #include <cstdio>
 #include <string>
 
-#include "apps/holdfastutl/backup_commands.h"
 #include "apps/holdfastutl/certs_command.h"
-#include "apps/holdfastutl/console.h"
-#include "apps/holdfastutl/data_dir.h"
-#include "apps/holdfastutl/du_command.h"
 #include "apps/holdfastutl/recover_command.h"
-#include "apps/holdfastutl/snapshot_commands.h"
+#include "apps/offline/backup_commands.h"
+#include "apps/offline/console.h"
+#include "apps/offline/data_dir.h"
+#include "apps/offline/du_command.h"
+#include "apps/offline/snapshot_commands.h"
 #include "base/errors.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"

@@ -6,9 +6,9 @@
 #include <filesystem>
 
 #include "absl/cleanup/cleanup.h"
-#include "apps/holdfastutl/console.h"
-#include "apps/holdfastutl/data_dir.h"
-#include "apps/holdfastutl/file_owners.h"
+#include "apps/offline/console.h"
+#include "apps/offline/data_dir.h"
+#include "apps/offline/file_owners.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"

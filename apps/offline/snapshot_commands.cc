@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/snapshot_commands.h"
+#include "apps/offline/snapshot_commands.h"
 
 #include <openssl/evp.h>
 
@@ -11,7 +11,7 @@
 
 #include "absl/cleanup/cleanup.h"
 #include "apply/database_check.h"
-#include "apps/holdfastutl/file_owners.h"
+#include "apps/offline/file_owners.h"
 #include "backend/lmdb_engine.h"
 #include "base/check.h"
 #include "base/crc32c.h"

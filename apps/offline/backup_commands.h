@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 #include "backup/restore.h"
 #include "cli/command_tree.h"
 

@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 #include "cli/command_tree.h"
 #include "monitor.pb.h"
 

@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/file_owners.h"
+#include "apps/offline/file_owners.h"
 
 #include <fcntl.h>
 #include <unistd.h>

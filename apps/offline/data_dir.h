@@ -7,7 +7,7 @@
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 #include "backend/database_file.h"
 #include "cluster/member_config.h"
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "absl/functional/function_ref.h"
-#include "apps/holdfastutl/data_dir.h"
+#include "apps/offline/data_dir.h"
 
 namespace holdfast::utl {
 

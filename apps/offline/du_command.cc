@@ -1,9 +1,9 @@
-#include "apps/holdfastutl/du_command.h"
+#include "apps/offline/du_command.h"
 
 #include <algorithm>
 
-#include "apps/holdfastutl/backup_commands.h"
-#include "apps/holdfastutl/data_dir.h"
+#include "apps/offline/backup_commands.h"
+#include "apps/offline/data_dir.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"

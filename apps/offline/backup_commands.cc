@@ -1,11 +1,11 @@
-#include "apps/holdfastutl/backup_commands.h"
+#include "apps/offline/backup_commands.h"
 
 #include <csignal>
 #include <cstdlib>
 #include <cstring>
 
 #include "absl/time/time.h"
-#include "apps/holdfastutl/snapshot_commands.h"
+#include "apps/offline/snapshot_commands.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"

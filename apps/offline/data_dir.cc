@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/data_dir.h"
+#include "apps/offline/data_dir.h"
 
 #include <fcntl.h>
 #include <poll.h>
@@ -11,7 +11,7 @@
 #include <set>
 
 #include "absl/cleanup/cleanup.h"
-#include "apps/holdfastutl/file_owners.h"
+#include "apps/offline/file_owners.h"
 #include "backend/backend.h"
 #include "backend/bbolt_writer.h"
 #include "backend/lmdb_engine.h"

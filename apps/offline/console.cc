@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/console.h"
+#include "apps/offline/console.h"
 
 #include <cstdio>
 #include <utility>
