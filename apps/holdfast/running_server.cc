@@ -23,9 +23,6 @@
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
-#include "datadir/data_check.h"
-#include "datadir/data_format.h"
-#include "datadir/member_identity.h"
 #include "gateway/gateway.h"
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
@@ -44,8 +41,6 @@
 #include "rpc/grpc_services.h"
 #include "rpc/monitor_service.h"
 #include "rpc/watch_service.h"
-#include "startup/auto_finder.h"
-#include "startup/database_fetcher.h"
 #include "tracing/call_tracer.h"
 
 namespace holdfast::app {
@@ -89,15 +84,6 @@ class Latch {
 };
 
 }  // namespace
-
-// Returns a finder's callback, which stores what it has found.
-startup::ClusterFinder::Done take_origin(std::optional<cluster::ClusterOrigin>& to,
-                                         UniqueFunction<void(absl::Status)> done) {
-  return [&to, done = std::move(done)](absl::StatusOr<cluster::ClusterOrigin> origin) mutable {
-    if (origin.ok()) to = *origin;
-    done(origin.status());
-  };
-}
 
 // Sends spans to the collector, on a thread of its own.
 struct SpanOutput {
@@ -167,7 +153,7 @@ struct RunningServer::Parts {
   os::ThreadExecutor bulk;
   os::ThreadExecutor timers;
   std::optional<os::ThreadExecutor> audit_writer;              // only with --audit-log
-  os::ThreadExecutor inspector;                                // measures the disk, which must delay nothing else
+  os::ThreadExecutor inspector;                                // runs Boot; measures the disk
   std::vector<std::unique_ptr<os::ThreadExecutor>> readers;    // one per I/O thread, but at least two
   std::vector<std::unique_ptr<os::ThreadExecutor>> passwords;  // one per I/O thread
   net::IoPool io;
@@ -175,20 +161,16 @@ struct RunningServer::Parts {
   cluster::MemberConfig settings;
   net::SystemNameResolver names;
   PeerDialling dialling;  // tls_name is set by DNS discovery
-  bool has_log = false;   // the member has a log from an earlier run
   std::unique_ptr<DiscoveryMeeting> meeting;
-  std::unique_ptr<startup::AutoFinder> auto_finder;
   std::unique_ptr<PeerSide> peers;
-  std::unique_ptr<startup::ClusterFinder> finder;
-  std::unique_ptr<startup::DatabaseFetcher> fetcher;
-  std::optional<cluster::ClusterOrigin> origin;
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
   std::vector<Port> client_ports;
   gateway::StartupProbes probes;
 
-  std::unique_ptr<member::Member> member;
-  std::unique_ptr<MemberBackup> backup;        // null without --backup-url
+  std::unique_ptr<MemberBackup> backup;  // null without --backup-url
+  std::unique_ptr<member::Boot> boot;
+  member::Member* member = nullptr;            // owned by `boot`
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
   std::unique_ptr<monitor::Traffic> traffic;
@@ -246,24 +228,14 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(bind_metrics_ports());
   parts_->io.start();
   RETURN_IF_ERROR(open_audit_log());
-  RETURN_IF_ERROR(wait_for_database(interrupted));
-  report_settings();
-  RETURN_IF_ERROR(find_cluster(interrupted));
-  RETURN_IF_ERROR(parts_->settings.is_auto() ? open_or_replace_member(interrupted)
-                                             : open_or_repair_member(interrupted));
-  if (parts_->backup) parts_->backup->attach(parts_->member->backup_source());
-  const bool is_alone =
-      datadir::has_marker(parts_->files, parts_->settings, datadir::Marker::restored_alone).value_or(false);
-  if (!is_alone) RETURN_IF_ERROR(open_metrics_ports());
+  create_boot();
+  RETURN_IF_ERROR(open_member(interrupted));
+  // The probes on these ports report "starting" until a restored member has a second voter.
+  if (!parts_->boot->is_restored_alone()) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
-  RETURN_IF_ERROR(check_for_corruption());
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
-  parts_->probes.set_step("applying the log and waiting for a leader");
-  parts_->member->start({.ready = [this, is_alone] { is_alone ? wait_for_second_voter(0) : on_ready(); },
-                         .removed = [this] { on_removed(); }},
-                        is_alone ? member::Member::LeaseExpiry::suspended : member::Member::LeaseExpiry::running);
-  if (parts_->backup && !is_alone) parts_->backup->uploader().start();
+  parts_->boot->start({.ready = [this] { on_ready(); }, .removed = [this] { on_removed(); }});
   return absl::OkStatus();
 }
 
@@ -279,12 +251,10 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   w.settings.client_memory = &w.client_memory;
   RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
-  RETURN_IF_ERROR(datadir::check_data_format(w.files, w.settings));
-  w.has_log = member::Member::has_log(w.files, w.settings);
-  if (w.has_log && !config_.discovery.endpoints.empty())
-    log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
-              {{"wal-dir", w.settings.wal_path()}});
-  if (w.has_log || config_.discovery.srv_domain.empty()) return absl::OkStatus();
+  if (config_.discovery.srv_domain.empty()) return absl::OkStatus();
+  // The SRV records stand in for --initial-cluster, which only a new member needs.
+  if (const absl::StatusOr<bool> has_wal = wal::exists(w.files, w.settings.wal_path()); !has_wal.ok() || *has_wal)
+    return has_wal.status();
   // The task owns its result, because it may outlive this call.
   std::packaged_task<absl::Status()> find(
       [&w, this] { return find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name); });
@@ -294,26 +264,6 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
     // Leaves the thread blocked in DNS: the process exits.
     if (interrupted()) return absl::CancelledError("interrupted while waiting for DNS");
   return found.get();
-}
-
-// DIR-05. Waits while another process uses the database, for example this member's previous process, which still stops.
-absl::Status RunningServer::wait_for_database(const std::function<bool()>& interrupted) {
-  Parts& w = *parts_;
-  const std::string path = w.settings.backend_path();
-  const auto is_in_use = [&] {
-    return backend::is_in_use(w.files, path) || backend::is_in_use(w.files, w.settings.interim_backend_path());
-  };
-  if (is_in_use()) {
-    w.probes.set_step("waiting for another process to close the database");
-    log_.warn("db file is flocked by another process, or taking too long", {{"path", path}});
-  }
-  while (is_in_use()) {
-    if (interrupted()) return absl::CancelledError("interrupted while waiting for another process");
-    Latch().wait_for(kAskInterval);
-  }
-  RETURN_IF_ERROR(datadir::discard_unfinished_restore({w.files, clock_, log_, w.metrics}, w.settings));
-  w.has_log = member::Member::has_log(w.files, w.settings);  // the other process may have written it
-  return absl::OkStatus();
 }
 
 absl::Status RunningServer::open_peer_side() {
@@ -335,13 +285,16 @@ absl::Status RunningServer::open_peer_side() {
 
 void RunningServer::report_settings() {
   const Parts& w = *parts_;
-  config::StartFacts facts{.member_initialized = w.has_log,
+  if (w.boot->had_wal() && !config_.discovery.endpoints.empty())
+    log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
+              {{"wal-dir", w.settings.wal_path()}});
+  config::StartFacts facts{.member_initialized = w.boot->had_wal(),
                            .local_address = w.dialling.local_address,
                            .member_dir = w.settings.member_dir(),
                            .quota_backend_bytes = api::Quota(config_.quota_backend_bytes).limit_bytes(),
                            .cpus = w.cpus,
                            .io_threads = w.io.size()};
-  if (!w.has_log) {
+  if (!w.boot->had_wal()) {
     facts.initial_cluster = membership::to_string(w.settings.initial_cluster);
     facts.initial_cluster_token = w.settings.initial_cluster_token;
   }
@@ -349,131 +302,61 @@ void RunningServer::report_settings() {
     log_.write(LogLevel::info, "starting an etcd server", config::settings_report(config_, facts), __FILE__, __LINE__);
 }
 
-absl::Status RunningServer::check_versions_of_peers() {
+void RunningServer::create_boot() {
   Parts& w = *parts_;
-  const std::string path = w.settings.backend_path();
-  // The takeover reports errors.
-  if (backend::format_of(w.files, path).value_or(backend::FileFormat::unknown) != backend::FileFormat::bbolt)
-    return absl::OkStatus();
-  const auto peers = datadir::read_stored_peers({w.files, clock_, log_, w.metrics}, w.settings, path);
-  if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
-    return absl::OkStatus();
-  absl::Status status;
-  Latch asked;
-  const cluster::VersionSurvey survey{w.bulk, &w.peers->remote(), log_, std::chrono::seconds(3), LogLevel::debug};
-  survey.ask(peers->members, [&, done = asked.opener()](const cluster::MemberVersions& versions) mutable {
-    status = cluster::check_none_too_old(versions);
-    done();
-  });
-  asked.wait();
-  return status;
-}
-
-absl::Status RunningServer::find_cluster(const std::function<bool()>& interrupted) {
-  Parts& w = *parts_;
-  if (w.has_log) return check_versions_of_peers();
-  if (w.settings.is_auto()) return absl::OkStatus();
-  w.probes.set_step("looking for the other members");
+  member::Member::Executors executors{.raft = w.raft,
+                                      .log = w.wal,
+                                      .apply = w.apply,
+                                      .backend = w.backend,
+                                      .bulk = w.bulk,
+                                      .timers = w.timers,
+                                      .apply_cpu_time = [&w] { return w.apply.cpu_time(); },
+                                      .rules = &w.inspector};
+  for (const auto& reader : w.readers) executors.readers.push_back(reader.get());
+  for (const auto& worker : w.passwords) executors.passwords.push_back(worker.get());
+  member::Boot::Parts parts{.executor = w.inspector,
+                            .environment = {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_},
+                            .member_executors = std::move(executors),
+                            .network = {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()},
+                            .names = w.names,
+                            .backup = w.backup ? std::optional(w.backup->parts()) : std::nullopt,
+                            .on_transition = [this](auto from, auto to) { on_transition(from, to); },
+                            .on_progress = [&w](const std::string& step) { w.probes.set_step(step); }};
   if (!config_.discovery.endpoints.empty())
-    w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
-  w.finder = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{w.bulk, &w.peers->remote(), w.names, w.meeting ? &w.meeting->discovery() : nullptr,
-                                    log_},
-      w.settings);
-  const absl::Status status = wait_for(interrupted, "waiting for other members",
-                                       [&](auto done) { w.finder->find(take_origin(w.origin, std::move(done))); });
-  if (!absl::IsCancelled(status)) w.bulk.post([&w] { w.meeting.reset(); });  // not from its own callback
-  return status;
+    parts.discovery = [&w, this]() -> startup::Discovery& {
+      w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
+      return w.meeting->discovery();
+    };
+  w.boot = std::make_unique<member::Boot>(std::move(parts), w.settings);
 }
 
-// Begins work on the bulk executor, and waits for its outcome.
-absl::Status RunningServer::wait_for(const std::function<bool()>& interrupted, std::string_view what,
-                                     absl::FunctionRef<void(UniqueFunction<void(absl::Status)>)> begin) {
-  absl::Status status;
-  Latch finished;
-  begin([&status, done = finished.opener()](absl::Status outcome) mutable {
-    status = std::move(outcome);
-    done();
-  });
-  while (!finished.wait_for(kAskInterval)) {
+absl::Status RunningServer::open_member(const std::function<bool()>& interrupted) {
+  Parts& w = *parts_;
+  std::promise<absl::Status> promise;
+  std::future<absl::Status> opened = promise.get_future();
+  w.boot->open([promise = std::move(promise)](absl::Status status) mutable { promise.set_value(std::move(status)); });
+  while (opened.wait_for(kAskInterval) != std::future_status::ready) {
     if (!interrupted()) continue;
-    parts_->bulk.stop();  // so the callback can't run any more
-    return absl::CancelledError(fmt::format("interrupted while {}", what));
+    if (!w.boot->cancel()) continue;
+    w.inspector.stop();  // lets the current step finish
+    return absl::CancelledError("interrupted while starting");
   }
-  return status;
+  w.member = w.boot->member();
+  return opened.get();
 }
 
-absl::Status RunningServer::open_member() {
+void RunningServer::on_transition(member::Boot::State from, member::Boot::State to) {
+  using enum member::Boot::State;
   Parts& w = *parts_;
-  absl::Status status;
-  Latch opened;
-  w.probes.set_step("reading the log and loading the key index");
-  std::vector<env::Executor*> readers;
-  for (const auto& reader : w.readers) readers.push_back(reader.get());
-  std::vector<env::Executor*> passwords;
-  for (const auto& worker : w.passwords) passwords.push_back(worker.get());
-  w.apply.post([&, done = opened.opener()]() mutable {
-    auto member = member::Member::open(
-        w.settings, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_},
-        {w.raft, w.wal, w.apply, w.backend, w.bulk, w.timers, readers, passwords, [&w] { return w.apply.cpu_time(); },
-         &w.inspector},
-        [&](const std::string& path) {
-          return backend::open_lmdb_engine(
-              {.path = path, .sync = w.settings.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes}, w.files,
-              process_, log_);
-        },
-        {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()}, std::move(w.origin));
-    status = member.status();
-    if (member.ok()) w.member = *std::move(member);
-    done();
-  });
-  opened.wait();
-  RETURN_IF_ERROR(status);
-  // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
-  datadir::store_data_format(w.files, w.settings).IgnoreError();
-  datadir::store_cluster_of_database(w.files, w.settings, w.member->info().cluster_id()).IgnoreError();
-  return status;
-}
-
-absl::Status RunningServer::open_or_repair_member(const std::function<bool()>& interrupted) {
-  Parts& w = *parts_;
-  RETURN_IF_ERROR(datadir::check_same_cluster({w.files, clock_, log_, w.metrics}, w.settings));
-  absl::Status status = open_member();
-  const bool is_etcd = backend::format_of(w.files, w.settings.backend_path()).value_or(backend::FileFormat::unknown) ==
-                       backend::FileFormat::bbolt;
-  if (!backend::is_damage(status) || !w.has_log || is_etcd) return status;
-  w.probes.set_step("fetching the database from another member, because this one's is damaged");
-  w.fetcher = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{w.bulk, w.peers->remote(), {w.files, clock_, log_, w.metrics}}, w.settings);
-  RETURN_IF_ERROR(
-      wait_for(interrupted, "fetching a database", [&](auto done) { w.fetcher->fetch(status, std::move(done)); }));
-  note_repair();
-  status = open_member();
-  if (backend::is_damage(status)) process_.restart(message(status));
-  return status;
-}
-
-// --initial-cluster-state=auto: a member without usable data waits until it has a cluster, and a new ID in it.
-absl::Status RunningServer::open_or_replace_member(const std::function<bool()>& interrupted) {
-  Parts& w = *parts_;
-  absl::Status unusable =
-      w.has_log ? open_or_repair_member(interrupted) : datadir::prepare_data_directory(w.files, w.settings).status();
-  if (unusable.ok() ? w.has_log : !datadir::needs_new_id(unusable)) return unusable;
-  w.auto_finder = std::make_unique<startup::AutoFinder>(
-      startup::AutoFinder::Parts{
-          w.bulk, w.peers->remote(), w.names, w.files, w.random, process_, log_,
-          [&w](const std::string& reason) { w.probes.set_step("waiting for a cluster: " + reason); }},
-      w.settings, unusable,
-      unusable.ok() ? datadir::DataOwner() : datadir::read_data_owner({w.files, clock_, log_, w.metrics}, w.settings));
-  note_repair();  // a member that has got this far waits before its next restart
-  w.peers->serve_while_waiting(*w.auto_finder);
-  w.probes.set_refuses_clients(true);  // a removed member may wait for ever
+  if (from == inspecting && to != failed) report_settings();
+  if (from == finding_cluster) w.inspector.post([&w] { w.meeting.reset(); });  // not from its own callback
+  // A member that got this far isn't in a tight restart loop.
+  if (to == waiting_for_cluster || (from == repairing && to == opening)) note_repair();
+  if (to == opening) w.probes.set_refuses_clients(false);
+  if (to != waiting_for_cluster) return;
+  w.peers->serve_while_waiting(*w.boot->auto_finder());
+  w.probes.set_refuses_clients(true);  // a removed member may wait forever
   for (const auto& listener : w.listeners) listener->choose_again();
-  RETURN_IF_ERROR(wait_for(interrupted, "waiting for a cluster",
-                           [&](auto done) { w.auto_finder->find(take_origin(w.origin, std::move(done))); }));
-  if (!config_.restore_from_backup.empty()) RETURN_IF_ERROR(restore_backup(interrupted));
-  w.probes.set_refuses_clients(false);
-  return open_member();
 }
 
 absl::Status RunningServer::open_backup() {
@@ -483,36 +366,6 @@ absl::Status RunningServer::open_backup() {
   RETURN_IF_ERROR(opened.status());
   w.backup = *std::move(opened);
   return absl::OkStatus();
-}
-
-absl::Status RunningServer::restore_backup(const std::function<bool()>& interrupted) {
-  Parts& w = *parts_;
-  if (!w.origin || w.origin->kind != cluster::ClusterOrigin::Kind::founded || w.origin->members.size() != 1)
-    return absl::OkStatus();
-  const absl::Status restored = w.backup->restore(
-      w.settings, w.origin->members.front(),
-      [&](const std::string& step) {
-        w.probes.set_step("restoring the backup: " + step);
-        return interrupted() ? absl::CancelledError("interrupted") : absl::OkStatus();
-      },
-      [&] {
-        return wait_for(interrupted, "asking the other members",
-                        [&](auto done) { w.auto_finder->confirm_empty(std::move(done)); });
-      });
-  if (restored.ok()) return absl::OkStatus();
-  return make_status(restored.code(), fmt::format("--restore-from-backup: {}", message(restored)));
-}
-
-absl::Status RunningServer::check_for_corruption() {
-  absl::Status status;
-  Latch checked;
-  parts_->probes.set_step("comparing the data with the other members");
-  parts_->member->check_for_corruption([&, done = checked.opener()](absl::Status s) mutable {
-    status = std::move(s);
-    done();
-  });
-  checked.wait();
-  return status;
 }
 
 // Creates the certificates if --auto-tls is set.
@@ -664,7 +517,7 @@ void RunningServer::open_monitor() {
                       Inspection(config_, w.settings.wal_path(), w.settings.backend_path(), log_, w.files, clock_),
                   &w, this](holdfastpb::InspectResponse& response) mutable {
     inspection.describe(response);
-    if (w.backup) w.backup->describe(*response.mutable_backup());
+    if (w.backup) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
     response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
@@ -679,7 +532,7 @@ void RunningServer::open_monitor() {
         return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});
       }});
   const auto console_metrics = [&w] {
-    if (w.backup) w.backup->uploader().state();  // sets the age
+    if (w.backup) w.boot->uploader()->state();  // sets the age
     std::string text;
     for (const char* name : kConsoleMetrics) text += w.metrics.render(name);
     return text;
@@ -700,7 +553,7 @@ void RunningServer::open_monitor() {
                                  w.member->operations(),
                                  [&w] { return w.member->status(); },
                                  [&w](int64_t time) { return w.member->revision_at(time); },
-                                 [&w] { return w.backup ? w.backup->uploader().state().history : ""; },
+                                 [&w] { return w.backup ? w.boot->uploader()->state().history : ""; },
                                  w.member->readers(),
                                  w.member->prefix_quotas(),
                                  *w.history,
@@ -713,7 +566,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
   Parts& w = *parts_;
   const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
-  if (w.backup) w.backup->uploader().state();  // sets the age
+  if (w.backup) w.boot->uploader()->state();  // sets the age
   os::PrometheusMetrics traffic;
   const bool names_prefixes =
       config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public);
@@ -726,31 +579,12 @@ void RunningServer::on_removed() {
   if (!parts_->removed.exchange(true)) request_stop_();
 }
 
-// Until then, the probes say that the member is starting, no lease expires, and no history of the backup begins.
-void RunningServer::wait_for_second_voter(uint64_t polls) {
-  constexpr char kStep[] = "waiting for a second member to get the restored data";
-  Parts& w = *parts_;
-  {
-    const MutexLock lock(w.serving);
-    if (w.stopping) return;
-    if (needs_second_voter(w.settings, w.member->status())) {
-      if (polls % (std::chrono::minutes(1) / kAskInterval) == 0) log_.warn(kStep);
-      w.probes.set_step(kStep);
-      w.inspector.post_after(kAskInterval, [this, polls] { wait_for_second_voter(polls + 1); });
-      return;
-    }
-    datadir::set_marker(w.files, w.settings, datadir::Marker::restored_alone, false).IgnoreError();
-    w.member->resume_lease_expiry();
-    if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
-    if (w.backup) w.backup->uploader().start();
-  }
-  on_ready();
-}
-
 void RunningServer::on_ready() {
   Parts& w = *parts_;
   MutexLock lock(w.serving);
   if (w.stopping) return;
+  if (w.boot->is_restored_alone())
+    if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
     const Port& port = w.client_ports[i];
@@ -781,6 +615,7 @@ void RunningServer::on_ready() {
 void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
+  w.boot->cancel();
   w.member->announce_stop();
   {
     MutexLock lock(w.serving);
@@ -821,7 +656,7 @@ void RunningServer::stop() {
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read
   for (const auto& worker : w.passwords) worker->stop();
   w.inspector.stop();
-  if (w.backup) w.backup->stop();
+  if (w.backup) w.backup->stop(*w.boot->uploader());
   Latch stopped;
   w.member->stop(stopped.opener());
   stopped.wait();
@@ -840,8 +675,8 @@ void RunningServer::stop() {
   w.monitor.reset();
   w.watch.reset();
   w.services.reset();
+  w.boot.reset();
   w.backup.reset();
-  w.member.reset();
   w.audit.reset();  // writes the last lines
 }
 

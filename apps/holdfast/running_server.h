@@ -1,17 +1,16 @@
-// Creates and connects all parts of the server, and starts and stops them. Decides which parts share a thread and which
-// ports serve which protocols.
+// RunningServer owns the server's threads and ports, and connects them to the member. member::Boot makes the decisions of startup.
 #pragma once
 
 #include <functional>
 #include <memory>
 #include <vector>
 
-#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "config/config.h"
 #include "env/metrics.h"
+#include "member/boot.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
 #include "os/system.h"
@@ -38,23 +37,16 @@ class RunningServer {
  private:
   struct Parts;
   absl::Status find_names(const std::function<bool()>& interrupted);
-  absl::Status wait_for_database(const std::function<bool()>& interrupted);
   absl::Status open_peer_side();
   void report_settings();
-  absl::Status check_versions_of_peers();
-  absl::Status find_cluster(const std::function<bool()>& interrupted);
-  absl::Status open_member();
-  absl::Status open_or_repair_member(const std::function<bool()>& interrupted);
-  absl::Status open_or_replace_member(const std::function<bool()>& interrupted);
-  absl::Status wait_for(const std::function<bool()>& interrupted, std::string_view what,
-                        absl::FunctionRef<void(UniqueFunction<void(absl::Status)>)> begin);
-  absl::Status check_for_corruption();
+  void create_boot();
+  absl::Status open_member(const std::function<bool()>& interrupted);
+  void on_transition(member::Boot::State from, member::Boot::State to);
   void on_removed();
   absl::Status find_certificates();
   absl::Status bind_client_ports();
   absl::Status bind_metrics_ports();
   absl::Status open_backup();
-  absl::Status restore_backup(const std::function<bool()>& interrupted);
   absl::Status open_audit_log();
   absl::Status open_span_output();
   absl::Status open_metrics_ports();
@@ -62,7 +54,6 @@ class RunningServer {
   void open_monitor();
   enum class MetricsPort : uint8_t { client, separate };
   std::string metrics_page(MetricsPort port);
-  void wait_for_second_voter(uint64_t polls);
   void on_ready();
 
   const config::ServerConfig& config_;

@@ -6,9 +6,6 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
-#include "datadir/bootstrap.h"
-#include "datadir/member_identity.h"
-#include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
@@ -222,7 +219,7 @@ void Machine::start() {
   ++starts_;
   started_at_ = world_.scheduler.now();
   metrics_.clear();
-  died_joining_ = false;
+  died_joining_ = is_joining_ = false;
   started_ = stopping_ = told_ = lacks_entries_ = power_is_cut_ = false;
   process_options_.seed = world_.scheduler.random().next();
   process_ = std::make_unique<SimProcess>(world_.scheduler, clock_, process_options_);
@@ -243,76 +240,54 @@ void Machine::start() {
   bulk_ = &executor("bulk", all);
   timers_ = &executor("timers", all);
   rpc_ = &process_->add_executor("rpc");
-  if (backup_store != nullptr) backup_lanes_ = {&executor("backup-log", false), &executor("backup-bulk", false)};
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
-  executors_ = std::make_unique<member::Member::Executors>(
-      member::Member::Executors{*raft_, log, *apply_, backend, *bulk_, *timers_, {&executor("reader", all), bulk_}});
-  apply_->post([this] { open(); });
-}
-
-absl::StatusOr<std::unique_ptr<backend::Engine>> Machine::open_engine(const std::string& path) {
-  backend::LmdbOptions options = database_options;
-  options.path = path;
-  return backend::open_lmdb_engine(options, disk_, *process_, world_.log);
-}
-
-void Machine::open() {
-  if (config_.initial_cluster_state == cluster::ClusterState::existing && !member::Member::has_log(disk_, config_))
-    return find_cluster();
-  if (config_.is_auto() && !member::Member::has_log(disk_, config_))
-    return wait_for_cluster(datadir::prepare_data_directory(disk_, config_).status());
-  open_member({});
-}
-
-void Machine::fail_start(const absl::Status& status) {
-  process_->die(fmt::format("does not start: {}", message(status)));
-  std::abort();
-}
-
-void Machine::wait_for_cluster(absl::Status unusable) {
-  if (!unusable.ok() && (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr))
-    fail_start(unusable);
-  id_ = {};
-  datadir::DataOwner owner;
-  if (!unusable.ok()) owner = datadir::read_data_owner({disk_, clock_, world_.log, metrics_}, config_);
-  auto_finder_ = std::make_unique<startup::AutoFinder>(
-      startup::AutoFinder::Parts{*bulk_, *calls_, addresses, disk_, process_->random(), *process_, world_.log}, config_,
-      std::move(unusable), std::move(owner));
-  auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
-    if (!origin.ok()) fail_start(origin.status());
-    apply_->post([this, origin = *std::move(origin)]() mutable { open_member(std::move(origin)); });
-  });
-}
-
-void Machine::find_cluster() {
-  config_.initial_cluster = world_.initial_cluster();
-  finder_ = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{*bulk_, calls_.get(), addresses, nullptr, world_.log}, config_);
-  finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
-    if (!origin.ok()) fail_start(origin.status());
-    // A member that lags behind may still list this address under an earlier id, whose disk was wiped. An id must not
-    // be used again.
-    if (origin->self != id_) process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
-    apply_->post([this, origin = *std::move(origin)]() mutable { open_member(std::move(origin)); });
-  });
-}
-
-void Machine::open_member(std::optional<cluster::ClusterOrigin> origin) {
-  const cluster::Environment world{clock_,    process_->random(), process_->secrets(), disk_,
-                                   *process_, metrics_,           world_.log};
-  auto opened = member::Member::open(
-      config_, world, *executors_, [this](const std::string& path) { return open_engine(path); },
-      {*link_, calls_.get(), calls_.get()}, std::move(origin));
-  if (backend::is_damage(opened.status()) && member::Member::has_log(disk_, config_))
-    return fetch_database(opened.status());
-  if (!opened.ok()) return wait_for_cluster(opened.status());
-  member_ = *std::move(opened);
+  const member::Member::Executors executors{.raft = *raft_,
+                                            .log = log,
+                                            .apply = *apply_,
+                                            .backend = backend,
+                                            .bulk = *bulk_,
+                                            .timers = *timers_,
+                                            .readers = {&executor("reader", all), bulk_}};
+  member::Boot::Parts parts{
+      .executor = executor("boot", all),
+      .environment = {clock_, process_->random(), process_->secrets(), disk_, *process_, metrics_, world_.log},
+      .member_executors = executors,
+      .network = {*link_, calls_.get(), calls_.get()},
+      .names = addresses,
+      .database = database_options,
+      .on_transition = [this](auto, auto to) { on_transition(to); },
+      .on_progress = [](const std::string&) {}};
   if (backup_store != nullptr)
-    uploader_ = std::make_unique<backup::Uploader>(
-        backup::Uploader::Parts{
-            member_->backup_source(), world, {*backup_lanes_[0], *backup_store}, {*backup_lanes_[1], *backup_store}},
-        backup_store->options());
+    parts.backup.emplace(member::BackupParts{.log = {executor("backup-log", false), *backup_store},
+                                             .bulk = {executor("backup-bulk", false), *backup_store},
+                                             .options = backup_store->options()});
+  boot_state_ = {};
+  boot_ = std::make_unique<member::Boot>(std::move(parts), config_);
+  boot_->open([this](const absl::Status& status) {
+    if (!status.ok()) process_->die(fmt::format("does not start: {}", message(status)));
+    take_part();
+  });
+}
+
+void Machine::on_transition(member::Boot::State to) {
+  using enum member::Boot::State;
+  boot_state_ = to;
+  if (to == finding_cluster && config_.initial_cluster_state == cluster::ClusterState::existing) {
+    is_joining_ = true;
+    config_.initial_cluster = world_.initial_cluster();
+  }
+  // A lagging member may still list this address under an earlier ID, whose disk was wiped. An ID must not be reused.
+  if (const auto& origin = boot_->origin(); to == opening && is_joining_ && origin && origin->self != id_)
+    process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
+  if (to == waiting_for_cluster) id_ = {};
+  if (to == repairing && !expects_damage) world_.violation(fmt::format("{} finds corruption at startup", name()));
+  if (to == verifying) on_opened();
+}
+
+void Machine::on_opened() {
+  member_ = boot_->member();
+  is_joining_ = false;
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
@@ -320,22 +295,6 @@ void Machine::open_member(std::optional<cluster::ClusterOrigin> origin) {
   raft_changes_.reset();
   const MemberId self = member_->info().member_id();
   if (self != id_) world_.violation(fmt::format("{} is {:x} instead of {:x}", name(), self.value, id_.value));
-  if (!config_.corruption_checks.initial) return take_part();
-  member_->check_for_corruption([this](const absl::Status& status) {
-    if (!status.ok()) fail_start(status);
-    take_part();
-  });
-}
-
-void Machine::fetch_database(absl::Status damage) {
-  if (fetcher_ != nullptr) process_->restart(fmt::format("the database is damaged again: {}", message(damage)));
-  if (!expects_damage) world_.violation(fmt::format("{} finds damage: {}", name(), message(damage)));
-  fetcher_ = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{*bulk_, *calls_, {disk_, clock_, world_.log, metrics_}}, config_);
-  fetcher_->fetch(std::move(damage), [this](const absl::Status& status) {
-    if (!status.ok()) return wait_for_cluster(status);
-    apply_->post([this] { open_member({}); });
-  });
 }
 
 void Machine::take_part() {
@@ -343,8 +302,7 @@ void Machine::take_part() {
   world_.network.attach(
       id_, address_,
       {[this](raft::Message m) { receive(std::move(m)); }, [this](MemberId to) { member_->report_unreachable(to); }});
-  member_->start({.ready = [] {}, .removed = [this] { told_of_removal(); }});
-  if (uploader_) uploader_->start();
+  boot_->start({.ready = [] {}, .removed = [this] { told_of_removal(); }});
 }
 
 void Machine::receive(raft::Message message) {
@@ -427,6 +385,7 @@ const std::shared_ptr<watch::WatchHub>& Machine::watch_hub() {
 void Machine::stop() {
   if (!serving()) return;
   stopping_ = true;
+  boot_->cancel();
   member_->stop([this, start = starts_] {
     world_.scheduler.after(env::Duration(world_.scheduler.random().between(0, kExitMax.count())), [this, start] {
       if (start == starts_ && process_ != nullptr) end(Loss::process);
@@ -458,7 +417,7 @@ size_t Machine::deepest_queue() const {
 void Machine::end_after(env::Duration delay, std::string message) {
   world_.scheduler.after(delay, [this, start = starts_, message = std::move(message)] {
     if (start != starts_ || process_ == nullptr) return;
-    died_joining_ = member_ == nullptr && finder_ != nullptr;
+    died_joining_ = is_joining_;
     end(message == kPowerCut ? Loss::power : Loss::process);
     world_.ended(*this, message);
   });
@@ -473,14 +432,10 @@ void Machine::end(Loss loss) {
   deepest_queue_ = deepest_queue();
   disk_.set_hook(nullptr);
   watch_hub_.reset();
-  uploader_.reset();
-  member_.reset();
-  finder_.reset();
-  auto_finder_.reset();
-  fetcher_.reset();
+  member_ = nullptr;
+  boot_.reset();
   calls_.reset();
   link_.reset();
-  executors_.reset();
   process_.reset();
   invariants_.restarted();
   std::erase_if(given_votes_, [&](const GivenVote& vote) { return vote.sent >= at || loss == Loss::cache; });

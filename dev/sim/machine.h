@@ -21,19 +21,13 @@
 #include "backend/lmdb_engine.h"
 #include "base/log.h"
 #include "env/metrics.h"
-#include "member/member.h"
+#include "member/boot.h"
 #include "membership/initial_cluster.h"
 #include "raft/invariants.h"
 #include "sim/network.h"
 #include "sim/sim_disk.h"
 #include "sim/sim_process.h"
-#include "startup/auto_finder.h"
-#include "startup/database_fetcher.h"
 #include "watch/watch_hub.h"
-
-namespace holdfast::backup {
-class Uploader;  // backup/uploader.h
-}
 
 namespace holdfast::sim {
 
@@ -149,11 +143,12 @@ class Machine {
   bool running() const { return member_ != nullptr && process_->alive(); }
   // Null unless the process waits for a cluster.
   startup::AutoFinder* waiting() {
-    return process_ != nullptr && process_->alive() && !started_ ? auto_finder_.get() : nullptr;
+    return process_ != nullptr && process_->alive() && !started_ ? boot_->auto_finder() : nullptr;
   }
   // The last process has learned that its member was removed.
   bool was_told_of_removal() const { return told_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
+  member::Boot::State boot_state() const { return boot_state_; }  // of the last process
   SimProcess* process() { return process_.get(); }
   member::Member& member() { return *member_; }
   env::Executor& rpc() { return *rpc_; }
@@ -200,20 +195,15 @@ class Machine {
 
  private:
   class Link;
-  void open();
-  void find_cluster();
-  void wait_for_cluster(absl::Status unusable);
-  [[noreturn]] void fail_start(const absl::Status& status);
+  void on_transition(member::Boot::State to);
+  void on_opened();
   void begin_life(MemberId id);
-  void open_member(std::optional<cluster::ClusterOrigin> origin);
-  void fetch_database(absl::Status damage);
   void receive(raft::Message message);
   void take_part();
   void told_of_removal();
   void inspect(const SimExecutor& executor);
   void end_after(env::Duration delay, std::string message);
   void end(Loss loss);
-  absl::StatusOr<std::unique_ptr<backend::Engine>> open_engine(const std::string& path);
 
   const World world_;
   const Address address_;
@@ -258,13 +248,10 @@ class Machine {
   SimExecutor* bulk_ = nullptr;
   SimExecutor* timers_ = nullptr;
   uint64_t database_reads_ = 0;  // before the current task
-  std::unique_ptr<member::Member::Executors> executors_;
-  std::unique_ptr<startup::ClusterFinder> finder_;
-  std::unique_ptr<startup::AutoFinder> auto_finder_;
-  std::unique_ptr<startup::DatabaseFetcher> fetcher_;
-  std::unique_ptr<member::Member> member_;
-  std::unique_ptr<backup::Uploader> uploader_;
-  std::array<SimExecutor*, 2> backup_lanes_ = {};
+  std::unique_ptr<member::Boot> boot_;
+  member::Member* member_ = nullptr;  // owned by boot_
+  member::Boot::State boot_state_{};
+  bool is_joining_ = false;  // the process looks for a cluster to join, and has no member yet
   std::shared_ptr<watch::WatchHub> watch_hub_;
   bool started_ = false;  // member_->start() was called
   bool stopping_ = false;

@@ -40,10 +40,6 @@ struct Member::Parts {
   bool hand_over_timed_out = false;  // on the timers' executor
 };
 
-bool Member::has_log(env::FileSystem& files, const cluster::MemberConfig& config) {
-  return wal::exists(files, config.wal_path()).value_or(true);  // open() looks again, and reports errors
-}
-
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
 Member::~Member() = default;
 

@@ -57,8 +57,6 @@ class Member final : public consensus::PeerListener {
                                                       const Executors& executors,
                                                       const cluster::OpenEngine& open_engine, Network network,
                                                       std::optional<cluster::ClusterOrigin> origin = {});
-  // True if the member already has a log, and so needs no ClusterFinder.
-  static bool has_log(env::FileSystem& files, const cluster::MemberConfig& config);
   ~Member() override;
   Member(const Member&) = delete;
   Member& operator=(const Member&) = delete;

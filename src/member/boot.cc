@@ -1,0 +1,299 @@
+#include "member/boot.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/errors.h"
+#include "base/mark.h"
+#include "datadir/data_check.h"
+#include "datadir/data_format.h"
+#include "datadir/member_identity.h"
+#include "fmt/format.h"
+
+namespace holdfast::member {
+
+namespace {
+
+using State = Boot::State;
+
+constexpr env::Duration kPollInterval = std::chrono::milliseconds(100);
+constexpr env::Duration kVersionTimeout = std::chrono::seconds(3);
+
+bool is_valid_transition(State from, State to) {
+  using enum State;
+  switch (from) {
+    case waiting_for_lock:
+      return to == inspecting;
+    case inspecting:
+      return to == finding_cluster || to == waiting_for_cluster || to == checking_takeover || to == opening ||
+             to == failed;
+    case waiting_for_cluster:
+      return to == restoring || to == opening || to == failed;
+    case finding_cluster:
+    case restoring:
+    case checking_takeover:
+      return to == opening || to == failed;
+    case opening:
+      return to == verifying || to == repairing || to == waiting_for_cluster || to == failed;
+    case repairing:
+      return to == opening || to == waiting_for_cluster || to == failed;
+    case verifying:
+      return to == waiting_for_leader || to == failed;
+    case waiting_for_leader:
+      return to == waiting_for_second_voter || to == serving;
+    case waiting_for_second_voter:
+      return to == serving;
+    case serving:
+    case failed:
+      break;
+  }
+  return false;
+}
+
+// An unreadable file counts as Holdfast's. Opening it reports the error.
+bool has_etcd_database(env::FileSystem& files, const cluster::MemberConfig& config) {
+  return backend::format_of(files, config.backend_path()).value_or(backend::FileFormat::unknown) ==
+         backend::FileFormat::bbolt;
+}
+
+// A member that was restored alone must not serve clients yet. The others still look empty, so they would restore the
+// backup again if this member were cut off and replaced.
+bool needs_second_voter(const cluster::MemberConfig& config, const cluster::MemberStatus& status) {
+  return !config.restore_from_backup.empty() && status.wanted.size() != 1 &&
+         std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2;
+}
+
+}  // namespace
+
+bool Boot::enter(State next) {
+  MutexLock lock(mutex_);
+  if (is_cancelled_) return false;
+  const State previous = std::exchange(state_, next);
+  lock.unlock();
+  CHECK(is_valid_transition(previous, next), "from {} to {}", static_cast<int>(previous), static_cast<int>(next));
+  parts_.on_transition(previous, next);
+  return true;
+}
+
+bool Boot::cancel() {
+  const MutexLock lock(mutex_);
+  is_cancelled_ = state_ != State::opening && state_ != State::verifying;
+  return is_cancelled_;
+}
+
+bool Boot::is_cancelled() const {
+  const MutexLock lock(mutex_);
+  return is_cancelled_;
+}
+
+void Boot::fail(absl::Status status) {
+  CHECK(!status.ok());
+  if (enter(State::failed)) opened_(std::move(status));
+}
+
+void Boot::open(UniqueFunction<void(absl::Status)> done) {
+  opened_ = std::move(done);
+  parts_.executor.post([this] { wait_for_lock(0); });
+}
+
+// DIR-05. The other process is usually this member's previous one, which is still shutting down.
+void Boot::wait_for_lock(uint64_t polls) {
+  env::FileSystem& files = parts_.environment.files;
+  if (backend::is_in_use(files, config_.backend_path()) || backend::is_in_use(files, config_.interim_backend_path())) {
+    if (polls == 0) {
+      parts_.on_progress("waiting for another process to close the database");
+      parts_.environment.log.warn("db file is flocked by another process, or taking too long",
+                                  {{"path", config_.backend_path()}});
+    }
+    parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_lock(polls + 1); });
+    return;
+  }
+  if (!enter(State::inspecting)) return;
+  if (absl::Status status = inspect(); !status.ok()) return fail(std::move(status));
+  if (had_wal_) return has_etcd_database(files, config_) ? check_takeover() : open_member();
+  if (!config_.is_auto()) return find_cluster();
+  wait_for_cluster(datadir::prepare_data_directory(files, config_).status());
+}
+
+absl::Status Boot::inspect() {
+  RETURN_IF_ERROR(datadir::check_data_format(parts_.environment.files, config_));
+  RETURN_IF_ERROR(datadir::discard_unfinished_restore(parts_.environment.for_wal(), config_));
+  const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
+  RETURN_IF_ERROR(has_wal.status());
+  had_wal_ = *has_wal;
+  return absl::OkStatus();
+}
+
+void Boot::find_cluster() {
+  if (!enter(State::finding_cluster)) return;
+  parts_.on_progress("looking for the other members");
+  cluster_finder_ = std::make_unique<startup::ClusterFinder>(
+      startup::ClusterFinder::Parts{parts_.executor, parts_.network.remote, parts_.names,
+                                    parts_.discovery ? &parts_.discovery() : nullptr, parts_.environment.log},
+      config_);
+  cluster_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
+    if (!origin.ok()) return fail(origin.status());
+    origin_ = *std::move(origin);
+    open_member();
+  });
+}
+
+// `unusable` is OK for an empty data directory. Startup fails with it unless a new member ID can help.
+void Boot::wait_for_cluster(absl::Status unusable) {
+  const cluster::Environment& environment = parts_.environment;
+  absl::StatusOr<datadir::DataOwner> identity = datadir::DataOwner();
+  if (!unusable.ok()) {
+    if (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr)
+      return fail(std::move(unusable));
+    identity = datadir::read_data_owner(environment.for_wal(), config_);
+    if (!identity.ok()) return fail(identity.status());
+  }
+  auto_finder_ = std::make_unique<startup::AutoFinder>(
+      startup::AutoFinder::Parts{
+          parts_.executor, *parts_.network.remote, parts_.names, environment.files, environment.random,
+          environment.process, environment.log,
+          [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
+      config_, std::move(unusable), *std::move(identity));
+  if (!enter(State::waiting_for_cluster)) return;
+  auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
+    if (!origin.ok()) return fail(origin.status());
+    const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::founded && origin->members.size() == 1;
+    origin_ = *std::move(origin);
+    starts_alone && !config_.restore_from_backup.empty() ? restore() : open_member();
+  });
+}
+
+void Boot::restore() {
+  if (!enter(State::restoring)) return;
+  CHECK(parts_.backup && origin_);
+  restore_ =
+      std::make_unique<BackupRestore>(*parts_.backup, config_, parts_.environment, engine_opener(backend::Sync::no));
+  const auto finish = [this, self = origin_->members.front()](absl::Status status) {
+    if (status.ok()) status = restore_->install(self);
+    restore_->remove_temporary_files();
+    if (status.ok()) return open_member();
+    fail(make_status(status.code(), fmt::format("--restore-from-backup: {}", message(status))));
+  };
+  absl::Status prepared = restore_->prepare([this](const std::string& step) {
+    parts_.on_progress("restoring the backup: " + step);
+    return is_cancelled() ? absl::CancelledError("interrupted") : absl::OkStatus();
+  });
+  if (!prepared.ok()) return finish(std::move(prepared));
+  auto_finder_->confirm_empty(finish);  // the others may have formed a cluster meanwhile
+}
+
+void Boot::check_takeover() {
+  if (!enter(State::checking_takeover)) return;
+  mark<"member.etcd_data_taken_over">();
+  const auto peers = datadir::read_stored_peers(parts_.environment.for_wal(), config_, config_.backend_path());
+  // The takeover itself reports a database that can't be read.
+  if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
+    return open_member();
+  const cluster::VersionSurvey survey{parts_.executor, parts_.network.remote, parts_.environment.log, kVersionTimeout,
+                                      LogLevel::debug};
+  survey.ask(peers->members, [this](const cluster::MemberVersions& versions) {
+    absl::Status status = cluster::check_none_too_old(versions);
+    status.ok() ? open_member() : fail(std::move(status));
+  });
+}
+
+cluster::OpenEngine Boot::engine_opener(backend::Sync sync) const {
+  return [this, sync](const std::string& path) {
+    backend::LmdbOptions options = parts_.database;
+    options.path = path;
+    options.sync = sync;
+    return backend::open_lmdb_engine(options, parts_.environment.files, parts_.environment.process,
+                                     parts_.environment.log);
+  };
+}
+
+void Boot::open_member() {
+  if (!enter(State::opening)) return;
+  parts_.on_progress("reading the log and loading the key index");
+  if (absl::Status status = datadir::check_same_cluster(parts_.environment.for_wal(), config_); !status.ok())
+    return wait_for_cluster(std::move(status));
+  const absl::StatusOr<bool> is_alone =
+      datadir::has_marker(parts_.environment.files, config_, datadir::Marker::restored_alone);
+  if (!is_alone.ok()) return fail(is_alone.status());
+  is_restored_alone_ = *is_alone;
+  parts_.member_executors.apply.post([this] {
+    const backend::Sync sync = config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes;
+    auto opened = Member::open(config_, parts_.environment, parts_.member_executors, engine_opener(sync),
+                               parts_.network, origin_);
+    const absl::Status status = opened.status();
+    if (status.ok()) member_ = *std::move(opened);
+    parts_.executor.post([this, status] { status.ok() ? verify() : on_open_failed(status); });
+  });
+}
+
+void Boot::on_open_failed(absl::Status status) {
+  const bool is_repairable =
+      backend::is_damage(status) && !origin_ && !has_etcd_database(parts_.environment.files, config_);
+  if (!is_repairable) return wait_for_cluster(std::move(status));
+  if (fetcher_ != nullptr)
+    parts_.environment.process.restart(fmt::format("the database is damaged again: {}", message(status)));
+  repair(std::move(status));
+}
+
+void Boot::repair(absl::Status corruption) {
+  if (!enter(State::repairing)) return;
+  parts_.on_progress("fetching the database from another member, because this one's is damaged");
+  fetcher_ = std::make_unique<startup::DatabaseFetcher>(
+      startup::DatabaseFetcher::Parts{parts_.executor, *parts_.network.remote, parts_.environment.for_wal()}, config_);
+  fetcher_->fetch(std::move(corruption),
+                  [this](absl::Status status) { status.ok() ? open_member() : wait_for_cluster(std::move(status)); });
+}
+
+void Boot::verify() {
+  if (const auto& backup = parts_.backup)
+    uploader_ = std::make_unique<backup::Uploader>(
+        backup::Uploader::Parts{member_->backup_source(), parts_.environment, backup->log, backup->bulk},
+        backup->options);
+  if (!enter(State::verifying)) return;
+  // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
+  env::FileSystem& files = parts_.environment.files;
+  for (const absl::Status& status : {datadir::store_data_format(files, config_),
+                                     datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})
+    if (!status.ok() && !absl::IsResourceExhausted(status)) return fail(status);
+  parts_.on_progress("comparing the data with the other members");
+  member_->check_for_corruption([this](absl::Status status) {
+    parts_.executor.post([this, status = std::move(status)] { status.ok() ? opened_(status) : fail(status); });
+  });
+}
+
+void Boot::start(Member::Events events) {
+  if (!enter(State::waiting_for_leader)) return;
+  parts_.on_progress("applying the log and waiting for a leader");
+  ready_ = std::exchange(events.ready, [this] { parts_.executor.post([this] { on_member_ready(); }); });
+  member_->start(std::move(events), is_restored_alone_ ? Member::LeaseExpiry::suspended : Member::LeaseExpiry::running);
+  if (uploader_ && !is_restored_alone_) uploader_->start();
+}
+
+void Boot::on_member_ready() {
+  if (!enter(is_restored_alone_ ? State::waiting_for_second_voter : State::serving)) return;
+  is_restored_alone_ ? wait_for_second_voter(0) : ready_();
+}
+
+// Until then, no lease expires and no new backup timeline begins.
+void Boot::wait_for_second_voter(uint64_t polls) {
+  constexpr char kStep[] = "waiting for a second member to get the restored data";
+  if (is_cancelled()) return;
+  Logger& log = parts_.environment.log;
+  if (needs_second_voter(config_, member_->status())) {
+    mark<"member.waits_for_second_voter">();
+    if (polls % (std::chrono::minutes(1) / kPollInterval) == 0) log.warn(kStep);
+    parts_.on_progress(kStep);
+    parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_second_voter(polls + 1); });
+    return;
+  }
+  const absl::Status removed =
+      datadir::set_marker(parts_.environment.files, config_, datadir::Marker::restored_alone, false);
+  if (!removed.ok()) parts_.environment.process.die(message(removed));
+  if (!enter(State::serving)) return;
+  member_->resume_lease_expiry();
+  if (uploader_) uploader_->start();
+  ready_();
+}
+
+}  // namespace holdfast::member

@@ -1,0 +1,117 @@
+// Boot is the startup state machine: it takes a member from its data directory to serving clients. It decides whether
+// to open, take over, repair, replace or restore the data. The server and the simulator both use it
+// (docs/decisions/0112; ARCHITECTURE.md has the diagram).
+//
+//   boot.open([&](absl::Status status) { ... connect boot.member() to the network ...; boot.start(events); });
+//
+// Boot owns the member and its backup uploader. Stop all executors before you destroy it.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "backend/lmdb_engine.h"
+#include "backup/uploader.h"
+#include "base/mutex.h"
+#include "member/backup_restore.h"
+#include "member/member.h"
+#include "startup/auto_finder.h"
+#include "startup/database_fetcher.h"
+
+namespace holdfast::member {
+
+class Boot {
+ public:
+  enum class State : uint8_t {
+    waiting_for_lock,     // another process may still have the database open
+    inspecting,           // checks the format, and deletes what an interrupted restore has left
+    finding_cluster,      // no WAL, with --initial-cluster-state=new or existing
+    waiting_for_cluster,  // no usable data, with --initial-cluster-state=auto
+    restoring,            // --restore-from-backup
+    checking_takeover,    // the data is etcd's, and no peer may be too old
+    opening,              // reads the WAL and the database, and converts etcd's
+    repairing,            // fetches a peer's database in place of a corrupt one
+    verifying,            // compares hashes with the peers, if InitialCorruptCheck is on
+    waiting_for_leader,
+    waiting_for_second_voter,  // after a restore
+    serving,
+    failed,
+  };
+
+  // Everything referenced must outlive the Boot.
+  struct Parts {
+    env::Executor& executor;  // runs all steps and callbacks; may block on the disk, DNS and the object store
+    cluster::Environment environment;
+    Member::Executors member_executors;
+    Member::Network network;  // `remote` must not be null
+    env::NameResolver& names;
+    backend::LmdbOptions database;  // Boot sets the path
+    std::optional<BackupParts> backup = {};
+    // Connects to the discovery service. Empty without one.
+    std::function<startup::Discovery&()> discovery = {};
+    // Called on each transition, before the new state begins its work.
+    std::function<void(State from, State to)> on_transition;
+    // Gets a line for operators about what startup is doing or waiting for.
+    std::function<void(const std::string&)> on_progress;
+  };
+  Boot(Parts parts, const cluster::MemberConfig& config) : parts_(std::move(parts)), config_(config) {}
+
+  // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
+  void open(UniqueFunction<void(absl::Status)> done);
+  // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once; the callbacks for `waiting_for_leader` run inside the call.
+  void start(Member::Events events);
+  // Prevents all further transitions and callbacks of open(). Returns false and does nothing while the member is being
+  // opened or verified, because it must then be stopped properly. Any thread.
+  bool cancel();
+
+  // Call these from a callback, or after open() has finished.
+  bool had_wal() const { return had_wal_; }  // known after `inspecting`
+  bool is_restored_alone() const { return is_restored_alone_; }
+  const std::optional<cluster::ClusterOrigin>& origin() const { return origin_; }  // of a new member
+  startup::AutoFinder* auto_finder() { return auto_finder_.get(); }                // null before `waiting_for_cluster`
+  Member* member() { return member_.get(); }                                       // null before `verifying`
+  backup::Uploader* uploader() { return uploader_.get(); }                         // likewise, and without a backup
+
+ private:
+  [[nodiscard]] bool enter(State next);  // false after cancel()
+  bool is_cancelled() const;
+  void fail(absl::Status status);
+
+  void wait_for_lock(uint64_t polls);
+  absl::Status inspect();
+  void find_cluster();
+  void wait_for_cluster(absl::Status unusable);
+  void restore();
+  void check_takeover();
+  void open_member();
+  void on_open_failed(absl::Status status);
+  void repair(absl::Status corruption);
+  void verify();
+  void on_member_ready();
+  void wait_for_second_voter(uint64_t polls);
+  cluster::OpenEngine engine_opener(backend::Sync sync) const;
+
+  const Parts parts_;
+  const cluster::MemberConfig& config_;
+  UniqueFunction<void(absl::Status)> opened_;
+  Task ready_;
+  bool had_wal_ = false;
+  bool is_restored_alone_ = false;  // see datadir::Marker::restored_alone
+  std::optional<cluster::ClusterOrigin> origin_;
+
+  // Each exists from its state on, so a run repairs and replaces its data at most once.
+  std::unique_ptr<startup::ClusterFinder> cluster_finder_;
+  std::unique_ptr<startup::AutoFinder> auto_finder_;
+  std::unique_ptr<startup::DatabaseFetcher> fetcher_;
+  std::unique_ptr<BackupRestore> restore_;
+  std::unique_ptr<Member> member_;
+  std::unique_ptr<backup::Uploader> uploader_;
+
+  mutable Mutex mutex_;
+  State state_ ABSL_GUARDED_BY(mutex_) = State::waiting_for_lock;
+  bool is_cancelled_ ABSL_GUARDED_BY(mutex_) = false;
+};
+
+}  // namespace holdfast::member
