@@ -19,6 +19,7 @@
 #include "base/text.h"
 #include "base/wire.h"
 #include "datadir/data_owner.h"
+#include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -304,10 +305,7 @@ absl::Status check_target(Console& console, const cluster::MemberConfig& config)
 void undo_restore(env::FileSystem& files, const cluster::MemberConfig& config,
                   const std::vector<std::string>& created) {
   for (const std::string& directory : {config.snap_dir(), config.wal_path()})
-    for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
-      if (name == "db" || name.starts_with("db.") || name == "db-lock" || name.starts_with("0000000000000") ||
-          name == "0.tmp" || datadir::cluster_of_file(name))
-        files.remove(fmt::format("{}/{}", directory, name)).IgnoreError();
+    datadir::remove_member_files(files, directory).IgnoreError();  // the caller reports the first error
   for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }
 

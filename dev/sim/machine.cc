@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
@@ -447,6 +448,10 @@ void Machine::end(Loss loss) {
     if (world_.refuses) world_.refuses(*this);
   }
   (void)disk_.take_busy_time();
+  for (const std::string& path : disk_.files_under(config_.data_dir))
+    if (datadir::classify_file(path.substr(path.rfind('/') + 1)) == datadir::FileKind::foreign &&
+        path.find("/holdfast-restore/") == std::string::npos)
+      world_.violation(fmt::format("{} is missing from datadir/file_names.cc", path));
 }
 
 }  // namespace holdfast::sim

@@ -2,6 +2,7 @@
 
 #include "absl/strings/numbers.h"
 #include "base/errors.h"
+#include "datadir/file_names.h"
 #include "fmt/format.h"
 
 namespace holdfast::datadir {

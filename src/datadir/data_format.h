@@ -14,7 +14,6 @@
 namespace holdfast::datadir {
 
 inline constexpr int kDataFormat = 1;
-inline constexpr std::string_view kDataFormatPrefix = "format-";
 
 // Returns FailedPrecondition if the directory has a newer or an unknown format.
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config);

@@ -4,6 +4,7 @@
 
 #include "backend/database_file.h"
 #include "base/errors.h"
+#include "datadir/file_names.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "wal/replay.h"
@@ -12,7 +13,10 @@ namespace holdfast::datadir {
 
 namespace {
 
-constexpr std::string_view kClusterFilePrefix = "cluster-";
+ClusterId cluster_of_file(std::string_view name) {
+  if (!name.starts_with(kClusterFilePrefix)) return {};
+  return ClusterId(membership::parse_member_key(name.substr(kClusterFilePrefix.size())).value_or(MemberId()).value);
+}
 
 bool has_no_keys(backend::DatabaseFile& database) {
   return database.for_each(backend::Bucket::key, [](const auto&) { return absl::CancelledError(); }).ok();
@@ -64,11 +68,6 @@ DataOwner read_data_owner(const wal::WalEnvironment& environment, const cluster:
   const bool is_unused = (!log.node_id || owner.members.contains(log.node_id)) && has_no_keys(**database) &&
                          has_marker(environment.files, config, Marker::retired).value_or(false);
   return is_unused ? DataOwner() : owner;
-}
-
-ClusterId cluster_of_file(std::string_view name) {
-  if (!name.starts_with(kClusterFilePrefix)) return {};
-  return ClusterId(membership::parse_member_key(name.substr(kClusterFilePrefix.size())).value_or(MemberId()).value);
 }
 
 absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster) {

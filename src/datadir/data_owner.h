@@ -31,8 +31,6 @@ DataOwner read_data_owner(const wal::WalEnvironment& environment, const cluster:
 
 // A database doesn't contain its cluster's ID, so an empty file beside it has that in its name. 0 removes the file.
 absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster);
-// Returns the cluster if `name` is that of such a file, and otherwise 0.
-ClusterId cluster_of_file(std::string_view name);
 // Returns an error that needs_new_id() if that file names another cluster than the log does.
 absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 

@@ -4,9 +4,9 @@
 
 #include "absl/strings/cord.h"
 #include "base/errors.h"
+#include "base/mark.h"
 #include "cluster/wanted_members.h"
-#include "datadir/data_format.h"
-#include "datadir/data_owner.h"
+#include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
 #include "wal/record.h"
@@ -16,19 +16,17 @@ namespace holdfast::datadir {
 
 namespace {
 
-constexpr std::string_view kSetAside = "set-aside-";
 constexpr char kNeedsNewIdPayload[] = "holdfast/needs-new-id";
 
-std::string next_id_path(const cluster::MemberConfig& config) { return config.data_dir + "/next-member-id"; }
+std::string next_id_path(const cluster::MemberConfig& config) {
+  return config.data_dir + "/" + std::string(kNextIdFile);
+}
 
 MemberId read_next_id(env::FileSystem& files, const cluster::MemberConfig& config) {
   constexpr size_t kDigits = 16;
   const std::string stored = env::read_file(files, next_id_path(config), kDigits).value_or("");
   return stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
 }
-
-constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired", "wrongly-removed", "restoring",
-                                             "restored-alone"};
 
 bool is_valid(MemberId id) { return id && !raft::is_local_target(id); }
 
@@ -39,26 +37,13 @@ absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
   return files.sync_directory(env::parent_of(path));
 }
 
-std::vector<std::string> names_in(env::FileSystem& files, const std::string& folder) {
-  return files.list(folder).value_or(std::vector<std::string>());
-}
-
-bool is_own_file(std::string_view name) {
-  return name.ends_with(".wal") || name.ends_with(".snap") || name.ends_with(".snap.db") || name == "0.tmp" ||
-         name == "1.tmp" || name == "db" || name == "db-lock" || name == "db.guard" || name == "db.damaged" ||
-         name == "tokens" || name.starts_with(kDataFormatPrefix) || cluster_of_file(name) ||
-         std::ranges::count(kMarkerNames, name) != 0;
-}
-
 // Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.
 void delete_earlier(env::FileSystem& files, const std::string& parent, const std::string& current) {
-  for (const std::string& folder : names_in(files, parent)) {
-    if (!folder.starts_with(kSetAside) || folder == current) continue;
+  for (const std::string& folder : files.list(parent).value_or(std::vector<std::string>())) {
+    if (!folder.starts_with(kSetAsidePrefix) || folder == current) continue;
     for (const char* part : {"/member/wal", "/member/snap", "/member", ""}) {
       const std::string path = fmt::format("{}/{}{}", parent, folder, part);
-      for (const std::string& name : names_in(files, path))
-        if (is_own_file(name)) files.remove(fmt::format("{}/{}", path, name)).IgnoreError();
-      if (names_in(files, path).empty()) files.remove(path).IgnoreError();
+      if (remove_member_files(files, path).ok()) files.remove(path).IgnoreError();  // fails if other files remain
     }
   }
 }
@@ -147,24 +132,25 @@ absl::Status forget_next_id(env::FileSystem& files, const cluster::MemberConfig&
 
 absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   env::FileSystem& files = environment.files;
-  if (!has_marker(files, config, Marker::restoring).value_or(false)) return absl::OkStatus();
-  const bool has_log =
-      std::ranges::any_of(names_in(files, config.wal_path()), [](const auto& name) { return name.ends_with(".wal"); });
+  if (const auto is_marked = has_marker(files, config, Marker::restoring); !is_marked.ok() || !*is_marked)
+    return is_marked.status();
+  const absl::StatusOr<bool> has_log = wal::exists(files, config.wal_path());
+  RETURN_IF_ERROR(has_log.status());
   const MemberId id = read_next_id(files, config);
-  if (!id || (has_log && wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id != id))
+  if (!id || (*has_log && wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id != id))
     return failed_precondition(
         fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
                     marker_path(config, Marker::restoring)));
+  mark<"datadir.unfinished_restore_deleted">();
   environment.logger.warn("deleting what an interrupted restore has left");
   for (const std::string& folder : {config.wal_path(), config.snap_dir()})
-    for (const std::string& name : names_in(files, folder))
-      if (is_own_file(name)) RETURN_IF_ERROR(remove_durably(files, fmt::format("{}/{}", folder, name)));
+    RETURN_IF_ERROR(remove_member_files(files, folder));
   RETURN_IF_ERROR(set_marker(files, config, Marker::restored_alone, false));
   return set_marker(files, config, Marker::restoring, false);
 }
 
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next) {
-  const std::string name = fmt::format("{}{:x}", kSetAside, next.value);
+  const std::string name = fmt::format("{}{:x}", kSetAsidePrefix, next.value);
   std::string folder = config.data_dir + "/" + name;
   if (files.exists(folder + "/member").value_or(false)) return folder;
   if (!config.wal_dir.empty()) {
@@ -182,7 +168,8 @@ absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster
 absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config) {
   const auto names = files.list(config.data_dir);
   RETURN_IF_ERROR(names.status());
-  const auto found = std::ranges::find_if(*names, [](const std::string& name) { return name.starts_with(kSetAside); });
+  const auto found =
+      std::ranges::find_if(*names, [](const std::string& name) { return name.starts_with(kSetAsidePrefix); });
   return found == names->end() ? "" : config.data_dir + "/" + *found;
 }
 
