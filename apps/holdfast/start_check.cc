@@ -244,8 +244,9 @@ class StartCheck {
     report_.begin("cluster");
     env::NullMetrics metrics;
     NullLogger quiet;
-    return check_auto_start(cluster::MemberStatus::State::unusable,
-                            datadir::read_data_owner({files_, clock_, quiet, metrics}, settings_));
+    const auto identity = datadir::read_data_owner({files_, clock_, quiet, metrics}, settings_);
+    if (!identity.ok()) report_.problem(std::string(message(identity.status())));
+    return check_auto_start(cluster::MemberStatus::State::unusable, identity.value_or(datadir::DataOwner()));
   }
 
   // Asks the wanted members once, as a start would.

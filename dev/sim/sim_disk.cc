@@ -222,6 +222,7 @@ absl::StatusOr<std::vector<std::string>> SimDisk::list(const std::string& path) 
 }
 
 absl::StatusOr<bool> SimDisk::exists(const std::string& path) {
+  RETURN_IF_ERROR(begin({DiskAction::list, path}));
   MutexLock lock(mutex_);
   return find(path) != nullptr;
 }

@@ -45,7 +45,7 @@ enum class DiskAction : uint8_t {
   remove,
   create_directory,
   sync_directory,
-  list
+  list  // also exists()
 };
 
 struct DiskOperation {

@@ -64,19 +64,22 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
   const auto found = lmdb::find_state(**file, options.path);
   if (!found.ok()) return found.status();
   const lmdb::FileState& state = found->state;
-  if (files.exists(refusal_path(options.path)).value_or(false))
+  const absl::StatusOr<bool> is_refused = files.exists(refusal_path(options.path));
+  RETURN_IF_ERROR(is_refused.status());
+  if (*is_refused)
     return damage_error(fmt::format(
         "{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
         env::read_file(files, refusal_path(options.path), kReasonBytesMax).value_or(""), refusal_path(options.path)));
-  const bool is_suspect = files.exists(suspect_path(options.path)).value_or(false);
-  if (is_suspect) log.info("verifying the whole database", {{"path", options.path}});
+  const absl::StatusOr<bool> is_suspect = files.exists(suspect_path(options.path));
+  RETURN_IF_ERROR(is_suspect.status());
+  if (*is_suspect) log.info("verifying the whole database", {{"path", options.path}});
   std::vector<std::string> damaged;
   const auto note_value = [&](std::string_view key, uint64_t page) {
     damaged.emplace_back(key);
     if (damaged.size() > DamageReport::kRecordsMax) return lmdb::damaged_record(lmdb::kKeyTree, key, page);
     return absl::OkStatus();
   };
-  if (is_suspect || state.used_pages() * state.meta.page_bytes <= options.verified_bytes)
+  if (*is_suspect || state.used_pages() * state.meta.page_bytes <= options.verified_bytes)
     RETURN_IF_ERROR(lmdb::in_file(lmdb::check_everything(state, note_value), options.path));
   if (!found->other_meta.ok()) {
     mark<"backend.meta_page_repaired">();
@@ -90,7 +93,7 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
     RETURN_IF_ERROR((*file)->write_at((1 - slot) * state.meta.page_bytes, page));
     RETURN_IF_ERROR((*file)->sync_data());
   }
-  if (is_suspect && damaged.empty()) RETURN_IF_ERROR(files.remove_all(suspect_path(options.path)));
+  if (*is_suspect && damaged.empty()) RETURN_IF_ERROR(files.remove_all(suspect_path(options.path)));
   return damaged;
 }
 

@@ -83,7 +83,8 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
   const auto has_member = exists(files, config.member_dir());
   const auto has_proxy = exists(files, config.data_dir + "/proxy");
   if (!has_member.ok()) return with_prefix("cannot access data directory", has_member.status());
-  if (has_proxy.ok() && *has_proxy)
+  if (!has_proxy.ok()) return with_prefix("cannot access data directory", has_proxy.status());
+  if (*has_proxy)
     return failed_precondition(
         *has_member ? "invalid datadir; both member and proxy directories exist"
                     : fmt::format("data directory {} belongs to a proxy, which is not supported", config.data_dir));

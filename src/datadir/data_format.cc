@@ -8,8 +8,9 @@
 namespace holdfast::datadir {
 
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
-  // Whoever uses the directory next reports it if it can't be read.
-  for (const std::string& name : files.list(config.member_dir()).value_or(std::vector<std::string>())) {
+  const auto names = env::list_if_present(files, config.member_dir());
+  RETURN_IF_ERROR(names.status());
+  for (const std::string& name : *names) {
     if (!name.starts_with(kDataFormatPrefix)) continue;
     const std::string format = name.substr(kDataFormatPrefix.size());
     if (unsigned number = 0; !absl::SimpleAtoi(format, &number) || number > kDataFormat)
@@ -23,7 +24,7 @@ absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConf
 
 absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
   const std::string path = fmt::format("{}/{}{}", config.member_dir(), kDataFormatPrefix, kDataFormat);
-  if (files.exists(path).value_or(false)) return absl::OkStatus();
+  if (const absl::StatusOr<bool> exists = files.exists(path); !exists.ok() || *exists) return exists.status();
   RETURN_IF_ERROR(files.open(path, env::OpenMode::create_or_open).status());
   return files.sync_directory(config.member_dir());
 }

@@ -27,7 +27,7 @@ struct DataOwner {
 
 // Reads what damage has left readable, and changes nothing. A retired member that never had a key has no owner, because
 // its cluster may never have run.
-DataOwner read_data_owner(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+absl::StatusOr<DataOwner> read_data_owner(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 // A database doesn't contain its cluster's ID, so an empty file beside it has that in its name. 0 removes the file.
 absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster);

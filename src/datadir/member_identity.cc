@@ -152,7 +152,9 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next) {
   const std::string name = fmt::format("{}{:x}", kSetAsidePrefix, next.value);
   std::string folder = config.data_dir + "/" + name;
-  if (files.exists(folder + "/member").value_or(false)) return folder;
+  const absl::StatusOr<bool> is_done = files.exists(folder + "/member");
+  RETURN_IF_ERROR(is_done.status());
+  if (*is_done) return folder;
   if (!config.wal_dir.empty()) {
     RETURN_IF_ERROR(set_marker(files, config, Marker::retired, true));  // nobody must use what a crash leaves
     RETURN_IF_ERROR(move_log(files, config.wal_dir, config.wal_dir + "/" + name));

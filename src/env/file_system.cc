@@ -18,6 +18,12 @@ std::string parent_of(std::string_view path) {
   return std::string(path.substr(0, std::max<size_t>(slash, 1)));
 }
 
+absl::StatusOr<std::vector<std::string>> list_if_present(FileSystem& files, const std::string& path) {
+  auto names = files.list(path);
+  if (absl::IsNotFound(names.status())) return std::vector<std::string>();
+  return names;
+}
+
 absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to) {
   const absl::Status renamed = files.rename(from, to);
   return renamed.ok() ? files.sync_directory(parent_of(to)) : renamed;

@@ -88,6 +88,7 @@ class FileSystem {
   virtual absl::Status remove_all(const std::string& path) = 0;          // OK if absent
   virtual absl::Status create_directories(const std::string& path) = 0;  // 0700; OK if present
   virtual absl::Status sync_directory(const std::string& path) = 0;
+  // These three never return DataLoss: a failed lookup says nothing about the data, so it must not start a repair.
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& path) = 0;  // names, sorted
   virtual absl::StatusOr<bool> exists(const std::string& path) = 0;
   virtual absl::StatusOr<bool> is_directory(const std::string& path) = 0;
@@ -101,6 +102,9 @@ absl::Status write_gradually(File& file, uint64_t offset, std::string_view data)
 
 // Returns the directory that contains `path`.
 std::string parent_of(std::string_view path);
+
+// Like FileSystem::list(), but a missing directory is empty.
+absl::StatusOr<std::vector<std::string>> list_if_present(FileSystem& files, const std::string& path);
 
 // Renames a file, and syncs the directory of `to`.
 absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to);

@@ -68,9 +68,12 @@ AutoMembership::AutoMembership(Parts parts)
     : PeriodicJob(parts.executor, kRoundInterval, FirstRun::at_start),
       parts_(std::move(parts)),
       wanted_(parts_.config, parts_.environment.log),
-      in_contact_(parts_.executor.now()),
-      is_wrongly_removed_(datadir::has_marker(parts_.environment.files, parts_.config, datadir::Marker::wrongly_removed)
-                              .value_or(false)) {}
+      in_contact_(parts_.executor.now()) {
+  const absl::StatusOr<bool> is_marked =
+      datadir::has_marker(parts_.environment.files, parts_.config, datadir::Marker::wrongly_removed);
+  if (!is_marked.ok()) parts_.environment.process.die(message(is_marked.status()));
+  is_wrongly_removed_ = *is_marked;
+}
 
 void AutoMembership::describe(cluster::MemberStatus& status) const {
   status.is_auto = true;

@@ -214,9 +214,14 @@ int flags_of(env::OpenMode mode) {
   return O_RDONLY;
 }
 
+absl::Status lookup_error(int error, std::string_view operation, std::string_view path) {
+  const absl::Status status = errno_status(error, operation, path);
+  return absl::IsDataLoss(status) ? make_status(absl::StatusCode::kUnknown, message(status)) : status;
+}
+
 absl::StatusOr<struct stat> stat_of(const std::string& path) {
   struct stat info;
-  if (::stat(path.c_str(), &info) != 0) return errno_status(errno, "stat", path);
+  if (::stat(path.c_str(), &info) != 0) return lookup_error(errno, "stat", path);
   return info;
 }
 
@@ -303,7 +308,7 @@ absl::Status PosixFileSystem::sync_directory(const std::string& path) {
 
 absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string& path) {
   DIR* directory = ::opendir(path.c_str());
-  if (directory == nullptr) return errno_status(errno, "list", path);
+  if (directory == nullptr) return lookup_error(errno, "list", path);
   std::vector<std::string> names;
   errno = 0;
   while (const dirent* entry = ::readdir(directory)) {
@@ -313,7 +318,7 @@ absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string
   }
   const int error = errno;
   ::closedir(directory);
-  if (error != 0) return errno_status(error, "list", path);
+  if (error != 0) return lookup_error(error, "list", path);
   std::sort(names.begin(), names.end());
   return names;
 }

@@ -72,9 +72,10 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   std::set<MemberId> others = datadir::members_of(conf_state, *entries);
   const bool knows_itself = others.erase(self->node_id) != 0;  // a member that has just joined doesn't
   if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
+  const auto stored = env::list_if_present(environment.files, config.snap_dir());
+  RETURN_IF_ERROR(stored.status());
   // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another one's log.
-  if (config.is_auto() && !config.wal_dir.empty() &&
-      environment.files.list(config.snap_dir()).value_or(std::vector<std::string>()).empty()) {
+  if (config.is_auto() && !config.wal_dir.empty() && stored->empty()) {
     if (config.initial_cluster.size() <= 1)
       return failed_precondition("it has other members, but the list has none; check --wal-dir, or list them");
     records.clear();
@@ -94,6 +95,8 @@ void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Statu
     damage_ = std::move(damage);
     done_ = std::move(done);
     absl::StatusOr<RepairSources> found = find_repair_sources(parts_.environment, config_);
+    if (absl::IsUnknown(found.status()))
+      return done_(found.status());  // an I/O error, which proves nothing about the WAL
     if (!found.ok()) {
       const absl::Status both = make_status(damage_.code(), fmt::format("{}. The log can't be used either: {}",
                                                                         message(damage_), message(found.status())));
@@ -194,8 +197,9 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
   if (std::exchange(file_, nullptr) != nullptr || written_ != 0)
     parts_.environment.files.remove(download_path()).IgnoreError();
   written_ = 0;
+  // If the marker can't be checked, the next attempt decides.
   if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos &&
-      !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(false))
+      !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(true))
     return done_(datadir::make_needs_new_id(
         make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= sources_.urls.size() || now >= next_warning_) {
