@@ -45,7 +45,7 @@ cluster::AutoCompaction auto_compaction(const config::Resolved& resolved) {
 }  // namespace
 
 absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig& config) {
-  cluster::MemberConfig member;
+  cluster::MemberConfig member = cluster::default_server_config();
   member.name = config.name;
   member.data_dir = config.data_dir;
   member.wal_dir = config.wal_dir;
@@ -113,17 +113,14 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.time_proposals = config.enable_distributed_tracing;
   member.quota_backend_bytes = config.quota_backend_bytes;
   member.quota_like_etcd = config.quota_like_etcd;
-  member.maintains_database = true;
   // A lower value than the default asks for earlier snapshots.
   member.catches_up_from_files = member.snapshot_catchup_entries >= cluster::MemberConfig().snapshot_catchup_entries;
-  member.space_check_interval = std::chrono::milliseconds(200);
   member.backend_batch_interval = or_default(config.backend_batch_interval, member.backend_batch_interval);
-  if (config.backend_batch_interval <= env::Duration::zero()) {
-    // The quota doesn't count a batch before its commit.
-    constexpr int64_t kSmallBatchBytes = 512 << 10, kPartOfQuota = 1024;
-    const int64_t quota = config.quota_backend_bytes > 0 ? config.quota_backend_bytes : INT64_MAX;
-    member.backend_small_batch_bytes = static_cast<size_t>(std::min(kSmallBatchBytes, quota / kPartOfQuota));
-  }
+  if (config.backend_batch_interval > env::Duration::zero()) member.backend_small_batch_bytes = 0;
+  constexpr int64_t kPartOfQuota = 1024;  // the quota doesn't count a batch before its commit
+  if (config.quota_backend_bytes > 0)
+    member.backend_small_batch_bytes =
+        std::min(member.backend_small_batch_bytes, static_cast<size_t>(config.quota_backend_bytes / kPartOfQuota));
   if (config.backend_batch_limit > 0) member.backend_batch_limit = static_cast<size_t>(config.backend_batch_limit);
   member.bootstrap_defragment_threshold_bytes = config.bootstrap_defrag_threshold_megabytes << 20;
   member.paces_compaction =

@@ -11,6 +11,7 @@
 #include <cstdlib>
 #include <fstream>
 #include <iterator>
+#include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -34,7 +35,8 @@ using holdfast::sim::SimReport;
 
 constexpr const char* kUsage =
     R"(usage: holdfast-sim (--seed=N | --seeds=A..B) [--members=N] [--hours=H] [--until=T] [--jobs=N]
-                    [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--rules] [--all-modes] [--require-marks] [--trace]
+                    [--leases] [--engine] [--direct] [--auth] [--auto] [--backup] [--rules] [--production]
+                    [--all-modes] [--require-coverage] [--trace]
        holdfast-sim --check-history=FILE
 Prints a line a run. Exits 1 if something was violated.
 
@@ -48,7 +50,7 @@ struct Flags {
   bool leases = false;
   bool engine = false;
   bool all_modes = false;
-  bool require_marks = false;
+  bool require_coverage = false;
   std::string history;   // a history file to check instead of running simulations
   std::string repeated;  // flags needed to repeat a run
 };
@@ -102,8 +104,10 @@ std::vector<holdfast::cli::Flag> declare(Flags& f, GivenTexts& given) {
        "--initial-cluster-state=auto: disks are lost, and the wanted members change"},
       {"backup", &f.options.backup, "members back up to a store with faults; moments are restored at the end"},
       {"rules", &f.options.prefix_rules, "members have rules for prefixes"},
-      {"all-modes", &f.all_modes, "the seed chooses among --leases, --engine, --direct, --auth, --auto and --backup"},
-      {"require-marks", &f.require_marks, "list how many runs reached each mark (src/base/mark.h); each needs one"},
+      {"production", &f.options.production, "the Helm chart's configuration: default settings, --auto and --backup"},
+      {"all-modes", &f.all_modes, "the seed draws each of the flags from --leases to --production"},
+      {"require-coverage", &f.require_coverage,
+       "fail unless the runs reach each coverage probe, and each pair of a feature and a fault"},
       {"trace", &f.options.trace, "print what happens on stderr"},
       {"check-history", &f.history, "no run: judge what real clients recorded in `FILE` (dev/sim/history_file.h)"},
       {"help", &given.help, "print this text", 'h'}};
@@ -119,7 +123,7 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   if (!given.until.empty() && !parse_time(given.until, kSecond, flags.options.until)) return "--until is out of range";
   flags.options.members = static_cast<decltype(flags.options.members)>(given.members);
   for (const char* name :
-       {"members", "hours", "leases", "engine", "direct", "auth", "auto", "backup", "rules", "all-modes"})
+       {"members", "hours", "leases", "engine", "direct", "auth", "auto", "backup", "rules", "production", "all-modes"})
     if (const holdfast::cli::Flag& flag = *holdfast::cli::find_flag(declared, name); flag.changed)
       flags.repeated += " --" + flag.name + (flag.value() == "true" ? "" : "=" + flag.value());
   if (flags.engine && flags.repeated != " --engine") return "--engine can't be used with the flags for clusters";
@@ -127,6 +131,7 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
     return "--auth can't be used with --leases or --direct";
   if (flags.options.auto_membership && flags.leases) return "--auto can't be used with --leases";
   if (flags.options.backup && flags.leases) return "--backup can't be used with --leases";
+  if (flags.options.production && flags.leases) return "--production can't be used with --leases";
   if (flags.all_modes && (flags.options.auto_membership || flags.leases || flags.options.direct || flags.options.auth))
     return "--all-modes can't be used with --leases, --direct, --auth or --auto";
   return "";
@@ -144,57 +149,71 @@ void last_words(int signal) {
   std::raise(signal);
 }
 
-// Counts the runs that have reached each mark. Worker processes inherit the counters and share them.
-class MarkCounts {
+// Returns zeroed objects that forked processes share.
+template <class T>
+T* map_shared(size_t count) {
+  void* shared = mmap(nullptr, count * sizeof(T), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+  CHECK(shared != MAP_FAILED);
+  std::uninitialized_value_construct_n(static_cast<T*>(shared), count);
+  return static_cast<T*>(shared);
+}
+
+// Counts the runs for each coverage probe, and for each pair of a feature and a fault. Worker processes inherit the counters and share them.
+class Coverage {
  public:
-  MarkCounts() {
+  Coverage() {
     for (Mark* mark = Mark::first(); mark != nullptr; mark = mark->next()) marks_.push_back(mark);
     std::ranges::sort(marks_, {}, &Mark::name);
-    void* shared =
-        mmap(nullptr, marks_.size() * sizeof *runs_, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    CHECK(shared != MAP_FAILED);
-    runs_ = static_cast<uint64_t*>(shared);
+    runs_ = map_shared<uint64_t>(marks_.size());
   }
 
-  void add_run() {
+  void add_run(const SimReport& report) {
+    pairs_.add_run(report.features, report.fault_kinds);
     for (size_t i = 0; i < marks_.size(); ++i)
       if (marks_[i]->take()) ++std::atomic_ref(runs_[i]);
   }
-  // Prints the counts. Returns true if all marks were reached.
+  // Prints the counts. Returns true if none is 0.
   bool report() const {
+    fmt::print("{}", pairs_.describe());
     size_t reached = 0;
     for (size_t i = 0; i < marks_.size(); ++i) {
       reached += runs_[i] != 0;
       fmt::print("{} {}: {} runs\n", runs_[i] == 0 ? "NEVER REACHED" : "mark", marks_[i]->name(), runs_[i]);
     }
     fmt::print("{} of {} marks reached\n", reached, marks_.size());
-    return reached == marks_.size();
+    return reached == marks_.size() && pairs_.is_complete();
   }
 
  private:
   std::vector<Mark*> marks_;
+  holdfast::sim::PairCounts& pairs_ = *map_shared<holdfast::sim::PairCounts>(1);
   uint64_t* runs_;  // for each of marks_
 };
 
-// Returns the flags with the mode that the seed chooses. Most marks lie in the code for keys, so leases get few runs.
+// Draws each feature independently. The key workload reaches most of the code, so the other two get few runs.
 Flags with_mode_of(uint64_t seed, Flags flags) {
-  const uint64_t tenth = holdfast::Random(~seed).below(10);
-  flags.engine = holdfast::Random(seed).below(20) == 0;
-  flags.leases = tenth == 0 || tenth == 9;
-  flags.options.direct = tenth < 6;
-  flags.options.auth = tenth == 8;
-  flags.options.auto_membership = tenth == 5 || tenth == 6;
-  flags.options.backup |= tenth == 4 || tenth == 7;
+  holdfast::Random random(~seed);
+  SimOptions& options = flags.options;
+  flags.engine = random.chance(1, 20);
+  flags.leases = random.chance(1, 8);
+  options.direct = random.chance(3, 5);
+  if (flags.engine || flags.leases) return flags;
+  options.auth = !options.direct && random.chance(1, 3);  // only the client library logs in
+  options.auto_membership = random.chance(1, 3);
+  options.backup |= random.chance(1, 4);
+  options.prefix_rules |= random.chance(1, 4);
+  options.production |= random.chance(1, 8);
   return flags;
 }
 
-bool run(const Flags& flags, uint64_t seed) {
+bool run(const Flags& flags, uint64_t seed, Coverage& coverage) {
   seed_under_way = seed;
   SimOptions options = flags.options;
   options.seed = seed;
   const SimReport report = flags.engine   ? holdfast::sim::simulate_engine(options)
                            : flags.leases ? holdfast::sim::simulate_leases(options)
                                           : holdfast::sim::simulate(options);
+  coverage.add_run(report);
   std::string text = describe(report) + "\n";
   if (!report.violation.empty()) {
     text += "VIOLATION: " + report.violation + "\nrepeat: holdfast-sim --seed=" + std::to_string(seed) +
@@ -206,21 +225,20 @@ bool run(const Flags& flags, uint64_t seed) {
 }
 
 // Runs the seeds first, first + step, ...
-int run_share(const Flags& flags, uint64_t first, uint64_t step, MarkCounts& marks) {
+int run_share(const Flags& flags, uint64_t first, uint64_t step, Coverage& coverage) {
   bool good = true;
   for (uint64_t seed = first; seed >= first && seed <= flags.last; seed += step) {
-    good = run(flags.all_modes ? with_mode_of(seed, flags) : flags, seed) && good;
-    marks.add_run();
+    good = run(flags.all_modes ? with_mode_of(seed, flags) : flags, seed, coverage) && good;
   }
   return good ? 0 : 1;
 }
 
-int run_all(const Flags& flags, MarkCounts& marks) {
-  if (flags.jobs == 1) return run_share(flags, flags.first, 1, marks);
+int run_all(const Flags& flags, Coverage& coverage) {
+  if (flags.jobs == 1) return run_share(flags, flags.first, 1, coverage);
   std::vector<pid_t> workers;
   for (unsigned i = 0; i < flags.jobs; ++i) {
     const pid_t worker = fork();
-    if (worker == 0) _exit(run_share(flags, flags.first + i, flags.jobs, marks));
+    if (worker == 0) _exit(run_share(flags, flags.first + i, flags.jobs, coverage));
     workers.push_back(worker);
   }
   bool good = true;
@@ -278,7 +296,7 @@ int main(int argc, char** argv) {
   }
   if (!flags.history.empty()) return check_history(flags.history);
   for (const int signal : {SIGSEGV, SIGABRT, SIGBUS, SIGFPE}) std::signal(signal, last_words);
-  MarkCounts marks;
-  const int status = run_all(flags, marks);
-  return flags.require_marks && !marks.report() ? 1 : status;
+  Coverage coverage;
+  const int status = run_all(flags, coverage);
+  return flags.require_coverage && !coverage.report() ? 1 : status;
 }

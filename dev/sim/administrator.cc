@@ -108,7 +108,10 @@ void Administrator::reconcile(const membership::RaftCluster& cluster) {
     }
     unsettled_ = scheduler_.now();
     if (going_.insert(machine->id()).second)
-      scheduler_.after(env::Duration(random_.between(0, kHandlingMax)), [this, &m = *machine] { take_out(m); });
+      scheduler_.after(env::Duration(random_.between(0, kHandlingMax)), [this, &m = *machine, id = machine->id()] {
+        going_.erase(id);
+        if (m.id() == id) take_out(m);  // unless the nemesis has given it up
+      });
   }
 }
 
@@ -133,7 +136,6 @@ bool Administrator::removal_is_known(MemberId id) const {
 void Administrator::take_out(Machine& machine) {
   log_.info("a machine is taken out", {{"machine", machine.name()}, {"member", machine.id()}});
   ++counts_.left;
-  going_.erase(machine.id());
   machine.crash(Machine::Loss::power);
   machine.leave();
 }

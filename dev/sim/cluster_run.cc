@@ -47,13 +47,16 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              },
                              [this](const raft::Raft& raft) {
                                if (auto_operator_) auto_operator_->on_step(raft);
+                               if (knobs_.config.learner_serves_clients && !raft.tracker().config.learners.empty())
+                                 report_.features.set(Feature::learners);
                                on_step(raft);
                              },
-                             /*ends_after_loss=*/true};
+                             /*ends_after_loss=*/!knobs_.config.is_auto()};
   for (int i = 0; i < knobs_.machines; ++i)
     machines_.push_back(std::make_unique<Machine>(
         world, Address{static_cast<uint32_t>(i)}, i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,
         config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.process));
+  for (auto& machine : machines_) machine->detects_stalls = knobs_.detects_stalls;
 }
 
 ClusterRun::~ClusterRun() = default;
@@ -83,6 +86,47 @@ bool ClusterRun::last_voter_is_stranded() const {
                     other->member().info().applied() > last->member().info().applied();
            });
   });
+}
+
+// Judges by the member list of each running machine.
+bool ClusterRun::quorum_needs(const Machine& machine) const {
+  const auto is_elsewhere = [&](MemberId id) {
+    return id != machine.id() && std::ranges::count(machines_, id, &Machine::id) != 0;
+  };
+  const auto lacks_quorum = [&](const auto& each) {
+    if (!each->serving()) return false;
+    const std::vector<MemberId> voters = each->member().info().cluster()->voters();
+    return 2 * std::ranges::count_if(voters, is_elsewhere) <= std::ssize(voters);
+  };
+  return std::ranges::none_of(machines_, &Machine::serving) || std::ranges::any_of(machines_, lacks_quorum);
+}
+
+bool ClusterRun::cannot_recover() {
+  if (last_voter_is_stranded()) return true;
+  const Machine* const victim = nemesis_->unrepaired_victim();
+  if (victim == nullptr || knobs_.between_changes.count() == 0 || !quorum_needs(*victim)) return false;
+  report_.known_issue = "after a membership change, the quorum needs a member with a faulty disk";
+  return true;
+}
+
+void ClusterRun::report_coverage() {
+  const cluster::MemberConfig& config = knobs_.config;
+  const cluster::CorruptionChecks& checks = config.corruption_checks;
+  EnumSet<Feature>& features = report_.features;
+  features.set(Feature::auto_membership, config.is_auto());
+  features.set(Feature::manual_membership, administrator_->counts().asked > 0);
+  features.set(Feature::backup, machines_.front()->backup_store != nullptr);
+  features.set(Feature::backend_quota, config.quota_backend_bytes > 0);
+  features.set(Feature::prefix_quotas, !config.first_prefix_rules.empty());
+  features.set(Feature::priorities, !knobs_.leader_priorities.empty());
+  features.set(Feature::stall_detection, knobs_.detects_stalls);
+  features.set(Feature::space_monitor, config.space_check_interval.count() > 0);
+  features.set(Feature::corruption_checks, checks.initial || checks.compactions || checks.interval.count() > 0);
+  features.set(Feature::auth, options_.auth);
+  features.set(Feature::client_library, knobs_.clients.library);
+  features.set(Feature::production, options_.production);
+  report_.fault_kinds = nemesis_->injected();
+  report_.fault_kinds.set(FaultKind::wiped_disk, report_.left > 0);
 }
 
 std::vector<size_t> ClusterRun::part_of_cluster() const {
@@ -168,6 +212,7 @@ SimReport ClusterRun::run() {
     report_.snapshots_sent += machine->snapshots_sent();
     report_.snapshots_installed += machine->snapshots_installed();
   }
+  report_coverage();
   report_clients(report_);
   report_.digest = scheduler_.digest();
   // End all processes while the objects that their callbacks use still exist.

@@ -47,6 +47,7 @@ class ClusterRun {
   // numbers don't depend on theirs.
   void add_nemesis();
 
+  virtual void run_phases();
   virtual void start_clients() = 0;
   // Clients must start no new operations.
   virtual void stop_clients() = 0;
@@ -64,10 +65,10 @@ class ClusterRun {
 
   // Indices of the machines that belong to the cluster.
   std::vector<size_t> part_of_cluster() const;
-  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
-  bool last_voter_is_stranded() const;
+  // True if the injected faults explain why the healed cluster hasn't converged.
+  bool cannot_recover();
   // Must be called when the machine's process has ended by itself.
-  void on_ended(Machine& machine, const std::string& message);
+  virtual void on_ended(Machine& machine, const std::string& message);
   // Records the first violation and ends the run. Later ones are ignored.
   void violate(std::string what);
 
@@ -88,7 +89,10 @@ class ClusterRun {
  private:
   Machine* find(MemberId id);
   Machine* find_url(const std::string& url);
-  void run_phases();
+  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+  bool last_voter_is_stranded() const;
+  bool quorum_needs(const Machine& machine) const;
+  void report_coverage();
   // Reports a violation if a member has a CORRUPT alarm: no simulated fault damages the backend's data.
   void look_for_alarms();
 };

@@ -13,6 +13,8 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
+constexpr int kMachinesMax = 7;
+
 template <class T>
 T pick(Random& random, std::initializer_list<T> choices) {
   return choices.begin()[random.below(choices.size())];
@@ -43,8 +45,8 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.priority_requests = random.chance(1, 2);
   c.catches_up_from_files = random.chance(1, 2);
   c.maintains_database = true;
-  c.learner_serves_clients = c.max_wals == 1;
-  c.paces_compaction = c.compaction_sleep_interval == milliseconds(10);
+  c.learner_serves_clients = random.chance(1, 2);
+  c.paces_compaction = random.chance(1, 4);
   c.backend_small_batch_bytes =
       c.backend_batch_limit >= 100 && c.backend_batch_interval <= milliseconds(100) ? 4096 : 0;
   knobs.database.reserve_bytes = pick<uint64_t>(random, {16 << 10, 64 << 10, 1 << 20});
@@ -100,7 +102,7 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   draw_settings(random, knobs);
   draw_clients(random, knobs.clients);
   knobs.snapshot_piece_bytes = pick<size_t>(random, {1'000, 10'000, 65'536, 1 << 20});
-  knobs.machines = std::min(7, knobs.members + pick(random, {0, 1, 2}));
+  knobs.machines = std::min(kMachinesMax, knobs.members + pick(random, {0, 1, 2}));
   knobs.members_max = knobs.machines;
   if (random.chance(1, 2)) knobs.between_changes = milliseconds(pick(random, {1'000, 3'000, 10'000}));
   knobs.config.strict_reconfig_check = !random.chance(1, 5);
@@ -114,11 +116,15 @@ Knobs draw_knobs(Random& random, int members, env::Duration chaos) {
   knobs.process.inline_dispatch = more.chance(2, 3);
   // Long tasks let other things happen between the turns of one job.
   if (more.chance(1, 4)) knobs.process.task_time_max = milliseconds(1);
+  knobs.detects_stalls = more.chance(1, 2);
+  if (more.chance(1, 3))
+    for (int i = 0; i < kMachinesMax; ++i) knobs.leader_priorities.push_back(pick<uint64_t>(more, {0, 1, 1, 2, 3}));
   return knobs;
 }
 
 void draw_quota(Random& random, Knobs& knobs) {
   knobs.clients.has_operator = true;
+  if (random.chance(1, 2)) knobs.config.space_check_interval = milliseconds(200);
   if (random.chance(3, 4)) return;
   knobs.config.quota_backend_bytes = pick(random, {80'000, 200'000});
   knobs.config.quota_like_etcd = random.chance(1, 4);
@@ -140,10 +146,15 @@ void draw_watches(Random& random, Knobs& knobs) {
 void draw_auto(Random& random, Knobs& knobs) {
   knobs.config.initial_cluster_state = cluster::ClusterState::automatic;
   knobs.config.max_learners = pick(random, {1, 1, 2});
-  knobs.machines = std::clamp(knobs.members + pick(random, {0, 1, 2, 2}), 3, 7);
+  knobs.machines = std::clamp(knobs.members + pick(random, {0, 1, 2, 2}), 3, kMachinesMax);
   knobs.between_changes = milliseconds(pick(random, {500, 2'000, 5'000}));
-  if (random.chance(1, 2)) return;
-  for (int i = 0; i < knobs.machines; ++i) knobs.leader_priorities.push_back(pick<uint64_t>(random, {0, 1, 1, 2, 3}));
+}
+
+void use_production_settings(Knobs& knobs) {
+  knobs.config = cluster::default_server_config();
+  knobs.database.verified_bytes = backend::LmdbOptions().verified_bytes;
+  knobs.wiring = Wiring::own_executors;
+  knobs.process.inline_dispatch = knobs.detects_stalls = knobs.refused_dials = true;
 }
 
 void draw_tokens(Random& random, cluster::MemberConfig& config) {

@@ -63,6 +63,7 @@ struct Knobs {
   size_t snapshot_piece_bytes = 65'536;  // size of the pieces in which snapshots are sent
   bool refused_dials = false;            // dials of an ended process are refused (peer_traffic.h)
   bool clock_faults = true;              // clocks may jump or run at a wrong rate
+  bool detects_stalls = false;           // members run jobs::StallMonitor
   bool busy_io_threads = false;          // at times, each turn of an I/O thread's event loop takes long
 };
 
@@ -76,8 +77,11 @@ void draw_quota(Random& random, Knobs& knobs);
 // fall behind.
 void draw_watches(Random& random, Knobs& knobs);
 
-// Turns --initial-cluster-state=auto on, adds spare machines, and draws their priorities.
+// Turns --initial-cluster-state=auto on, and adds spare machines.
 void draw_auto(Random& random, Knobs& knobs);
+
+// Replaces the drawn settings of the members by those of a server without flags.
+void use_production_settings(Knobs& knobs);
 
 // Draws the kind and the lifetime of tokens.
 void draw_tokens(Random& random, cluster::MemberConfig& config);

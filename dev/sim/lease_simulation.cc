@@ -256,7 +256,7 @@ void LeaseSimulation::converge() {
     });
     if (workload_->idle() && empty && administrator_->settled()) return;
   }
-  report_.lost_majority = last_voter_is_stranded();
+  report_.lost_majority = cannot_recover();
   if (!scheduler_.stopped() && !report_.lost_majority)
     violate(fmt::format("{} s after everything healed, not all leases have ended", kQuietMax / seconds(1)));
 }

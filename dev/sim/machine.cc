@@ -16,7 +16,6 @@
 namespace holdfast::sim {
 
 namespace {
-constexpr std::string_view kPowerCut = "power cut";
 // How long a process continues after it has learned that its member was removed.
 constexpr env::Duration kStopAfterRemoval = std::chrono::milliseconds(500);
 // How long the threads may go on after the member has stopped: the server closes its connections first.
@@ -243,13 +242,15 @@ void Machine::start() {
   rpc_ = &process_->add_executor("rpc");
   link_ = std::make_unique<Link>(*this, *process_);
   calls_ = std::make_unique<SimRemoteCalls>(world_.scheduler, world_.network, *this, world_.find_url);
-  const member::Member::Executors executors{.raft = *raft_,
-                                            .log = log,
-                                            .apply = *apply_,
-                                            .backend = backend,
-                                            .bulk = *bulk_,
-                                            .timers = *timers_,
-                                            .readers = {&executor("reader", all), bulk_}};
+  member::Member::Executors executors{.raft = *raft_,
+                                      .log = log,
+                                      .apply = *apply_,
+                                      .backend = backend,
+                                      .bulk = *bulk_,
+                                      .timers = *timers_,
+                                      .readers = {&executor("reader", all), bulk_}};
+  // Simulated tasks use hardly any CPU time, so every long pause of apply is a stall.
+  if (detects_stalls) executors.apply_cpu_time = [] { return env::Duration(); };
   member::Boot::Parts parts{
       .executor = executor("boot", all),
       .environment = {clock_, process_->random(), process_->secrets(), disk_, *process_, metrics_, world_.log},

@@ -62,6 +62,8 @@ class SimulatedBackup;
 // Which parts of the member share a thread (docs/decisions/0080). All variants must work.
 enum class Wiring : uint8_t { own_executors, raft_and_log_share, all_share };
 
+// Messages for Machine::World::ended.
+inline constexpr std::string_view kPowerCut = "power cut";
 inline constexpr std::string_view kLostEntries = "it lacks entries that it has acknowledged";
 
 class Machine {
@@ -181,6 +183,7 @@ class Machine {
   // The text of --members-file, and whether the operator wants this machine.
   std::string members_file;
   bool is_wanted = true;
+  bool detects_stalls = false;  // for the next start
   // Unless it is set, damage that the member finds in its database is a violation.
   bool expects_damage = false;
   // For the next start; without the path.

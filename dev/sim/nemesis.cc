@@ -128,15 +128,13 @@ void Nemesis::start() {
   if (knobs_.clock_faults) choose(kClock, 2);
   choose(kDisk, 2);
   if (machines_.size() > 2 && random_.chance(1, 3)) chosen_.push_back(&Nemesis::leave_behind);
+  if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::convert_to_etcd);
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { strike(); });
   if (rot_random_.chance(1, 4)) rot_later();
-  // Both need a majority that is sound and stays.
-  if (knobs_.members < 3 || knobs_.between_changes.count() != 0) return;
-  if (lie_random_.chance(1, 3))
-    lie_later();
-  else if (lie_random_.chance(2, 3))
-    damage_database_later(*machines_[lie_random_.below(static_cast<uint64_t>(knobs_.members))]);
+  victim_ = machines_[lie_random_.below(static_cast<uint64_t>(knobs_.members))].get();
+  if (lie_random_.chance(1, 4)) lie_later();
+  if (lie_random_.chance(1, 3)) damage_database_later(*victim_);
 }
 
 void Nemesis::later(env::Duration delay, Task task) {
@@ -160,6 +158,11 @@ void Nemesis::strike() {
 void Nemesis::note(std::string_view what, std::string_view whom) {
   log_.warn(what, {{"whom", whom}});
   scheduler_.note(faults_ << 8 ^ whom.size() ^ what.size() << 16);
+}
+
+void Nemesis::note(FaultKind kind, std::string_view what, std::string_view whom) {
+  injected_.set(kind);
+  note(what, whom);
 }
 
 Machine* Nemesis::leader() {
@@ -207,7 +210,10 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
                                                   (message.starts_with("failed to install the snapshot") &&
                                                    message.find("is cut off or damaged") != std::string_view::npos));
   const bool retires = knobs_.config.is_auto() && message.starts_with(datadir::kNeedsNewId);
-  if (!repairs && !retires && !patient(machine).excused && !machine.died_joining()) return false;
+  // Membership changes can leave a corrupt member alone. ClusterRun::cannot_recover() checks that at the end.
+  const bool is_last_copy = machine.expects_damage && knobs_.between_changes.count() != 0 &&
+                            message.find(startup::advice_without_peers(config_of(knobs_, 0))) != std::string_view::npos;
+  if (!is_last_copy && !repairs && !retires && !patient(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;
 }
@@ -241,7 +247,7 @@ env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation)
 void Nemesis::power_cut() {
   Machine& machine = any_machine();
   if (machine.down()) return;
-  note("power cut", machine.name());
+  note(FaultKind::power_loss, "power cut", machine.name());
   machine.crash(Machine::Loss::power);
   restart_later(machine);
 }
@@ -257,7 +263,7 @@ void Nemesis::power_cut_at_operation() {
 void Nemesis::kill() {
   Machine& machine = any_machine();
   if (machine.down()) return;
-  note("kill", machine.name());
+  note(FaultKind::crash, "kill", machine.name());
   machine.crash(Machine::Loss::process);
   restart_later(machine);
 }
@@ -266,7 +272,7 @@ void Nemesis::stop() { stop(any_machine()); }
 
 void Nemesis::stop(Machine& machine) {
   if (!machine.serving()) return;
-  note("stop", machine.name());
+  note(FaultKind::shutdown, "stop", machine.name());
   machine.stop();
   // If it doesn't stop within five seconds, it is killed.
   later(seconds(5), [this, &machine, start = machine.starts()] {
@@ -277,7 +283,7 @@ void Nemesis::stop(Machine& machine) {
 
 void Nemesis::kill_all() {
   if (!random_.chance(1, 4)) return kill();
-  note("power cut everywhere", "all");
+  note(FaultKind::power_loss, "power cut everywhere", "all");
   for (auto& machine : machines_) {
     machine->crash(Machine::Loss::power);
     restart_later(*machine);
@@ -296,7 +302,7 @@ void Nemesis::pause_leader() {
 
 void Nemesis::pause(Machine& machine, env::Duration time) {
   if (machine.down() || machine.process()->paused()) return;
-  note("pause", machine.name());
+  note(FaultKind::pause, "pause", machine.name());
   machine.process()->pause();
   later(time, [&machine, start = machine.starts()] {
     if (machine.starts() == start && !machine.down()) machine.process()->resume();
@@ -318,7 +324,7 @@ void Nemesis::busy_io_thread() {
 // --- network ---
 
 void Nemesis::partition() {
-  note("partition", "some");
+  note(FaultKind::partition, "partition", "some");
   std::vector<std::pair<Address, Address>> cut;
   const uint64_t sides = random_.next();
   for (size_t a = 0; a < machines_.size(); ++a)
@@ -336,7 +342,7 @@ void Nemesis::isolate() {
 }
 
 void Nemesis::isolate(Machine& machine, env::Duration time) {
-  note("isolate", machine.name());
+  note(FaultKind::partition, "isolate", machine.name());
   for (auto& other : machines_) {
     network_.block(machine.address(), other->address());
     network_.block(other->address(), machine.address());
@@ -358,7 +364,7 @@ void Nemesis::leave_behind() {
     if (other.get() == &machine) continue;
     later(milliseconds(random_.between(2'000, 15'000)), [this, &other = *other] {
       if (other.down()) return;
-      note("kill", other.name());
+      note(FaultKind::crash, "kill", other.name());
       other.crash(Machine::Loss::process);
       later(milliseconds(10), [this, &other] {
         if (other.down() && other.in_cluster()) start_machine(other);
@@ -378,7 +384,7 @@ void Nemesis::one_way() {
 void Nemesis::bad_link() {
   const Address from = any_machine().address();
   const Address to = any_machine().address();
-  note("bad link", fmt::format("{} to {}", from.value, to.value));
+  note(FaultKind::packet_loss, "bad link", fmt::format("{} to {}", from.value, to.value));
   LinkQuality quality = knobs_.link;
   quality.loss_ppm = static_cast<uint32_t>(random_.below(300'000));
   quality.slow_ppm = static_cast<uint32_t>(random_.below(300'000));
@@ -390,7 +396,7 @@ void Nemesis::bad_link() {
 }
 
 void Nemesis::bad_network() {
-  note("bad network", "all");
+  note(FaultKind::packet_loss, "bad network", "all");
   LinkQuality quality = knobs_.link;
   quality.loss_ppm = static_cast<uint32_t>(random_.below(200'000));
   quality.duplicate_ppm = static_cast<uint32_t>(random_.below(200'000));
@@ -405,13 +411,13 @@ void Nemesis::bad_network() {
 
 void Nemesis::clock_rate() {
   Machine& machine = any_machine();
-  note("clock at another rate", machine.name());
+  note(FaultKind::clock_drift, "clock at another rate", machine.name());
   machine.clock().set_rate(random_.between(kFaultMillion / 2, 2 * kFaultMillion));
 }
 
 void Nemesis::clock_jump() {
   Machine& machine = any_machine();
-  note("clock jumps", machine.name());
+  note(FaultKind::clock_jump, "clock jumps", machine.name());
   if (random_.chance(1, 2)) {
     clocks_jumped_ = true;
     machine.clock().jump(a_while(seconds(30)));
@@ -467,7 +473,7 @@ void Nemesis::strike_from_ambush(MemberId whom, Ambush::Moment moment) {
   ++faults_;
   // A restart makes the member forget unsaved promises. It returns early enough to be asked again.
   if (moment == Ambush::Moment::vote_given || ambush_style_ == 0) {
-    note("power cut from ambush", machine.name());
+    note(FaultKind::power_loss, "power cut from ambush", machine.name());
     machine.crash(Machine::Loss::power);
     return restart_later(machine, random_.chance(2, 3) ? env::Duration(milliseconds(100)) : seconds(10));
   }
@@ -495,7 +501,7 @@ void Nemesis::overthrow(Machine& machine) {
     for (const Address& to : deaf) network_.unblock(machine.address(), to);
     p.disk = Disk::good;
     if (machine.starts() != start || machine.down()) return;
-    note("power cut of a candidate", machine.name());
+    note(FaultKind::power_loss, "power cut of a candidate", machine.name());
     machine.crash(Machine::Loss::power);
     restart_later(machine, milliseconds(100));
   });

@@ -24,6 +24,7 @@
 #include "sim/network.h"
 #include "sim/scheduler.h"
 #include "sim/sim_disk.h"
+#include "sim/swarm.h"
 
 namespace holdfast::sim {
 
@@ -117,6 +118,9 @@ class Nemesis {
   bool excuses(Machine& machine, std::string_view message);
   // Returns true if no member has damage left that a fault has done to its database.
   bool databases_are_sound();
+  // Returns the machine whose database was corrupted or whose fsyncs were lost, if it hasn't recovered; otherwise null.
+  const Machine* unrepaired_victim();
+  EnumSet<FaultKind> injected() const { return injected_; }
   uint64_t faults() const { return faults_; }
   // Returns true if a monotonic clock jumped. Otherwise all of them ran at 0.5 to 2 times the true rate.
   bool clocks_jumped() const { return clocks_jumped_; }
@@ -146,6 +150,7 @@ class Nemesis {
   void start_machine(Machine& machine);
   env::Duration latency(Machine& machine, const DiskOperation& operation);
   void note(std::string_view what, std::string_view whom);
+  void note(FaultKind kind, std::string_view what, std::string_view whom);
 
   void power_cut();
   void power_cut_at_operation();
@@ -178,6 +183,8 @@ class Nemesis {
   void damage_database_later(Machine& machine);
   void damage_database(Machine& machine);
   void damage_leaves(Machine& machine, uint64_t pages, bool flips);
+  bool is_expendable(const Machine& machine);
+  void convert_to_etcd();
   void rot_later();
   void rot();
   void rot_snapshot(Machine& machine, BitRot& rot);
@@ -209,6 +216,8 @@ class Nemesis {
   // All strikes of an ambush are of the same kind, so that successive leaders are cut off one after the other.
   uint64_t ambush_style_ = 0;
   env::Duration ambush_time_{0};
+  Machine* victim_ = nullptr;  // the only one whose database is corrupted and whose fsyncs are lost
+  EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;
   bool clocks_jumped_ = false;
   bool over_ = false;

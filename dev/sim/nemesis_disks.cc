@@ -3,11 +3,13 @@
 #include <optional>
 #include <vector>
 
+#include "backend/bbolt_writer.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "sim/nemesis.h"
+#include "sim/restoring_machine.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
@@ -95,7 +97,7 @@ void Nemesis::break_disk(Machine& machine, const DiskFaults& faults) {
 
 void Nemesis::disk_errors() {
   Machine& machine = any_machine();
-  note("disk errors", machine.name());
+  note(FaultKind::io_error, "disk errors", machine.name());
   DiskFaults faults;
   const uint32_t ppm = 1'000'000 >> random_.below(10);
   (random_.chance(1, 2) ? faults.write_error_ppm : faults.sync_error_ppm) = ppm;
@@ -106,7 +108,7 @@ void Nemesis::disk_errors() {
 
 void Nemesis::disk_full() {
   Machine& machine = any_machine();
-  note("disk full", machine.name());
+  note(FaultKind::full_disk, "disk full", machine.name());
   DiskFaults faults;
   faults.capacity_bytes = machine.disk().used_bytes() + random_.below(100'000);
   break_disk(machine, faults);
@@ -118,7 +120,7 @@ void Nemesis::disk_full() {
 
 void Nemesis::slow_disk() {
   Machine& machine = any_machine();
-  note("slow disk", machine.name());
+  note(FaultKind::slow_disk, "slow disk", machine.name());
   Patient& p = patient(machine);
   p.disk = random_.chance(1, 3) ? Disk::hung : Disk::slow;
   later(a_while(seconds(20)), [&p] { p.disk = Disk::good; });
@@ -140,10 +142,57 @@ env::Duration Nemesis::stall(Machine& machine) {
   return away + env::Duration(random_.between(0, timeout));
 }
 
+// True if the other voters are a majority now. Later membership changes don't take the fault into account.
+bool Nemesis::is_expendable(const Machine& machine) {
+  if (knobs_.between_changes.count() == 0) return knobs_.members >= 3;
+  Machine* const current = leader();
+  if (current == nullptr) return false;
+  const std::vector<MemberId> voters = current->member().info().cluster()->voters();
+  const auto others = std::ranges::count_if(machines_, [&](const auto& other) {
+    return other.get() != &machine && std::ranges::count(voters, other->id()) != 0;
+  });
+  return 2 * others > std::ssize(voters);
+}
+
+const Machine* Nemesis::unrepaired_victim() {
+  if (victim_ == nullptr || !victim_->expects_damage) return nullptr;
+  return patient(*victim_).forgot || !databases_are_sound() ? victim_ : nullptr;
+}
+
+// Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
+void Nemesis::convert_to_etcd() {
+  Machine& machine = any_machine();
+  if (&machine == victim_ || !machine.serving() || machine.boot_state() != member::Boot::State::serving) return;
+  machine.crash(Machine::Loss::process);
+  break_disk(machine, {});
+  restart_later(machine);
+  RestoringMachine tool;
+  SimDisk& disk = machine.disk();
+  backend::LmdbOptions options = knobs_.database;
+  options.path = machine.database_path();
+  std::string bytes;
+  {
+    const auto engine = backend::open_lmdb_engine(options, disk, tool, tool.log);
+    CHECK(engine.ok(), "{}", message(engine.status()));
+    const auto state = (*engine)->make_reader();
+    state->begin();
+    backend::BboltWriter writer(*state);
+    bytes.resize(writer.size());
+    for (std::span<char> rest(bytes); !rest.empty();) rest = rest.subspan(writer.read(rest).value());
+    state->end();
+  }
+  note(FaultKind::takeover, "the database is converted to etcd's format", machine.name());
+  backend::remove_helper_files(disk, options.path);
+  CHECK(disk.remove(options.path).ok());
+  const auto file = disk.open(options.path, env::OpenMode::create);
+  CHECK((*file)->write_at(0, bytes).ok() && (*file)->sync().ok() && disk.sync_directory(machine.snap_dir()).ok());
+  (void)disk.take_busy_time();
+}
+
 void Nemesis::damage_database_later(Machine& machine) {
   later(env::Duration(static_cast<int64_t>(lie_random_.below(6'000'000'000) >> lie_random_.below(4))),
         [this, &machine] {
-          damage_database(machine);
+          if (is_expendable(machine)) damage_database(machine);
           damage_database_later(machine);
         });
 }
@@ -164,16 +213,16 @@ void Nemesis::damage_database(Machine& machine) {
   if (kind >= 8) {
     damage_leaves(machine, pages, kind == 8);
   } else if (kind == 0) {
-    note("a sector of the database is zeroed", machine.name());
+    note(FaultKind::corrupt_database, "a sector of the database is zeroed", machine.name());
     disk.overwrite(path, page + lie_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
                    std::string(kSectorBytes, '\0'));
   } else if (kind == 1 && earlier_pages_.contains(page) && page >= 2 * kPageBytes) {
-    note("a page of the database is stale", machine.name());
+    note(FaultKind::corrupt_database, "a page of the database is stale", machine.name());
     disk.overwrite(path, page, earlier_pages_[page]);
   } else {
     // The header is at the beginning of a page, and the records are at its end.
     const uint64_t distance = lie_random_.below(kind < 4 ? kHeaderBytes : kPageBytes >> lie_random_.below(4));
-    note("a bit of the database flips", machine.name());
+    note(FaultKind::corrupt_database, "a bit of the database flips", machine.name());
     disk.flip_bit(path, page + (kind < 4 ? distance : kPageBytes - 1 - distance),
                   static_cast<int>(lie_random_.below(8)));
   }
@@ -187,7 +236,7 @@ void Nemesis::damage_database(Machine& machine) {
 void Nemesis::damage_leaves(Machine& machine, uint64_t pages, bool flips) {
   constexpr size_t kTypeOffset = 10, kLowerOffset = 12, kHeaderBytes = 16, kKeySizeOffset = 6, kNodeBytes = 8,
                    kLeaf = 2;
-  note(flips ? "bits of values flip" : "leaves lose a record", machine.name());
+  note(FaultKind::corrupt_database, flips ? "bits of values flip" : "leaves lose a record", machine.name());
   const std::string path = machine.database_path();
   for (uint64_t at = 0; at < std::min<uint64_t>(pages, 256) * kPageBytes; at += kPageBytes) {
     const std::string page = machine.disk().peek(path, at, kPageBytes);
@@ -211,7 +260,7 @@ void Nemesis::damage_leaves(Machine& machine, uint64_t pages, bool flips) {
 
 bool Nemesis::databases_are_sound() {
   return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
-    if (!machine->expects_damage || !machine->in_cluster()) return true;
+    if (!machine->expects_damage || !machine->in_cluster() || !machine->is_wanted) return true;
     if (!machine->serving() || !machine->member().backend()->damage().empty()) return false;
     const std::unique_ptr<SimDisk> copy = machine->disk().clone(0);
     const auto file = backend::open_database_file(*copy, machine->database_path());
@@ -240,7 +289,7 @@ void Nemesis::rot() {
   if (rot_random_.chance(1, 4)) {
     rot_snapshot(machine, patients_[i].rot);
   } else {
-    note("a bit of the log flips", machine.name());
+    note(FaultKind::corrupt_wal, "a bit of the log flips", machine.name());
     (void)patients_[i].rot.damage(machine.disk(), machine.wal_dir());
   }
   restart_later(machine);
@@ -301,9 +350,9 @@ void Nemesis::lie_later() {
 }
 
 void Nemesis::lie() {
-  Machine& machine = *machines_[lie_random_.below(machines_.size())];
+  Machine& machine = *victim_;
   const std::optional<Term> term = settled_term(machine);
-  if (!term) return lie_later();
+  if (!term || !is_expendable(machine)) return lie_later();
   ++faults_;
   note("syncs are lost", machine.name());
   DiskFaults faults;
@@ -326,7 +375,7 @@ void Nemesis::forget(Machine& machine, Lie lie) {
     }
     if (now < earliest || settled_term(machine) != term || !others_have_all_of(machine, machines_))
       return forget(machine, lie);
-    note("power cut; what was synced is lost", machine.name());
+    note(FaultKind::lost_fsync, "power cut; what was synced is lost", machine.name());
     patient(machine).forgot = true;
     machine.crash(Machine::Loss::cache);
     machine.expects_damage = true;
@@ -341,7 +390,9 @@ bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {
 
 void Nemesis::replace(Machine& machine) {
   log_.warn("a member that lost what it had synced is given up", {{"member", machine.name()}});
-  machine.leave();
+  if (!knobs_.config.is_auto()) return machine.leave();
+  machine.wipe();
+  restart_later(machine);
 }
 
 }  // namespace holdfast::sim

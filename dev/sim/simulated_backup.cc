@@ -9,8 +9,6 @@
 
 namespace holdfast::sim {
 
-namespace {
-
 absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store) {
   constexpr std::string_view kAll("\0", 1);
   uint32_t digest = 0;
@@ -20,8 +18,6 @@ absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store) {
           .status());
   return digest;
 }
-
-}  // namespace
 
 class SimulatedBackup::BufferedUpload final : public Upload {
  public:

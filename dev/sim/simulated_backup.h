@@ -14,10 +14,18 @@
 
 namespace holdfast::sim {
 
+// Returns a checksum of all live keys with their values and revisions.
+absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store);
+
 class SimulatedBackup final : public backup::ObjectStore {
  public:
   // Draws the faults and the uploaders' options.
   SimulatedBackup(SimScheduler& scheduler, uint64_t seed);
+  // Takes over the objects and options of another run.
+  void copy_from(const SimulatedBackup& other) {
+    objects_ = other.objects_;
+    options_ = other.options_;
+  }
   const backup::Uploader::Options& options() const { return options_; }
 
   // Remembers the keys of a member's current revision, now and then.

@@ -11,6 +11,7 @@
 #include "sim/checkers.h"
 #include "sim/cluster_run.h"
 #include "sim/linearizability.h"
+#include "sim/restore_run.h"
 #include "sim/rights.h"
 #include "sim/simulated_backup.h"
 #include "sim/usage_check.h"
@@ -82,10 +83,11 @@ class Simulation final : public ClusterRun {
 };
 
 Knobs knobs_of(Random& random, const SimOptions& options) {
-  Knobs knobs = draw_knobs(random, options.members, options.chaos);
+  Knobs knobs = draw_knobs(random, options.production && options.members == 0 ? 3 : options.members, options.chaos);
   knobs.clients.library = !options.direct;
   draw_quota(random, knobs);
   draw_watches(random, knobs);
+  if (options.production) use_production_settings(knobs);
   if (options.auth) draw_tokens(random, knobs.config);
   if (options.auto_membership) draw_auto(random, knobs);
   if (options.prefix_rules) {
@@ -286,7 +288,7 @@ void Simulation::converge() {
             fmt::format("leases: {} are left, and none has ended for {} s", leases, kLeasesEndMax / seconds(1)));
     }
   }
-  report_.lost_majority = last_voter_is_stranded();
+  report_.lost_majority = cannot_recover();
   if (report_.lost_majority) return;
   std::string state;
   for (const size_t i : part_of_cluster()) {
@@ -336,6 +338,11 @@ void Simulation::judge_backup() {
     scheduler_.run_until(scheduler_.now() + seconds(1));
   }
   require(backup_->check(), "backup");
+  if (report_.lost_majority || scheduler_.stopped()) return;
+  const uint32_t digest = digest_of_keys(*machines_[part_of_cluster().front()]->member().info().store()).value_or(0);
+  const SimReport restored = simulate_restore(options_, *backup_, scheduler_.now(), digest);
+  scheduler_.note(restored.digest);
+  if (!restored.violation.empty()) violate("restore: " + restored.violation);
 }
 
 void Simulation::report_clients(SimReport& report) {
@@ -350,7 +357,11 @@ void Simulation::report_clients(SimReport& report) {
 
 }  // namespace
 
-SimReport simulate(const SimOptions& options) { return Simulation(options).run(); }
+SimReport simulate(const SimOptions& options) {
+  SimOptions complete = options;
+  if (options.production) complete.auto_membership = complete.backup = true;
+  return Simulation(complete).run();
+}
 
 std::string describe(const SimReport& r) {
   const std::string rights =
@@ -360,9 +371,10 @@ std::string describe(const SimReport& r) {
       "{}/{} members +{}/-{}{} digest {:016x}{}",
       r.seed, r.members, env::in_seconds(r.virtual_time), r.events, r.operations, r.acknowledged, r.unknown, r.faults,
       r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
-      r.undecided       ? " UNDECIDED"
-      : r.lost_majority ? " without a majority"
-                        : "");
+      r.undecided              ? " UNDECIDED"
+      : !r.known_issue.empty() ? " KNOWN ISSUE: " + r.known_issue
+      : r.lost_majority        ? " without a majority"
+                               : "");
 }
 
 }  // namespace holdfast::sim

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "env/clock.h"
+#include "sim/swarm.h"
 
 namespace holdfast::sim {
 
@@ -21,6 +22,8 @@ struct SimOptions {
   bool auto_membership = false;    // --initial-cluster-state=auto, with lost disks and changing lists
   bool prefix_rules = false;       // writes take turns, and one prefix has a limit
   bool backup = false;             // the members back up to a store with faults
+  // Three members with the settings of the Helm chart: the defaults, automatic membership and a backup.
+  bool production = false;
 };
 
 struct SimReport {
@@ -41,7 +44,10 @@ struct SimReport {
   uint64_t digest = 0;
   bool lost_majority = false;  // so the cluster had to wait, and only safety was checked
   bool undecided = false;      // a checker gave up its search
-  std::string violation;       // empty: none
+  EnumSet<Feature> features;
+  EnumSet<FaultKind> fault_kinds;
+  std::string known_issue;  // why the cluster didn't recover, if that is a bug of docs/known-failures.md
+  std::string violation;    // empty: none
 };
 
 SimReport simulate(const SimOptions& options);

@@ -136,6 +136,15 @@ struct MemberConfig {
   std::string interim_backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
 };
 
+// Returns the settings of a server without flags. A plain MemberConfig has the background work off, for tests and tools.
+inline MemberConfig default_server_config() {
+  MemberConfig config;
+  config.catches_up_from_files = config.maintains_database = config.paces_compaction = true;
+  config.space_check_interval = std::chrono::milliseconds(200);
+  config.backend_small_batch_bytes = 512 << 10;
+  return config;
+}
+
 // Environment holds the interfaces through which a member reaches the world outside: clock, files, randomness, metrics
 // and log. apps/ and sim/ fill it. Everything in it must outlive the member.
 struct Environment {

@@ -44,7 +44,7 @@ class HoldfastSim(unittest.TestCase):
     def test_marks_come_from_the_source(self):
         sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("*/*")]
         code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "mark.h")
-        result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-marks")
+        result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-coverage")
         runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}
         self.assertEqual(sorted(runs), sorted(re.findall(r'\bmark<"(.*?)">', code)))
         self.assertGreater(max(runs.values()), 2, "both processes count")

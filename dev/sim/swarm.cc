@@ -1,0 +1,45 @@
+#include "sim/swarm.h"
+
+#include <algorithm>
+#include <atomic>
+#include <string_view>
+
+#include "fmt/format.h"
+
+namespace holdfast::sim {
+
+namespace {
+
+constexpr std::string_view kFeatureNames[] = {"auto",  "manual", "backup", "quota", "prefixes", "learners", "priority",
+                                              "stall", "space",  "hashes", "auth",  "library",  "prod"};
+constexpr std::string_view kFaultNames[] = {"crash",       "power loss",  "shutdown",    "pause",
+                                            "partition",   "packet loss", "clock drift", "clock jump",
+                                            "I/O error",   "full disk",   "slow disk",   "corrupt database",
+                                            "corrupt WAL", "lost fsync",  "wiped disk",  "takeover"};
+static_assert(std::size(kFeatureNames) == static_cast<size_t>(Feature::count));
+static_assert(std::size(kFaultNames) == static_cast<size_t>(FaultKind::count));
+
+}  // namespace
+
+void PairCounts::add_run(EnumSet<Feature> features, EnumSet<FaultKind> faults) {
+  for (size_t fault = 0; fault < runs_.size(); ++fault)
+    for (size_t feature = 0; feature < runs_[fault].size(); ++feature)
+      if (faults.has(fault) && features.has(feature)) ++std::atomic_ref(runs_[fault][feature]);
+}
+
+std::string PairCounts::describe() const {
+  std::string table = fmt::format("{:16}{:>9}\n", "runs with both", fmt::join(kFeatureNames, "")), missing;
+  for (size_t fault = 0; fault < runs_.size(); ++fault) {
+    table += fmt::format("{:16}{:9}\n", kFaultNames[fault], fmt::join(runs_[fault], ""));
+    for (size_t feature = 0; feature < runs_[fault].size(); ++feature)
+      if (runs_[fault][feature] == 0)
+        missing += fmt::format("NEVER TOGETHER: {} and {}\n", kFeatureNames[feature], kFaultNames[fault]);
+  }
+  return table + missing;
+}
+
+bool PairCounts::is_complete() const {
+  return std::ranges::all_of(runs_, [](const auto& row) { return std::ranges::count(row, 0) == 0; });
+}
+
+}  // namespace holdfast::sim
