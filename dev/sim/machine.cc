@@ -7,6 +7,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "datadir/file_names.h"
+#include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
 #include "sim/peer_traffic.h"
@@ -56,6 +57,7 @@ class Machine::Link : public consensus::Peers {
       if (!known_.contains(m.to)) continue;
       if (m.type == raft::MessageType::vote_resp && !m.reject)
         machine_.given_votes_.push_back({m.term, m.to, process_.effect_time()});
+      if (m.type == raft::MessageType::read_index_resp) check_read_index(m);
       if (Machine* other = wrong_machine_for(m.to); other != nullptr && !has_stream_from(m.to)) {
         misdeliver(*other, std::move(m));
       } else {
@@ -109,6 +111,12 @@ class Machine::Link : public consensus::Peers {
   }
 
  private:
+  // Raft dissertation 6.4: a leader knows the commit index only after it has committed an entry of its own term.
+  void check_read_index(const raft::Message& response) const {
+    const auto term = machine_.member_->node().raft().log().term(response.index);
+    if (term.ok() && *term != response.term)
+      machine_.world_.violation(fmt::format("{} confirms a read with an index of an earlier term", machine_.name()));
+  }
   // Returns the machine at the member's URL if it runs another member.
   Machine* wrong_machine_for(MemberId id) const {
     const auto found = known_.find(id);
@@ -290,6 +298,9 @@ void Machine::on_transition(member::Boot::State to) {
 void Machine::on_opened() {
   member_ = boot_->member();
   is_joining_ = false;
+  const std::string marker = datadir::marker_path(config_, datadir::Marker::lacks_entries);
+  if (std::ranges::count(disk_.files_under(config_.member_dir()), marker) != 0 && !member_->has_missed_entries())
+    world_.violation(fmt::format("{} has forgotten that it lost acknowledged entries", name()));
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/mark.h"
 #include "fmt/format.h"
@@ -208,6 +209,7 @@ void Uploader::capture(bool is_current) {
   const bool has_snapshot = is_snapshot_due() && !has_failed_ && !is_last_round_;
   ApplyRecorder::SnapshotDone on_snapshot;
   if (has_snapshot) {
+    CHECK(!is_bulk_busy_);
     is_bulk_busy_ = true;
     on_snapshot = [this, &lane](const absl::StatusOr<consensus::BackendSnapshots::Opened>& found) {
       absl::StatusOr<OpenedSnapshot> opened;
@@ -451,6 +453,7 @@ absl::Status Uploader::write_snapshot(ObjectHeader header, GuardedSnapshot& snap
 
 // An open snapshot makes the database grow, so failed ones are repeated less and less often.
 void Uploader::on_snapshot_ended(const absl::Status& status) {
+  CHECK(is_bulk_busy_);
   is_bulk_busy_ = false;
   report(Work::snapshot, status);
   if (!absl::IsCancelled(status)) snapshot_failures_ = status.ok() ? 0 : snapshot_failures_ + 1;
@@ -485,6 +488,7 @@ absl::Status Uploader::look_for_rival(const StoredHistory& history) {
 }
 
 void Uploader::start_audit() {
+  CHECK(!is_bulk_busy_);
   is_bulk_busy_ = true;
   next_audit_round_ = rounds_ + options_.audit_rounds;
   // A clock that has jumped ahead must not make everything expire.
@@ -499,6 +503,7 @@ void Uploader::start_audit() {
     report(Work::audit, status);
     const uint64_t gap = history.ok() ? history->last_gap_after(0).value_or(0) : 0;
     parts_.log.executor.post([this, id, gap] {
+      CHECK(is_bulk_busy_);
       is_bulk_busy_ = false;
       if (!base_ || base_->history != id || gap <= base_->sequence) return;
       log_.warn("an object of the backup is missing; making a new snapshot",

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/hash/hash.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "mvcc/key_index.h"
@@ -151,10 +152,12 @@ void PrefixGate::finish_batches(env::Instant now) {
     if (is_answered)
       for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
         account->proposed -= bytes;
+        CHECK(account->proposed >= 0);
         account->may_retry = true;
       }
   }
   std::erase_if(batches_, [](const Batch& batch) { return batch.bytes == 0 && batch.charges.empty(); });
+  CHECK(!batches_.empty() || proposed_bytes_ == 0);
 }
 
 void PrefixGate::on_lost(uint64_t id) {
@@ -164,6 +167,7 @@ void PrefixGate::on_lost(uint64_t id) {
 
 // Tries only the first write, which goes to the back if it is undecided again. The next one needs a turn of its own.
 void PrefixGate::retry_undecided(Account& account, std::vector<Proposal>& admitted) {
+  CHECK(!account.undecided.empty());
   std::list<Proposal> waiting = std::exchange(account.undecided, {});
   if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted);
   waiting.pop_front();

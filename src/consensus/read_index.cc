@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <iterator>
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/mark.h"
 #include "base/mutant.h"
@@ -155,6 +156,7 @@ void ReadIndex::on_applied() {
 }
 
 void ReadIndex::drop_abandoned() {
+  INVARIANT(std::ranges::is_sorted(confirmed_, {}, &Confirmed::index));
   const env::Instant now = executor_.now();
   std::vector<Reader> expired, cancelled;
   const auto sweep = [&](std::vector<Reader>& readers) {

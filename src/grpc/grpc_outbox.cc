@@ -75,6 +75,7 @@ absl::Status GrpcOutbox::compress_piece() {
   done += piece.size();
   if (done < size) return absl::OkStatus();
 
+  CHECK(done == size && size <= unread_ && size <= pieces_memory_);
   unread_ -= size;
   pieces_memory_ -= size;
   bytes_ -= size;
@@ -93,6 +94,7 @@ absl::Status GrpcOutbox::read_piece() {
   OutMessage& message = messages_[first_].message;
   pieces_memory_ -= message.pieces->memory_bytes();
   RETURN_IF_ERROR(message.pieces->read(message.head));
+  CHECK(message.head.size() <= unread_);
   unread_ -= message.head.size();
   if (message.pieces->size() == 0) {
     message.pieces = nullptr;
@@ -116,6 +118,7 @@ size_t GrpcOutbox::overhead_of_first() const {
 }
 
 void GrpcOutbox::take(size_t size, std::string& out) {
+  CHECK(size + unread_ <= bytes_);
   size_t left = size;
   while (left != 0) {
     Outgoing& first = messages_[first_];
@@ -147,6 +150,7 @@ void GrpcOutbox::take(size_t size, std::string& out) {
   }
   bytes_ -= size;
   announced_ = 0;
+  INVARIANT(charged_ <= bytes_ && (first_ < messages_.size() || bytes_ == 0));
   if (dropped_ || first_ == messages_.size()) {
     dropped_ = false;
     drop();

@@ -147,6 +147,7 @@ bool Lessor::revoke(LeaseId id) {
   Lease* lease = find(id);
   if (lease == nullptr) return false;
   for (Item* item : lease->items) {
+    CHECK(item->lease == lease);
     items_.erase(item);
     Item::destroy(item);
   }
@@ -287,8 +288,10 @@ bool Lessor::ByDue::less(const Lease* a, const Lease* b) { return a->due != b->d
 void Lessor::ByDue::moved(Lease* lease, size_t position) { lease->place = static_cast<uint32_t>(position); }
 
 void Lessor::queue_put(Lease& lease, env::Instant due) {
+  CHECK(primary_, "only the leader tracks expiry");
   lease.due = due;
   if (lease.place == kNotQueued) return queue_.push(&lease);
+  CHECK(queue_[lease.place] == &lease);
   queue_.update(lease.place);
 }
 
@@ -316,6 +319,7 @@ void Lessor::promote(env::Duration extend, env::Instant now) {
     schedule_checkpoint(*lease, now);
   }
   if (leases_.size() >= static_cast<size_t>(options_.revoke_rate)) spread_expiries(extend, now);
+  INVARIANT(is_consistent());
 }
 
 // Spreads the expiries as etcd does. It goes through the leases in the order of their expiry, in windows of initially
@@ -354,6 +358,7 @@ void Lessor::spread_expiries(env::Duration extend, env::Instant now) {
 }
 
 void Lessor::demote() {
+  INVARIANT(is_consistent());
   primary_ = false;
   for (Lease* lease : queue_) lease->place = kNotQueued;
   queue_.clear();
@@ -378,6 +383,7 @@ Lessor::Renewal Lessor::renew_after_checkpoint(LeaseId id, env::Instant now) {
 }
 
 std::vector<LeaseId> Lessor::expired(env::Instant now, size_t limit) {
+  CHECK(queue_.size() == (primary_ ? leases_.size() : 0), "every lease must be able to expire");
   limit = std::min(limit, static_cast<size_t>(options_.revoke_rate / 2));
   std::vector<LeaseId> ids;
   while (ids.size() < limit && !queue_.empty() && queue_.front()->due <= now) {

@@ -1,10 +1,13 @@
 #include "limits/client_quota.h"
 
+#include "base/check.h"
+
 namespace holdfast::limits {
 
 ClientQuota::Ticket::~Ticket() {
   const MutexLock lock(quota_.mutex_);
   if (taken_back_) {
+    CHECK(quota_.returning_ > 0);
     --quota_.returning_;
     return;
   }
@@ -54,6 +57,7 @@ ClientQuota::Loan ClientQuota::lend_or_take_back() {
 
 void ClientQuota::Repay::operator()(ClientQuota* quota) const {
   const MutexLock lock(quota->mutex_);
+  CHECK(quota->used_ > 0);
   --quota->used_;
 }
 
@@ -83,6 +87,7 @@ void ClientQuota::add(Ticket& ticket) {
   by_count_.erase({of_host.size(), ticket.host_});
   ticket.place_ = of_host.insert(of_host.end(), &ticket);
   by_count_.emplace(of_host.size(), ticket.host_);
+  CHECK(by_count_.size() == tickets_.size());
   ++used_;
 }
 
@@ -90,6 +95,7 @@ void ClientQuota::remove(Ticket& ticket) {
   std::list<Ticket*>& of_host = tickets_.at(ticket.host_);
   by_count_.erase({of_host.size(), ticket.host_});
   of_host.erase(ticket.place_);
+  CHECK(used_ > 0 && !ticket.taken_back_);
   --used_;
   if (of_host.empty()) {
     tickets_.erase(ticket.host_);

@@ -11,6 +11,7 @@
 #include <map>
 #include <utility>
 
+#include "base/check.h"
 #include "limits/client_id.h"
 
 namespace holdfast::limits {
@@ -111,6 +112,7 @@ class FairQueue {
       }
     }
     Entry pop(Turn turn) {
+      CHECK(!empty());
       const auto queue = queues_.find(turns_.front());
       Entry entry = queue->second.pop(turn);
       if (turn == Turn::ends && !queue->second.empty()) turns_.splice(turns_.end(), turns_, turns_.begin());
@@ -130,6 +132,7 @@ class FairQueue {
 
    private:
     void on_removed(typename std::map<Key, Queue>::iterator queue, size_t bytes) {
+      CHECK(bytes <= bytes_ && turns_.size() == queues_.size());
       bytes_ -= bytes;
       if (!queue->second.empty()) return;
       turns_.erase(std::ranges::find(turns_, queue->first));

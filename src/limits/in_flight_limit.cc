@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "base/check.h"
+
 namespace holdfast::limits {
 
 bool InFlightLimit::try_start(size_t weight) {
@@ -26,6 +28,7 @@ bool InFlightLimit::start_later(size_t weight, size_t bytes, Task start) {
 void InFlightLimit::finish(size_t weight) {
   {
     const MutexLock lock(mutex_);
+    CHECK(weight <= in_flight_);
     in_flight_ -= weight;
   }
   start_waiting();
@@ -37,6 +40,7 @@ void InFlightLimit::start_waiting() {
     Waiting next = std::move(waiting_.front());
     waiting_.pop_front();
     waiting_bytes_ -= next.bytes;
+    CHECK(!waiting_.empty() || waiting_bytes_ == 0);
     in_flight_ += next.weight;
     lock.unlock();
     std::exchange(next.start, {})();

@@ -39,6 +39,7 @@ bool MemoryBudget::Reservation::try_add(size_t bytes) {
 }
 
 void MemoryBudget::Reservation::release(size_t bytes) {
+  CHECK(bytes <= bytes_);
   bytes_ -= bytes;
   budget_.reserved_ -= bytes;
   budget_.add(-static_cast<int64_t>(bytes));
@@ -46,6 +47,7 @@ void MemoryBudget::Reservation::release(size_t bytes) {
 
 void MemoryBudget::add(int64_t bytes) {
   const int64_t held = held_.fetch_add(bytes, std::memory_order_relaxed) + bytes;
+  CHECK(held >= 0, "more memory was released than charged");
   // Two threads may overwrite each other's value here. Both are close to the highest one.
   if (held > highest_.load(std::memory_order_relaxed)) highest_.store(held, std::memory_order_relaxed);
   held_metric_.add(static_cast<double>(bytes));
@@ -53,6 +55,7 @@ void MemoryBudget::add(int64_t bytes) {
 
 void MemoryBudget::add(Host& host, int64_t bytes) {
   const int64_t before = host.held.fetch_add(bytes, std::memory_order_relaxed);
+  CHECK(before + bytes >= 0);
   if (before == 0) holding_hosts_.fetch_add(1, std::memory_order_relaxed);
   if (before + bytes == 0) holding_hosts_.fetch_sub(1, std::memory_order_relaxed);
 }
@@ -102,6 +105,7 @@ MemoryShare::MemoryShare(MemoryBudget* budget, HostId host) : budget_(budget) {
 }
 
 MemoryShare::~MemoryShare() {
+  CHECK(charges_.empty() && shared_ == 0, "a SharedCharge outlives its connection");
   if (budget_ == nullptr) return;
   report(0);
   return_pass();
@@ -160,6 +164,7 @@ bool MemoryShare::try_take_pass() {
 
 void MemoryShare::return_pass() {
   if (!pass_) return;
+  CHECK(budget_->passes_ > 0 && (!pass_->is_large || budget_->large_pass_taken_));
   --budget_->passes_;
   if (pass_->is_large) budget_->large_pass_taken_ = false;
   pass_.reset();

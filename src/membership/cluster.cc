@@ -347,6 +347,7 @@ void RaftCluster::store(const MemberRecord& member, RecordChanges& records) {
 }
 
 void RaftCluster::apply(const raft::ConfChange& change, RecordChanges& records) {
+  INVARIANT(std::ranges::all_of(members_, [](const auto& each) { return each.first == each.second.id; }));
   if (change.type == raft::ConfChangeType::remove_node) return remove(change.node_id, records);
   const auto context = parse_conf_change_context(change.context.view());
   if (!context) return;

@@ -1,5 +1,6 @@
 #include "recovery/new_cluster.h"
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "datadir/data_owner.h"
@@ -98,6 +99,7 @@ absl::Status create_cluster(const wal::WalEnvironment& environment, const cluste
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision,
                             const std::vector<membership::MemberRecord>& members) {
+  CHECK(!members.empty());
   const Founding founding = found(config, members);
   RETURN_IF_ERROR(write_database(database, founding, revision));
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));

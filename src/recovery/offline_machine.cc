@@ -1,5 +1,6 @@
 #include "recovery/offline_machine.h"
 
+#include "base/check.h"
 #include "base/errors.h"
 
 namespace holdfast::recovery {
@@ -52,6 +53,7 @@ absl::Status OfflineMachine::run_tasks() {
 }
 
 absl::Status OfflineMachine::apply(const raft::Entry& entry) {
+  CHECK(!is_closed_);
   const bool should_apply = machine_->begin_entry(entry.index, entry.term);
   if (entry.type == raft::EntryType::conf_change) {
     if (const auto change = raft::decode_conf_change(entry.data); change.ok())
@@ -64,6 +66,8 @@ absl::Status OfflineMachine::apply(const raft::Entry& entry) {
 }
 
 absl::Status OfflineMachine::close() {
+  CHECK(!is_closed_);
+  is_closed_ = true;
   bool committed = false;
   backend_->close([&committed] { committed = true; });
   tasks_.run();

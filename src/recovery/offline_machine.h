@@ -56,6 +56,7 @@ class OfflineMachine {
   absl::Status run_tasks();
 
   const Compactions compactions_;
+  bool is_closed_ = false;
   StoppedClock clock_;
   NullLogger quiet_;  // requests that fail here also failed in the old cluster
   auth::AuthStore users_;

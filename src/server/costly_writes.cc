@@ -11,6 +11,7 @@
 #include "api/quota.h"
 #include "apply/alarm_store.h"
 #include "apply/kv_operations.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -215,6 +216,7 @@ void CostlyWrites::wait_for_turn(const WritePtr& write) {
 }
 
 void CostlyWrites::propose(Write& write) {
+  CHECK(write.copies > 0 && write.done);
   parts_.proposer.propose(
       write.context, write.command, write.bytes,
       [this, copies = write.copies, done = std::move(write.done)](std::unique_ptr<apply::Result> result) mutable {

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "absl/status/statusor.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/task.h"
 #include "consensus/member_info.h"
@@ -57,6 +58,7 @@ struct LeaderCall {
   static constexpr env::Duration kLeaderPollMax = std::chrono::seconds(1);
 
   static void next(const RunningRef& running) {
+    CHECK(running->done, "the call continues after its response");
     const LeaderCall& call = running->call;
     const auto again_after = [&](env::Duration pause) {
       call.executor.post_after(pause, [running] { next(running); });

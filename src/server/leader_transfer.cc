@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "membership/cluster.h"
@@ -120,6 +121,7 @@ void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason 
 }
 
 void LeaderTransfer::transfer_to(env::Executor& executor, MemberId to, Done done) {
+  CHECK(to != parts_.member.member_id());
   auto note_failure = [this, to, term = parts_.member.term(), done = std::move(done)](absl::Status status) mutable {
     if (!status.ok()) {
       const MutexLock lock(mutex_);

@@ -3,6 +3,7 @@
 #include <array>
 #include <atomic>
 
+#include "base/check.h"
 #include "base/mark.h"
 #include "base/mutex.h"
 #include "limits/fair_queue.h"
@@ -32,10 +33,12 @@ struct LongReads::Shared {
   Task take(size_t index) {
     MutexLock lock(mutex);
     Worker& worker = workers[index];
+    CHECK(!worker.idle);
     for (int i = 0; i < 2; ++i) {
       const Length length = worker.next;
       worker.next = length == Length::medium ? Length::longest : Length::medium;
       if (!serves(index, length) || queue(length).empty()) continue;
+      CHECK(waiting > 0);
       waiting.fetch_sub(1, std::memory_order_relaxed);
       return queue(length).pop();
     }

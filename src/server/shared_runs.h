@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "api/call.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/mutex.h"
 #include "consensus/request_path.h"
@@ -66,7 +67,9 @@ class SharedRuns {
     while (callers.empty()) {
       {
         MutexLock lock(mutex_);
+        CHECK(running_);
         if (turns_.empty()) {
+          CHECK(runs_.empty(), "a run without a turn would never start");
           running_ = false;
           return;
         }
