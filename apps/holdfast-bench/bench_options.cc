@@ -85,7 +85,7 @@ std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
           {"cert", &g.tls.certificate, "TLS: `FILE` with this client's certificate"},
           {"key", &g.tls.key, "TLS: `FILE` with this client's key"},
           {"insecure-skip-tls-verify", &g.tls.skip_verification, "TLS: trust any server"},
-          {"folder", &o.folder, "sync: `PATH` in which the file is written"},
+          {"folder", &o.directory, "sync: `PATH` in which the file is written"},
           {"svg", &o.svg_file, "plot the latency over time into `FILE`"},
           {"json", &g.json, "print one JSON object"},
           {"help", &g.help, "print this text", 'h'}};

@@ -71,8 +71,8 @@ struct BenchOptions {
   KeyOrder order = KeyOrder::random;
   uint64_t seed = 1;
   Consistency consistency = Consistency::linearizable;
-  std::string folder = ".";  // Operation::sync
-  std::string svg_file;      // for a plot of the latency over time
+  std::string directory = ".";  // Operation::sync
+  std::string svg_file;         // for a plot of the latency over time
   ReportFormat format = ReportFormat::text;
 };
 

@@ -204,8 +204,8 @@ class ClusterLoad {
       resource.revisions[object] = response.succeeded() ? response.header().revision() : 0;
       if (response.succeeded()) return count_write(resource, due);
       // An earlier write took effect without an answer.
-      for (const auto& answer : response.responses())
-        for (const auto& current : answer.response_range().kvs()) resource.revisions[object] = current.mod_revision();
+      for (const auto& reply : response.responses())
+        for (const auto& current : reply.response_range().kvs()) resource.revisions[object] = current.mod_revision();
       write(resource, object, due);
     });
   }

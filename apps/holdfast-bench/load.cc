@@ -218,7 +218,7 @@ class Worker {
     callers_.clear();
   }
   const LoadResult& outcome() const { return outcome_; }
-  env::Instant last_answer() const { return last_answer_; }
+  env::Instant last_response() const { return last_response_; }
 
  private:
   // A stream with one pending request at a time.
@@ -234,8 +234,9 @@ class Worker {
       opened.next();
     }
     void on_message(std::string_view message) override {
-      etcdserverpb::LeaseKeepAliveResponse answer;
-      const bool alive = answer.ParseFromArray(message.data(), static_cast<int>(message.size())) && answer.ttl() > 0;
+      etcdserverpb::LeaseKeepAliveResponse response;
+      const bool alive =
+          response.ParseFromArray(message.data(), static_cast<int>(message.size())) && response.ttl() > 0;
       worker_.count(began_, alive ? absl::OkStatus() : absl::NotFoundError("no such lease"));
       next();
     }
@@ -277,7 +278,7 @@ class Worker {
     KubernetesCall(Worker& worker, Caller& caller, env::Instant began) : worker(worker), caller(caller), began(began) {}
     void on_message(std::string_view message) override { caller.kubernetes->on_response(message); }
     void on_finished(const absl::Status& status) override {
-      worker.on_answer(caller, began, caller.kubernetes->on_finished(status));
+      worker.on_unary_response(caller, began, caller.kubernetes->on_finished(status));
     }
     Worker& worker;
     Caller& caller;
@@ -314,9 +315,10 @@ class Worker {
 
   void call(Caller& caller, uint64_t n, env::Instant began) {
     if (!caller.kubernetes) {
-      caller.client.unary(
-          path_, requests_.make(n), call_options_,
-          [this, &caller, began](const absl::Status& status, std::string_view) { on_answer(caller, began, status); });
+      caller.client.unary(path_, requests_.make(n), call_options_,
+                          [this, &caller, began](const absl::Status& status, std::string_view) {
+                            on_unary_response(caller, began, status);
+                          });
       return;
     }
     KubernetesLoad::Step step = caller.kubernetes->next(requests_.value());
@@ -327,7 +329,7 @@ class Worker {
     started->half_close();
   }
 
-  void on_answer(Caller& caller, env::Instant began, const absl::Status& status) {
+  void on_unary_response(Caller& caller, env::Instant began, const absl::Status& status) {
     count(began, status);
     if (status.ok()) return next(caller);
     thread_.post_after(kPauseAfterFailure, [this, &caller] { next(caller); });
@@ -336,18 +338,18 @@ class Worker {
   void count(env::Instant began, const absl::Status& status) {
     if (!status.ok()) {
       ++outcome_.failures;
-      if (!answered_ && outcome_.failures >= kHopelessFailures) shared_.hopeless = true;
+      if (!responded_ && outcome_.failures >= kHopelessFailures) shared_.hopeless = true;
       count_error(outcome_, text_of(status), 1);
       return;
     }
-    answered_ = true;
+    responded_ = true;
     if (began >= shared_.counted_from) {
       const env::Instant now = shared_.clock.now();
       ++outcome_.calls;
       outcome_.latencies.add(now - began);
       outcome_.add_to_timeline(static_cast<size_t>((began - shared_.counted_from) / Interval::kLength),
                                {1, now - began, now - began});
-      last_answer_ = now;
+      last_response_ = now;
     }
   }
 
@@ -360,10 +362,10 @@ class Worker {
   std::vector<std::unique_ptr<grpc::GrpcClient>> clients_;
   std::deque<Caller> callers_;
   size_t open_ = 0;
-  bool answered_ = false;
+  bool responded_ = false;
   Task done_;
   LoadResult outcome_;
-  env::Instant last_answer_;
+  env::Instant last_response_;
 };
 
 }  // namespace
@@ -418,7 +420,7 @@ LoadResult run_load(const BenchOptions& options, const env::Clock& clock, const 
   env::Instant last = shared.counted_from;
   for (const auto& worker : workers) {
     outcome.add(worker->outcome());
-    last = std::max(last, worker->last_answer());
+    last = std::max(last, worker->last_response());
   }
   outcome.took = last - shared.counted_from;
   return outcome;
@@ -432,7 +434,7 @@ constexpr uint64_t kFileBytes = 64 * 1024 * 1024;
 }  // namespace
 
 absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSystem& files, const env::Clock& clock) {
-  const std::string path = fmt::format("{}/holdfast-bench-{}.sync", options.folder, clock.unix_nanoseconds());
+  const std::string path = fmt::format("{}/holdfast-bench-{}.sync", options.directory, clock.unix_nanoseconds());
   auto opened = files.open(path, env::OpenMode::create);
   if (!opened.ok()) return opened.status();
   env::File& file = **opened;

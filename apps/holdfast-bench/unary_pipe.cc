@@ -199,7 +199,7 @@ void UnaryPipeProtocol::on_headers(const Frame& frame) {
   if (call->message_bytes < grpc::MessageReader::kPrefixBytes) return fail("an answer without a message");
   call->open = false;
   --under_way_;
-  if (events_) events_->on_answer(call->began);
+  if (events_) events_->on_unary_response(call->began);
 }
 
 void UnaryPipeProtocol::on_settings(const Frame& frame) {

@@ -27,7 +27,7 @@ class UnaryPipeEvents {
  public:
   virtual ~UnaryPipeEvents() = default;
   virtual void on_ready() = 0;  // connected, or has flow-control window again
-  virtual void on_answer(env::Instant began) = 0;
+  virtual void on_unary_response(env::Instant began) = 0;
   virtual void on_failure(std::string_view why) = 0;
 };
 

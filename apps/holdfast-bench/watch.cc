@@ -217,7 +217,7 @@ class Puts : public UnaryPipeEvents {
   }
   void drop() { pipes_.clear(); }
   void on_ready() override { pump(); }
-  void on_answer(env::Instant began) override {
+  void on_unary_response(env::Instant began) override {
     --under_way_;
     outcome_.latencies.add(shared_.clock.now() - began);
     pump();

@@ -50,7 +50,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
     return kept;
   }
   if (years == 0) return invalid_argument("selfSignedCertValidity is invalid,it should be greater than 0");
-  // As in etcd, the other given TLS settings are dropped. describe_protection() shows the result.
+  // As in etcd, the other given TLS settings are dropped. describe_security() shows the result.
   config::TlsFiles made;
   made.auto_tls = true;
   made.cert_file = directory + "/cert.pem";
@@ -84,7 +84,7 @@ void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, co
     port.options.tls = tls_settings(config, tls);
     port.options.refusal_message = "rejected connection on client endpoint";
   }
-  if (port.secure && port.insecure) port.options.plain_text_beside_tls = net::ListenerOptions::PlainText::served;
+  if (port.secure && port.insecure) port.options.plain_text_on_tls_port = net::ListenerOptions::PlainText::served;
 }
 
 absl::Status check_certificates(const config::TlsFiles& tls, const Url& url, Logger& log) {

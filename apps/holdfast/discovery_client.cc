@@ -21,13 +21,13 @@ startup::DiscoveryStore::Pair pair_of(const mvccpb::KeyValue& kv) {
   return {kv.key(), kv.value(), kv.create_revision()};
 }
 
-absl::StatusOr<startup::DiscoveryStore::Answer> answer_of(const absl::Status& status,
-                                                          const pb::RangeResponse& response) {
+absl::StatusOr<startup::DiscoveryStore::Response> to_response(const absl::Status& status,
+                                                              const pb::RangeResponse& response) {
   if (!status.ok()) return status;
-  startup::DiscoveryStore::Answer answer;
-  answer.revision = response.header().revision();
-  for (const mvccpb::KeyValue& kv : response.kvs()) answer.pairs.push_back(pair_of(kv));
-  return answer;
+  startup::DiscoveryStore::Response reply;
+  reply.revision = response.header().revision();
+  for (const mvccpb::KeyValue& kv : response.kvs()) reply.pairs.push_back(pair_of(kv));
+  return reply;
 }
 
 }  // namespace
@@ -89,7 +89,7 @@ DiscoveryClient::~DiscoveryClient() {
 
 // Sends a request. `on_response` runs on the executor.
 template <class Request, class Work>
-void DiscoveryClient::ask(Request request, Work on_response) {
+void DiscoveryClient::send_request(Request request, Work on_response) {
   thread_.post([this, request = std::move(request), on_response = std::move(on_response)]() mutable {
     core_->calls.call(
         request, client::CallOptions{.timeout = options_.request_timeout},
@@ -111,38 +111,39 @@ void DiscoveryClient::open(env::Executor& executor, Finished done) {
       // Any call logs in. A wrong password must end the start.
       pb::RangeRequest request;
       request.set_key("/_etcd/registry");
-      ask(std::move(request), [done = std::move(done)](absl::Status status, const pb::RangeResponse&) mutable {
+      send_request(std::move(request), [done = std::move(done)](absl::Status status, const pb::RangeResponse&) mutable {
         done(is(status, EtcdError::permission_denied) ? absl::OkStatus() : std::move(status));
       });
     });
   });
 }
 
-void DiscoveryClient::get(const std::string& key, Done<Answer> done) {
+void DiscoveryClient::get(const std::string& key, Done<Response> done) {
   pb::RangeRequest request;
   request.set_key(key);
-  ask(std::move(request),
-      [done = std::move(done)](const absl::Status& status, const pb::RangeResponse& response) mutable {
-        done(answer_of(status, response));
-      });
+  send_request(std::move(request),
+               [done = std::move(done)](const absl::Status& status, const pb::RangeResponse& response) mutable {
+                 done(to_response(status, response));
+               });
 }
 
-void DiscoveryClient::get_prefix(const std::string& prefix, Done<Answer> done) {
+void DiscoveryClient::get_prefix(const std::string& prefix, Done<Response> done) {
   pb::RangeRequest request;
   request.set_key(prefix);
   request.set_range_end(client::prefix_end(prefix));
-  ask(std::move(request),
-      [done = std::move(done)](const absl::Status& status, const pb::RangeResponse& response) mutable {
-        done(answer_of(status, response));
-      });
+  send_request(std::move(request),
+               [done = std::move(done)](const absl::Status& status, const pb::RangeResponse& response) mutable {
+                 done(to_response(status, response));
+               });
 }
 
 void DiscoveryClient::put(const std::string& key, const std::string& value, Finished done) {
   pb::PutRequest request;
   request.set_key(key);
   request.set_value(value);
-  ask(std::move(request),
-      [done = std::move(done)](absl::Status status, const pb::PutResponse&) mutable { done(std::move(status)); });
+  send_request(std::move(request), [done = std::move(done)](absl::Status status, const pb::PutResponse&) mutable {
+    done(std::move(status));
+  });
 }
 
 void DiscoveryClient::watch(const std::string& prefix, int64_t revision,

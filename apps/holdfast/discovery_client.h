@@ -25,8 +25,8 @@ class DiscoveryClient final : public startup::DiscoveryStore {
   ~DiscoveryClient() override;
 
   void open(env::Executor& executor, Finished done) override;
-  void get(const std::string& key, Done<Answer> done) override;
-  void get_prefix(const std::string& prefix, Done<Answer> done) override;
+  void get(const std::string& key, Done<Response> done) override;
+  void get_prefix(const std::string& prefix, Done<Response> done) override;
   void put(const std::string& key, const std::string& value, Finished done) override;
   void watch(const std::string& prefix, int64_t revision, UniqueFunction<void(std::vector<Pair>)> on_pairs,
              Finished ended) override;
@@ -36,7 +36,7 @@ class DiscoveryClient final : public startup::DiscoveryStore {
   struct Core;
   class Listener;
   template <class Request, class Work>
-  void ask(Request request, Work on_response);
+  void send_request(Request request, Work on_response);
 
   net::IoThread& thread_;
   const DiscoveryClientOptions options_;

@@ -205,14 +205,14 @@ int main(int argc, char** argv) {
   if (argc > 1 && std::string_view(argv[1]) == "grpc-proxy") return app::run_grpc_proxy(arguments, signals);
 
   os::PosixFileSystem files;
-  config::Surroundings surroundings;
-  surroundings.environment = app::environment();
-  surroundings.architecture = config::built_for();
-  surroundings.read_file = [&files](const std::string& path) {
+  config::ProcessEnvironment process_environment;
+  process_environment.environment = app::environment();
+  process_environment.architecture = config::built_for();
+  process_environment.read_file = [&files](const std::string& path) {
     return env::read_file(files, path, config::kConfigFileBytesMax);
   };
-  surroundings.default_host = os::find_default_host();
-  const config::Outcome outcome = config::read_configuration(arguments, surroundings);
+  process_environment.default_host = os::find_default_host();
+  const config::Outcome outcome = config::read_configuration(arguments, process_environment);
   if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);

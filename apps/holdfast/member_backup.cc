@@ -11,7 +11,7 @@ namespace holdfast::app {
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files,
                                    const env::Clock& clock) {
   const std::string& choice = config.restore_from_backup;
-  if (!choice.empty() && choice != "latest" && choice != "if-any" && !backup::HistoryId::parse(choice))
+  if (!choice.empty() && choice != "latest" && choice != "if-any" && !backup::TimelineId::parse(choice))
     return invalid_argument(
         "--restore-from-backup must be latest, if-any, or a history that `holdfastutl backup list` shows");
   RETURN_IF_ERROR(backup::EncryptionKey::load(files, config.backup_key_file).status());
@@ -45,12 +45,12 @@ member::BackupParts MemberBackup::parts() {
 void MemberBackup::describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to) {
   const backup::Uploader::State state = uploader.state();
   to.set_url(config_.backup_url);
-  to.set_history(state.history);
+  to.set_history(state.timeline);
   to.set_is_restorable(state.is_restorable);
   to.set_age_ms(state.age / std::chrono::milliseconds(1));
   to.set_interval_ms(config_.backup_interval / std::chrono::milliseconds(1));
   to.set_error(state.error);
-  to.set_rival(state.rival);
+  to.set_rival(state.diverged_timeline);
 }
 
 void MemberBackup::stop(backup::Uploader& uploader) {

@@ -8,7 +8,7 @@
 #include "apps/holdfast/client_ports.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
-#include "cluster/wanted_members.h"
+#include "cluster/desired_members.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "http/http.h"
@@ -201,7 +201,7 @@ grpc::GrpcOptions grpc_settings(const config::ServerConfig& config, const limits
   grpc::GrpcOptions options;
   options.unfinished_requests = limits.unfinished_requests;
   options.cancelled_calls = limits.cancelled_calls;
-  options.compressed_answer = limits.compressed_answer;
+  options.compressed_response = limits.compressed_response;
   options.max_receive_message_bytes = config.max_request_bytes + kGrpcOverheadBytes;
   options.max_concurrent_streams = config.max_concurrent_streams;
   options.waiting_methods = {"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign", "/v3electionpb.Election/Observe",
@@ -312,7 +312,7 @@ absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env
   return absl::OkStatus();
 }
 
-DiscoveryMeeting::DiscoveryMeeting(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log)
+DiscoverySession::DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log)
     : io_(clock, 1, "discovery"),
       client_(io_.at(0), client_options(discovery)),
       discovery_(client_, log, discovery.token, discovery.endpoints) {

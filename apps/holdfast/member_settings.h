@@ -1,5 +1,5 @@
 // Converts the user's configuration into the options of the server's parts. Also finds the members of a new cluster
-// through DNS or the discovery service, whose client DiscoveryMeeting owns.
+// through DNS or the discovery service, whose client DiscoverySession owns.
 #pragma once
 
 #include <functional>
@@ -58,9 +58,9 @@ absl::Status find_initial_cluster_by_dns(const config::ServerConfig& config, env
                                          cluster::MemberConfig& settings, std::string& peer_tls_name);
 
 // Client of the discovery service, with its own thread for the connection.
-class DiscoveryMeeting {
+class DiscoverySession {
  public:
-  DiscoveryMeeting(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log);
+  DiscoverySession(const config::DiscoveryConfig& discovery, const env::Clock& clock, Logger& log);
   startup::Discovery& discovery() { return discovery_; }
 
  private:

@@ -23,7 +23,7 @@ namespace {
 using cluster::RemoteCluster;
 using membership::MemberRecord;
 
-constexpr env::Duration kAnswerTimeout = std::chrono::seconds(3);
+constexpr env::Duration kResponseTimeout = std::chrono::seconds(3);
 // A peer dials ten times a second, unless its last attempt still waits for a timeout.
 constexpr env::Duration kArrivalTimeout = std::chrono::seconds(6);
 constexpr int kAttempts = 3;
@@ -40,7 +40,7 @@ bool means_absent(const absl::Status& status) {
 }
 
 // Records who has connected to the peer ports, and why connections were rejected. Thread-safe.
-class Arrivals final : public http::HttpHandler, public Logger {
+class InboundConnectionLog final : public http::HttpHandler, public Logger {
  public:
   void handle(http::HttpExchangeRef exchange) override {
     if (const auto id = peer::parse_hex_id(exchange->request().field("X-Server-From").value_or(""))) {
@@ -117,7 +117,7 @@ class PeerCheck {
   }
   ~PeerCheck() {
     io_.stop();
-    if (!certificate_folder_.empty()) files_.remove_all(certificate_folder_).IgnoreError();
+    if (!certificate_directory_.empty()) files_.remove_all(certificate_directory_).IgnoreError();
   }
 
   bool run() {
@@ -145,33 +145,33 @@ class PeerCheck {
   }
 
   void check_initial_cluster() {
-    std::vector<MemberRecord> strangers;
+    std::vector<MemberRecord> unknown_peers;
     for (const auto& [name, urls] : settings_.initial_cluster) {
-      const MemberRecord named{.id = MemberId(strangers.size() + 1), .peer_urls = urls, .name = name};
+      const MemberRecord named{.id = MemberId(unknown_peers.size() + 1), .peer_urls = urls, .name = name};
       const auto is_known = [&](const MemberRecord& member) { return member.peer_urls == named.peer_urls; };
-      if (name != settings_.name && std::ranges::none_of(task_.members, is_known)) strangers.push_back(named);
+      if (name != settings_.name && std::ranges::none_of(task_.members, is_known)) unknown_peers.push_back(named);
     }
-    const auto lists = ask_all(&RemoteCluster::get_members, strangers).get();
-    for (const MemberRecord& stranger : strangers)
-      if (const auto& list = lists.at(stranger.id);
+    const auto lists = query_all(&RemoteCluster::get_members, unknown_peers).get();
+    for (const MemberRecord& unknown_peer : unknown_peers)
+      if (const auto& list = lists.at(unknown_peer.id);
           list.ok() && list->cluster != task_.cluster && !settings_.force_new_cluster)
         report_.problem(
             fmt::format("{} of --initial-cluster runs in cluster {:x}, but the data directory belongs to cluster {:x}",
-                        stranger.name, list->cluster.value, task_.cluster.value));
+                        unknown_peer.name, list->cluster.value, task_.cluster.value));
   }
 
   template <class T>
-  std::future<typename cluster::MemberSurvey<T>::Answers> ask_all(
+  std::future<typename cluster::MemberSurvey<T>::Responses> query_all(
       void (RemoteCluster::*question)(const RemoteCluster::Request&, RemoteCluster::Done<T>),
       const std::vector<MemberRecord>& members) {
-    std::promise<typename cluster::MemberSurvey<T>::Answers> answered;
-    auto answers = answered.get_future();
-    const auto ask = [this, question](const auto& request, auto done) {
+    std::promise<typename cluster::MemberSurvey<T>::Responses> responded;
+    auto responses = responded.get_future();
+    const auto query = [this, question](const auto& request, auto done) {
       (remote_.*question)(request, std::move(done));
     };
-    cluster::MemberSurvey<T>{io_.at(0), kAnswerTimeout, ask, nullptr}.ask(
-        members, [answered = std::move(answered)](auto all) mutable { answered.set_value(std::move(all)); });
-    return answers;
+    cluster::MemberSurvey<T>{io_.at(0), kResponseTimeout, query, nullptr}.query(
+        members, [responded = std::move(responded)](auto all) mutable { responded.set_value(std::move(all)); });
+    return responses;
   }
 
   // Returns the peers that run and count this member as theirs.
@@ -181,8 +181,8 @@ class PeerCheck {
     // A peer that is being checked too, or is starting, may hang up.
     for (int attempt = 0; attempt < kAttempts && !left.empty(); ++attempt) {
       if (attempt > 0) pause(kRetryPause);
-      auto asked_for_lists = ask_all(&RemoteCluster::get_members, left);
-      const auto versions = ask_all(&RemoteCluster::get_versions, left).get();
+      auto asked_for_lists = query_all(&RemoteCluster::get_members, left);
+      const auto versions = query_all(&RemoteCluster::get_versions, left).get();
       const auto lists = asked_for_lists.get();
       std::erase_if(left, [&](const MemberRecord& peer) {
         const auto& version = versions.at(peer.id);
@@ -268,10 +268,10 @@ class PeerCheck {
   // For --peer-auto-tls, in a temporary folder.
   absl::StatusOr<config::TlsFiles> make_certificate() {
     std::error_code error;
-    std::string folder = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
-    if (mkdtemp(folder.data()) == nullptr) return absl::UnavailableError(folder);
-    certificate_folder_ = folder;
-    return self_signed_files(files_, quiet_, {.auto_tls = true}, tls::SelfSignedUse::peers, folder,
+    std::string directory = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
+    if (mkdtemp(directory.data()) == nullptr) return absl::UnavailableError(directory);
+    certificate_directory_ = directory;
+    return self_signed_files(files_, quiet_, {.auto_tls = true}, tls::SelfSignedUse::peers, directory,
                              config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
   }
 
@@ -279,7 +279,7 @@ class PeerCheck {
   void call_own_urls() {
     for (const std::string& url : own_urls()) {
       const MemberRecord self{.id = task_.self, .peer_urls = {url}};
-      const absl::Status status = ask_all(&RemoteCluster::get_versions, {self}).get().at(self.id).status();
+      const absl::Status status = query_all(&RemoteCluster::get_versions, {self}).get().at(self.id).status();
       const std::string_view text = message(status);
       if (text.find("status 503") != text.npos) return;
       const auto address = peer::parse_address(url);
@@ -294,7 +294,7 @@ class PeerCheck {
   }
 
   // Returns false if the ports can't be used. That was reported before, or is shared with a running member.
-  bool listen(Arrivals& arrivals, std::vector<std::unique_ptr<net::Listener>>& listeners) {
+  bool listen(InboundConnectionLog& arrivals, std::vector<std::unique_ptr<net::Listener>>& listeners) {
     const auto choose = grpc::choose_protocol({.http = &arrivals, .http_options = peer_http_settings(config_)});
     const auto tls = tls_.auto_tls ? make_certificate() : tls_;
     if (!tls.ok()) return false;
@@ -310,7 +310,7 @@ class PeerCheck {
 
   // Returns true if all peers have called.
   bool check_incoming_calls(const std::vector<MemberRecord>& running) {
-    Arrivals arrivals;
+    InboundConnectionLog arrivals;
     std::vector<std::unique_ptr<net::Listener>> listeners;
     if (!listen(arrivals, listeners)) {
       report_.unchecked("whether the peers can call this member");
@@ -372,7 +372,7 @@ class PeerCheck {
   const peer::TransportSettings transport_;
   os::SystemClock clock_;
   os::PosixFileSystem files_;
-  std::string certificate_folder_;
+  std::string certificate_directory_;
   net::IoPool io_{clock_, 1};
   peer::RemoteCalls remote_{io_.at(0), transport_};
   std::vector<MemberRecord> peers_;

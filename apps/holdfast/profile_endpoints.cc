@@ -85,16 +85,16 @@ void ProfileEndpoints::sample_until(const http::HttpReply& reply, env::Instant b
   os::Profile profile = so_far;
   sampler_.reset();
   profile.duration = thread_.now() - began;
-  answer(reply, std::move(profile), cpu_busy_);
+  respond_with_profile(reply, std::move(profile), cpu_busy_);
 }
 
 void ProfileEndpoints::serve_heap(const http::HttpReply& reply) {
   if (heap_busy_.exchange(true)) return refuse_profile(reply, 503, "another heap profile is being written");
-  thread_.post([this, reply] { answer(reply, os::read_heap_profile(), heap_busy_); });
+  thread_.post([this, reply] { respond_with_profile(reply, os::read_heap_profile(), heap_busy_); });
 }
 
-void ProfileEndpoints::answer(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile,
-                              std::atomic<bool>& busy) {
+void ProfileEndpoints::respond_with_profile(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile,
+                                            std::atomic<bool>& busy) {
   std::string body;
   if (profile.ok()) {
     profile->unix_nanoseconds = thread_.clock().unix_nanoseconds() - profile->duration.count();

@@ -35,7 +35,7 @@ class ProfileEndpoints {
   void serve_cpu(const http::HttpReply& reply);
   void serve_heap(const http::HttpReply& reply);
   void sample_until(const http::HttpReply& reply, env::Instant began, env::Instant end);
-  void answer(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile, std::atomic<bool>& busy);
+  void respond_with_profile(const http::HttpReply& reply, absl::StatusOr<os::Profile> profile, std::atomic<bool>& busy);
 
   std::atomic<bool> cpu_busy_{false}, heap_busy_{false};
   std::optional<os::CpuSampler> sampler_;  // belongs to thread_

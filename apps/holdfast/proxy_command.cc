@@ -204,8 +204,8 @@ class RunningProxy final : http::HttpHandler {
 
   ~RunningProxy() override {
     // Watch streams never end, so this time is for unary calls.
-    constexpr env::Duration kPatience = std::chrono::seconds(1);
-    if (serving_) await([&](Task done) { listeners_.front()->stop(kPatience, std::move(done)); });
+    constexpr env::Duration kShutdownGracePeriod = std::chrono::seconds(1);
+    if (serving_) await([&](Task done) { listeners_.front()->stop(kShutdownGracePeriod, std::move(done)); });
     listeners_.clear();
     if (profiles_) profiles_->stop();
     if (proxy_) await([&](Task done) { proxy_->stop(std::move(done)); });

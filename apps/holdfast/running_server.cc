@@ -12,9 +12,9 @@
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
-#include "apps/holdfast/peer_side.h"
+#include "apps/holdfast/peer_server.h"
 #include "apps/holdfast/profile_endpoints.h"
-#include "apps/holdfast/protection.h"
+#include "apps/holdfast/security_summary.h"
 #include "apps/holdfast/self_restart.h"
 #include "apps/holdfast/web_console.h"
 #include "backend/lmdb_engine.h"
@@ -161,8 +161,8 @@ struct RunningServer::Parts {
   cluster::MemberConfig settings;
   net::SystemNameResolver names;
   PeerDialling dialling;  // tls_name is set by DNS discovery
-  std::unique_ptr<DiscoveryMeeting> meeting;
-  std::unique_ptr<PeerSide> peers;
+  std::unique_ptr<DiscoverySession> meeting;
+  std::unique_ptr<PeerServer> peers;
   std::atomic<bool> removed{false};
   config::TlsFiles client_tls;  // given by flags or self-signed
   std::vector<Port> client_ports;
@@ -240,7 +240,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
 }
 
 // Interval in which a waiting start polls `interrupted`.
-constexpr auto kAskInterval = std::chrono::milliseconds(100);
+constexpr auto kQueryInterval = std::chrono::milliseconds(100);
 
 absl::Status RunningServer::find_names(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
@@ -260,7 +260,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
       [&w, this] { return find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name); });
   std::future<absl::Status> found = find.get_future();
   w.bulk.post(std::move(find));
-  while (found.wait_for(kAskInterval) != std::future_status::ready)
+  while (found.wait_for(kQueryInterval) != std::future_status::ready)
     // Leaves the thread blocked in DNS: the process exits.
     if (interrupted()) return absl::CancelledError("interrupted while waiting for DNS");
   return found.get();
@@ -273,10 +273,10 @@ absl::Status RunningServer::open_peer_side() {
                                clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
   w.dialling.local_address = config::find_local_address(config_, log_);
-  w.peers =
-      std::make_unique<PeerSide>(config_, w.settings, *std::move(tls), w.dialling,
-                                 PeerSide::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections,
-                                                 w.client_connections, w.limits.lease_connections, w.io.size() / 2});
+  w.peers = std::make_unique<PeerServer>(
+      config_, w.settings, *std::move(tls), w.dialling,
+      PeerServer::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections, w.client_connections,
+                        w.limits.lease_connections, w.io.size() / 2});
   log_.info("configuring peer listeners", {{"listen-peer-urls", url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -288,12 +288,12 @@ void RunningServer::report_settings() {
   if (w.boot->had_wal() && !config_.discovery.endpoints.empty())
     log_.warn("discovery token is ignored since cluster already initialized; valid logs are found",
               {{"wal-dir", w.settings.wal_path()}});
-  config::StartFacts facts{.member_initialized = w.boot->had_wal(),
-                           .local_address = w.dialling.local_address,
-                           .member_dir = w.settings.member_dir(),
-                           .quota_backend_bytes = api::Quota(config_.quota_backend_bytes).limit_bytes(),
-                           .cpus = w.cpus,
-                           .io_threads = w.io.size()};
+  config::StartupInfo facts{.member_initialized = w.boot->had_wal(),
+                            .local_address = w.dialling.local_address,
+                            .member_dir = w.settings.member_dir(),
+                            .quota_backend_bytes = api::Quota(config_.quota_backend_bytes).limit_bytes(),
+                            .cpus = w.cpus,
+                            .io_threads = w.io.size()};
   if (!w.boot->had_wal()) {
     facts.initial_cluster = membership::to_string(w.settings.initial_cluster);
     facts.initial_cluster_token = w.settings.initial_cluster_token;
@@ -324,7 +324,7 @@ void RunningServer::create_boot() {
                             .on_progress = [&w](const std::string& step) { w.probes.set_step(step); }};
   if (!config_.discovery.endpoints.empty())
     parts.discovery = [&w, this]() -> startup::Discovery& {
-      w.meeting = std::make_unique<DiscoveryMeeting>(config_.discovery, clock_, log_);
+      w.meeting = std::make_unique<DiscoverySession>(config_.discovery, clock_, log_);
       return w.meeting->discovery();
     };
   w.boot = std::make_unique<member::Boot>(std::move(parts), w.settings);
@@ -335,7 +335,7 @@ absl::Status RunningServer::open_member(const std::function<bool()>& interrupted
   std::promise<absl::Status> promise;
   std::future<absl::Status> opened = promise.get_future();
   w.boot->open([promise = std::move(promise)](absl::Status status) mutable { promise.set_value(std::move(status)); });
-  while (opened.wait_for(kAskInterval) != std::future_status::ready) {
+  while (opened.wait_for(kQueryInterval) != std::future_status::ready) {
     if (!interrupted()) continue;
     if (!w.boot->cancel()) continue;
     w.inspector.stop();  // lets the current step finish
@@ -410,8 +410,8 @@ absl::Status RunningServer::open_audit_log() {
       ::stat(config_.audit_log.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & (S_IRGRP | S_IROTH)))
     log_.warn("other users can read the audit log; set its mode to 600", {{"path", config_.audit_log}});
   const auto write = [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
-    constexpr int kPipePatienceMs = 2000;
-    absl::Status status = file->append(lines, kPipePatienceMs);
+    constexpr int kPipeTimeoutMs = 2000;
+    absl::Status status = file->append(lines, kPipeTimeoutMs);
     status.Update(file->sync());
     return status;
   };
@@ -518,7 +518,7 @@ void RunningServer::open_monitor() {
                   &w, this](holdfastpb::InspectResponse& response) mutable {
     inspection.describe(response);
     if (w.backup) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
-    response.set_protection(describe_protection(config_, users_and_roles(w.member->authenticator()), w.files).text);
+    response.set_protection(describe_security(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
     const auto [seconds, count] = w.metrics.total_of(name, labels);
@@ -553,7 +553,7 @@ void RunningServer::open_monitor() {
                                  w.member->operations(),
                                  [&w] { return w.member->status(); },
                                  [&w](int64_t time) { return w.member->revision_at(time); },
-                                 [&w] { return w.backup ? w.boot->uploader()->state().history : ""; },
+                                 [&w] { return w.backup ? w.boot->uploader()->state().timeline : ""; },
                                  w.member->readers(),
                                  w.member->prefix_quotas(),
                                  *w.history,
@@ -604,7 +604,7 @@ void RunningServer::on_ready() {
   log_console_address(config_, w.client_ports, log_);
   log_.info("ready to serve client requests");
   w.inspector.post([&w, this] {
-    const Protection protection = describe_protection(config_, users_and_roles(w.member->authenticator()), w.files);
+    const SecuritySummary protection = describe_security(config_, users_and_roles(w.member->authenticator()), w.files);
     log_.write(protection.is_exposed ? LogLevel::warn : LogLevel::info, protection.text, {}, __FILE__, __LINE__);
   });
   os::notify_systemd("READY=1");
@@ -627,12 +627,12 @@ void RunningServer::stop() {
   const bool removed = w.removed;
   // A watch that requires a leader, as Kubernetes' do, ends for good if it moves to another member during the election.
   if (const auto& info = w.member->info(); !removed && info.leader() == info.member_id()) {
-    Latch handed_over;
-    w.member->hand_over(handed_over.opener());
-    handed_over.wait();
+    Latch leadership_transferred;
+    w.member->transfer_leadership(leadership_transferred.opener());
+    leadership_transferred.wait();
   }
   log_.info("closing the client ports");
-  const env::Duration patience =
+  const env::Duration grace_period =
       removed ? kRemovedDelay : std::chrono::seconds(5) + 2 * std::chrono::milliseconds(config_.election_timeout_ms);
   // Enough for the last line of the gateway's streams.
   constexpr env::Duration kLastLine = std::chrono::milliseconds(200);
@@ -640,12 +640,12 @@ void RunningServer::stop() {
     // By then the ports are closed, so that a client that returns at once goes to another member.
     constexpr env::Duration kPortsClosed = std::chrono::milliseconds(100);
     w.timers.post_after(kPortsClosed, [&w] { w.gateway->end_streams(gateway::Gateway::Streams::waiting); });
-    w.timers.post_after(patience - kLastLine, [&w] { w.gateway->end_streams(); });
+    w.timers.post_after(grace_period - kLastLine, [&w] { w.gateway->end_streams(); });
   }
   if (w.profiles) w.profiles->stop();
   std::deque<Latch> closed;
   for (auto* listeners : {&w.listeners, &w.metrics_listeners})
-    for (auto& listener : *listeners) listener->stop(patience, closed.emplace_back().opener());
+    for (auto& listener : *listeners) listener->stop(grace_period, closed.emplace_back().opener());
   if (removed) {
     Latch().wait_for(kRemovedDelay);
     log_.warn("server error", {{"error", "the member has been permanently removed from the cluster"}});

@@ -17,7 +17,7 @@
 #include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_check.h"
-#include "apps/holdfast/protection.h"
+#include "apps/holdfast/security_summary.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -76,7 +76,7 @@ class StartCheck {
     report_.begin("certificates");
     check_certificates();
     report_.begin("security");
-    const Protection protection = describe_protection(config_, UsersAndRoles::unknown, files_);
+    const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, files_);
     protection.is_exposed ? report_.warning(protection.text) : report_.note(protection.text);
     report_.begin("disk");
     check_disk(settings_.data_dir);
@@ -222,8 +222,8 @@ class StartCheck {
       const absl::Status status = text.ok() ? cluster::parse_members_file(*text).status() : text.status();
       if (!status.ok()) report_.problem(fmt::format("--members-file can't be used: {}", message(status)));
     }
-    const auto directory = datadir::look_at_data_directory(files_, settings_);
-    if (backend::is_damage(directory.status())) return check_restart();  // the database is missing
+    const auto directory = datadir::inspect_data_directory(files_, settings_);
+    if (backend::is_corruption(directory.status())) return check_restart();  // the database is missing
     if (!expect_access(directory.status(), settings_.data_dir)) return "";
     if (directory->has_log) return check_restart();
     if (settings_.is_auto() && (!directory->backend.empty() || directory->has_etcd_database))
@@ -244,15 +244,15 @@ class StartCheck {
     report_.begin("cluster");
     env::NullMetrics metrics;
     NullLogger quiet;
-    const auto identity = datadir::read_data_owner({files_, clock_, quiet, metrics}, settings_);
+    const auto identity = datadir::read_cluster_identity({files_, clock_, quiet, metrics}, settings_);
     if (!identity.ok()) report_.problem(std::string(message(identity.status())));
-    return check_auto_start(cluster::MemberStatus::State::unusable, identity.value_or(datadir::DataOwner()));
+    return check_auto_start(cluster::MemberStatus::State::unusable, identity.value_or(datadir::ClusterIdentity()));
   }
 
   // Asks the wanted members once, as a start would.
-  std::string check_auto_start(cluster::MemberStatus::State state, const datadir::DataOwner& owner) {
+  std::string check_auto_start(cluster::MemberStatus::State state, const datadir::ClusterIdentity& owner) {
     net::SystemNameResolver names;
-    if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_founding(names, settings_))) return "";
+    if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_bootstrap(names, settings_))) return "";
     NullLogger quiet;
     const PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
     const peer::TransportSettings transport = transport_settings(
@@ -260,19 +260,19 @@ class StartCheck {
     peer::RemoteCalls remote(io_.at(0), transport);
     membership::InitialCluster others = settings_.initial_cluster;
     others.erase(settings_.name);
-    std::promise<startup::NamedStatuses> answers;
-    startup::ask_by_name({io_.at(0), &remote, settings_.request_timeout()}, others,
-                         [&](startup::NamedStatuses statuses) { answers.set_value(std::move(statuses)); });
-    const startup::NamedStatuses statuses = answers.get_future().get();
+    std::promise<startup::NamedStatuses> responses;
+    startup::query_by_name({io_.at(0), &remote, settings_.request_timeout()}, others,
+                           [&](startup::NamedStatuses statuses) { responses.set_value(std::move(statuses)); });
+    const startup::NamedStatuses statuses = responses.get_future().get();
     io_.stop();
-    const startup::Prospect prospect =
-        startup::find_prospect({.state = state,
-                                .id = MemberId(os::SystemRandom().next()),
-                                .name = settings_.name,
-                                .is_auto = true,
-                                .token = cluster::token_digest(settings_.initial_cluster_token),
-                                .wanted = settings_.initial_cluster},
-                               owner, statuses);
+    const startup::BootstrapDecision prospect =
+        startup::decide_bootstrap({.state = state,
+                                   .id = MemberId(os::SystemRandom().next()),
+                                   .name = settings_.name,
+                                   .is_auto = true,
+                                   .token = cluster::token_digest(settings_.initial_cluster_token),
+                                   .wanted = settings_.initial_cluster},
+                                  owner, statuses);
     const bool is_running =
         std::ranges::any_of(statuses, [](const auto& each) { return each.second.ok() && each.second->is_running(); });
     if (is_running && !prospect.is_own_cluster) report_.problem(prospect.waits_for);
@@ -288,7 +288,8 @@ class StartCheck {
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = datadir::check_markers(files_, settings_);
     for (const absl::Status& status : {data->log, data->both})
-      if (settings_.is_auto() && datadir::needs_new_id(status) && !backend::is_damage(status)) unusable.Update(status);
+      if (settings_.is_auto() && datadir::needs_new_id(status) && !backend::is_corruption(status))
+        unusable.Update(status);
     if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
         settings_.is_auto() && own != data->members.end())
       unusable.Update(datadir::check_not_copied(settings_, &*own));
@@ -301,9 +302,9 @@ class StartCheck {
       const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics}, settings_);
       return sources.ok() && !sources->urls.empty();
     };
-    const absl::Status& damage = !data->both.ok() ? data->both : data->database;
-    if (data->log.ok() && backend::is_damage(damage) && !data->is_etcd && !data->is_in_use && has_others()) {
-      report_.warning(message(damage));
+    const absl::Status& corruption = !data->both.ok() ? data->both : data->database;
+    if (data->log.ok() && backend::is_corruption(corruption) && !data->is_etcd && !data->is_in_use && has_others()) {
+      report_.warning(message(corruption));
       return "repair its database from another member of Holdfast";
     }
     for (const absl::Status& status : {data->log, data->database, data->both})
@@ -312,7 +313,7 @@ class StartCheck {
     if (data->is_in_use)
       report_.problem(fmt::format("{} is in use by another process; stop it first", settings_.data_dir));
     if (!data->can_start()) return "";
-    if (data->is_etcd) report_.expect(datadir::check_room_for_takeover(files_, settings_, data->takeover_bytes));
+    if (data->is_etcd) report_.expect(datadir::check_space_for_takeover(files_, settings_, data->takeover_bytes));
     report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
     report_version(*data);
@@ -377,7 +378,7 @@ class StartCheck {
     if (!report_.expect(origin.status())) {
       // Shows why members didn't answer.
       PeerCheckTask peers{.members =
-                              membership::founding_members(settings_.initial_cluster, settings_.initial_cluster_token)
+                              membership::bootstrap_members(settings_.initial_cluster, settings_.initial_cluster_token)
                                   .value_or(std::vector<membership::MemberRecord>())};
       std::erase_if(peers.members, [this](const auto& member) { return member.name == settings_.name; });
       check_peers(config_, settings_, peer_tls_, dialling, peers, report_);

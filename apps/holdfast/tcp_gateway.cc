@@ -51,7 +51,7 @@ bool has_valid_certificate(const proxy::ProxyEndpoint& endpoint, const SrvDiscov
   os::SystemClock clock;
   net::IoThread io(clock, "discovery");
   std::thread thread([&io] { io.run(); });
-  std::promise<bool> answered;
+  std::promise<bool> responded;
   bool valid = false;
   {
     http::HttpClientOptions options{.address = endpoint.host, .port = endpoint.port};
@@ -59,13 +59,13 @@ bool has_valid_certificate(const proxy::ProxyEndpoint& endpoint, const SrvDiscov
                                         .server_name = discovery.domain,
                                         .protocols = tls::TlsClientOptions::Protocols::http1};
     http::HttpClient client(io, std::move(options));
-    std::future<bool> answer = answered.get_future();
+    std::future<bool> response = responded.get_future();
     io.post([&] {
       client.send(
           {.target = "/version", .timeout = std::chrono::seconds(5)},
-          [&answered](const absl::Status& status, const http::HttpResponse&) { answered.set_value(status.ok()); });
+          [&responded](const absl::Status& status, const http::HttpResponse&) { responded.set_value(status.ok()); });
     });
-    valid = answer.get();
+    valid = response.get();
   }
   io.stop();
   thread.join();

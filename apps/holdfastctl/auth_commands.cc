@@ -86,16 +86,16 @@ struct UserOptions {
   bool detail = false;
 };
 
-std::string ask_new_password(const std::string& user) {
-  const std::string password = ask_password(fmt::format("Password of {}: ", user));
+std::string prompt_new_password(const std::string& user) {
+  const std::string password = prompt_password(fmt::format("Password of {}: ", user));
   refuse_unless(!password.empty(), "empty password");
-  refuse_unless(ask_password(fmt::format("Type password of {} again for confirmation: ", user)) == password,
+  refuse_unless(prompt_password(fmt::format("Type password of {} again for confirmation: ", user)) == password,
                 "given passwords are different");
   return password;
 }
 
 std::string new_password(const UserOptions& options, const std::string& user) {
-  if (options.interactive) return ask_new_password(user);
+  if (options.interactive) return prompt_new_password(user);
   std::string line, password;
   std::getline(std::cin, line);
   std::istringstream(line) >> password;  // the first word, which may be missing

@@ -29,19 +29,19 @@ namespace {
 
 // The server's clock showed a time in [earliest, latest] at a moment between the question and the answer. Returns how
 // far it is ahead at least.
-double least_difference(double earliest, double latest, double asked_at, double answered_at) {
-  if (earliest > answered_at) return earliest - answered_at;
-  return latest < asked_at ? latest - asked_at : 0;
+double least_difference(double earliest, double latest, double requested_at, double responded_at) {
+  if (earliest > responded_at) return earliest - responded_at;
+  return latest < requested_at ? latest - requested_at : 0;
 }
 
 // Returns how far the server's clock is ahead. Its answer has the time in full seconds.
-std::optional<double> clock_ahead(const http::HttpResponse& response, double asked_at, double answered_at) {
+std::optional<double> clock_ahead(const http::HttpResponse& response, double requested_at, double responded_at) {
   const auto date = response.field("Date");
   std::tm parts{};
   if (!date || strptime(std::string(*date).c_str(), "%a, %d %b %Y %H:%M:%S GMT", &parts) == nullptr)
     return std::nullopt;
   const auto earliest = static_cast<double>(timegm(&parts));
-  return least_difference(earliest, earliest + 1, asked_at, answered_at);
+  return least_difference(earliest, earliest + 1, requested_at, responded_at);
 }
 
 double unix_time() {
@@ -107,7 +107,7 @@ void read_pages(const client::Options& options, env::Duration timeout, doctor::M
   const auto urls = parse_urls(report.endpoint);
   if (!urls.ok()) return;
   report.certificate_days = certificate_days(urls->front(), options.dial_timeout);
-  if (!report.answers()) {
+  if (!report.responds()) {
     constexpr std::string_view kStarting = "starting: ";
     const auto ready =
         get_page(report.endpoint, "/readyz", options, std::min<env::Duration>(timeout, options.dial_timeout));
@@ -117,14 +117,14 @@ void read_pages(const client::Options& options, env::Duration timeout, doctor::M
       return;
     }
   }
-  const double asked_at = unix_time();
+  const double requested_at = unix_time();
   const auto version = get_page(report.endpoint, "/version", options, timeout);
   if (!version.ok()) return;
-  report.clock_ahead = clock_ahead(*version, asked_at, unix_time());
+  report.clock_ahead = clock_ahead(*version, requested_at, unix_time());
   auto page = get_page(report.endpoint, "/metrics", options, timeout);
   if (!page.ok() || page->status != 200) return;
   // A load balancer may have led this connection to another member.
-  if (report.answers() && page->body.find("etcd_server_id{") != std::string::npos &&
+  if (report.responds() && page->body.find("etcd_server_id{") != std::string::npos &&
       page->body.find(doctor::id_metric(report.status.header().member_id())) == std::string::npos)
     return;
   report.metrics_page = std::move(page->body);
@@ -145,11 +145,11 @@ absl::Status inspect_member(CommandContext& session, doctor::MemberReport& repor
   const client::CallOptions call = session.short_call(report.endpoint);
   holdfastpb::InspectRequest clock_only;
   clock_only.set_clock_only(true);
-  const double asked_at = unix_time();
+  const double requested_at = unix_time();
   const auto clock = session.client().call(clock_only, call);
   if (!clock.ok()) return absl::IsUnimplemented(clock.status()) ? absl::OkStatus() : clock.status();
   const double time = static_cast<double>(clock->unix_time_ns()) / 1e9;
-  report.clock_ahead = least_difference(time, time, asked_at, unix_time());
+  report.clock_ahead = least_difference(time, time, requested_at, unix_time());
 
   auto top = session.client().call(holdfastpb::TopRequest(), call);
   if (!top.ok()) return top.status();
@@ -185,9 +185,9 @@ void choose_endpoint_for_login(CommandContext& session, client::Options options)
   std::latch done(1);
   client::Client anonymous(options);
   for (const std::string& endpoint : options.endpoints)
-    anonymous.start(login, session.short_call(endpoint), [&, endpoint](const auto& answer) {
+    anonymous.start(login, session.short_call(endpoint), [&, endpoint](const auto& response) {
       if (awaited == 0) return;
-      const absl::Status& status = answer.status();
+      const absl::Status& status = response.status();
       const bool is_verdict = is(status, EtcdError::auth_not_enabled) || is(status, EtcdError::auth_failed);
       if (status.ok() || (is_verdict && chosen.size() > 1)) chosen = {endpoint};
       awaited = status.ok() ? 0 : awaited - 1;
@@ -209,7 +209,7 @@ doctor::MemberReport probe(CommandContext& session, const client::Options& optio
   ask(session.client());
   read_pages(options, session.options().command_timeout, report);
   // A member of another cluster refuses the token, or waits for the entry that made it.
-  if (!report.answers() && !options.password.empty() && !is(report.error, EtcdError::auth_failed) &&
+  if (!report.responds() && !options.password.empty() && !is(report.error, EtcdError::auth_failed) &&
       report.metrics_show_leader().value_or(false)) {
     client::Options there = options;
     there.endpoints = {url};
@@ -232,13 +232,13 @@ std::vector<doctor::MemberReport> probe_endpoints(CommandContext& session, const
 // Asks the endpoints that know most. A learner lists no members, but one of Holdfast tells them in its status.
 absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<doctor::MemberReport> given) {
   std::ranges::stable_sort(given, std::greater(), [](const doctor::MemberReport& each) {
-    return std::tuple(each.answers(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
+    return std::tuple(each.responds(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
                       each.status.raftappliedindex());
   });
   absl::Status failure;
   for (const doctor::MemberReport& each : given) {
     failure.Update(each.error);
-    if (!each.answers()) continue;
+    if (!each.responds()) continue;
     auto list = session.client().call(pb::MemberListRequest(), session.short_call(each.endpoint));
     if (list.ok() && list->header().cluster_id() == 0)  // it lists proxies (PRX-09)
       list = absl::FailedPreconditionError("it is a gRPC proxy, and the doctor needs the endpoint of a member");
@@ -262,8 +262,8 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
   return failure.ok() ? absl::UnavailableError("no endpoint was given") : failure;
 }
 
-bool is_answer_of(const doctor::MemberReport& report, const pb::Member& member, uint64_t cluster) {
-  return report.answers() && report.status.header().member_id() == member.id() &&
+bool is_response_of(const doctor::MemberReport& report, const pb::Member& member, uint64_t cluster) {
+  return report.responds() && report.status.header().member_id() == member.id() &&
          report.status.header().cluster_id() == cluster;
 }
 
@@ -273,16 +273,16 @@ doctor::MemberReport reach(CommandContext& session, const client::Options& optio
                            uint64_t cluster, const std::vector<doctor::MemberReport>& given) {
   std::optional<doctor::MemberReport> first;
   for (const doctor::MemberReport& each : given) {
-    if (!is_answer_of(each, member, cluster)) continue;
+    if (!is_response_of(each, member, cluster)) continue;
     if (!each.metrics.empty()) return each;
     first = each;
   }
   for (const std::string& url : member.clienturls()) {
     const auto known = std::ranges::find(given, url, &doctor::MemberReport::endpoint);
     doctor::MemberReport report = known != given.end() ? *known : probe(session, options, url);
-    if (is_answer_of(report, member, cluster)) return report;
+    if (is_response_of(report, member, cluster)) return report;
     const pb::ResponseHeader& header = report.status.header();
-    if (report.answers())
+    if (report.responds())
       report = {
           .endpoint = url,
           .error = absl::UnavailableError(fmt::format("member {:x} of {} cluster answers there", header.member_id(),
@@ -296,18 +296,18 @@ doctor::MemberReport reach(CommandContext& session, const client::Options& optio
 void collect_views(CommandContext& session, ClusterId cluster, doctor::ClusterReport& report) {
   std::vector<doctor::MemberReport>& members = report.members;
   constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
-  std::vector<holdfastpb::PeersResponse> answers(members.size());
+  std::vector<holdfastpb::PeersResponse> responds(members.size());
   for_all(members, [&](doctor::MemberReport& member) {
-    if (!member.answers()) return;
-    answers[static_cast<size_t>(&member - members.data())] =
+    if (!member.responds()) return;
+    responds[static_cast<size_t>(&member - members.data())] =
         session.client()
             .call(holdfastpb::PeersRequest(),
                   {.timeout = std::max(kTimeoutMin, session.options().command_timeout), .endpoint = member.endpoint})
             .value_or(holdfastpb::PeersResponse());
   });
-  for (size_t i = 0; i < members.size(); ++i) members[i].view = cluster::parse_member_status(answers[i].status());
+  for (size_t i = 0; i < members.size(); ++i) members[i].view = cluster::parse_member_status(responds[i].status());
   for (size_t i = 0; i < members.size(); ++i)
-    for (const holdfastpb::PeersResponse::Peer& peer : answers[i].peers()) {
+    for (const holdfastpb::PeersResponse::Peer& peer : responds[i].peers()) {
       const auto other = std::ranges::find(members, MemberId(peer.member_id()), &doctor::MemberReport::id);
       const auto status = cluster::parse_member_status(peer.status());
       if (other == members.end()) {
@@ -331,11 +331,11 @@ bool are_different_processes(const doctor::MemberReport& a, const doctor::Member
   return a.metrics.at(kStart) != b.metrics.at(kStart);
 }
 
-bool is_stranger(const doctor::MemberReport& given, const std::vector<doctor::MemberReport>& members,
-                 uint64_t cluster) {
+bool is_non_member(const doctor::MemberReport& given, const std::vector<doctor::MemberReport>& members,
+                   uint64_t cluster) {
   return std::ranges::none_of(members, [&](const doctor::MemberReport& each) {
-    if (!given.answers()) return each.endpoint == given.endpoint;
-    return is_answer_of(given, each.member, cluster) && !are_different_processes(given, each);
+    if (!given.responds()) return each.endpoint == given.endpoint;
+    return is_response_of(given, each.member, cluster) && !are_different_processes(given, each);
   });
 }
 
@@ -343,13 +343,13 @@ bool is_stranger(const doctor::MemberReport& given, const std::vector<doctor::Me
 // the log, as a write does, but changes nothing. Reads take another path, and need no role.
 void probe_voter(CommandContext& session, doctor::MemberReport& voter) {
   const auto call = [&](const auto& request, std::string_view name) {
-    auto answer = session.client().call(request, session.short_call(voter.endpoint));
-    if (absl::IsUnavailable(answer.status()))  // the leader may just have changed
-      answer = session.client().call(request, session.short_call(voter.endpoint));
-    const absl::Status& status = answer.status();
+    auto response = session.client().call(request, session.short_call(voter.endpoint));
+    if (absl::IsUnavailable(response.status()))  // the leader may just have changed
+      response = session.client().call(request, session.short_call(voter.endpoint));
+    const absl::Status& status = response.status();
     if (absl::IsDeadlineExceeded(status) || absl::IsUnavailable(status) || is(status, EtcdError::too_many_requests))
       voter.stall = fmt::format("{} through it fails: {}", name, doctor::cause_of(with_cause(status)));
-    return answer;
+    return response;
   };
   voter.alarms = call(pb::AlarmRequest(), "a proposal");
   if (voter.stall.empty()) call(health_read(), "a linearizable read").IgnoreError();
@@ -394,7 +394,7 @@ void compare_data(CommandContext& session, doctor::ClusterReport& report) {
   std::vector<std::string> with_leader, of_holdfast;
   pb::HashKVRequest request;
   for (const doctor::MemberReport& member : members) {
-    if (!member.answers()) continue;
+    if (!member.responds()) continue;
     // Members without a leader, and stalled ones, can't catch up.
     const int64_t revision = member.status.header().revision();
     if (request.revision() == 0 || revision < request.revision()) request.set_revision(revision);
@@ -408,7 +408,7 @@ void compare_data(CommandContext& session, doctor::ClusterReport& report) {
   }
   if (of_holdfast.size() > 1) report.state = compare_state(session, of_holdfast);
   for (doctor::MemberReport& member : members) {
-    if (!member.answers()) continue;
+    if (!member.responds()) continue;
     auto hash = session.client().call(request, session.short_call(member.endpoint));
     member.hash_error = with_cause(hash.status());
     if (hash.ok()) member.hash = *std::move(hash);
@@ -444,7 +444,7 @@ doctor::ClusterReport survey_members(CommandContext& session) {
     each.member = member;
   });
   for (const doctor::MemberReport& each : given)
-    if (is_stranger(each, report.members, cluster)) report.strangers.push_back(each);
+    if (is_non_member(each, report.members, cluster)) report.non_members.push_back(each);
   probe_replication(session, report.members);
   collect_views(session, ClusterId(cluster), report);
   return report;
@@ -454,7 +454,7 @@ doctor::ClusterReport inspect_members(CommandContext& session) {
   doctor::ClusterReport report = survey_members(session);
   if (!report.error.ok()) return report;
   for_all(report.members, [&](doctor::MemberReport& each) {
-    if (each.answers()) each.inspection_error = with_cause(inspect_member(session, each));
+    if (each.responds()) each.inspection_error = with_cause(inspect_member(session, each));
   });
   return report;
 }

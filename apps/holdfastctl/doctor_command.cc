@@ -107,7 +107,7 @@ std::string versions_text(const doctor::ClusterReport& report) {
   for (const doctor::MemberReport& member : report.members) {
     const std::string& own = member.inspection.version();
     text += fmt::format("{}: {}{}\n", member.name(), own.empty() ? "" : "Holdfast " + own + ", ",
-                        member.answers() ? "API " + member.status.version() : "unknown");
+                        member.responds() ? "API " + member.status.version() : "unknown");
   }
   return text;
 }
@@ -127,16 +127,16 @@ void write_bundle(const std::string& path, const doctor::ClusterReport& report,
   append_to_archive(archive, "report.json", to_json(report, findings));
   append_to_archive(archive, "versions.txt", versions_text(report));
   for (const doctor::MemberReport& member : report.members) {
-    const std::string folder = report.error.ok() ? fmt::format("{:x}/", member.member.id())
-                                                 : fmt::format("endpoint-{}/", &member - report.members.data() + 1);
-    append_to_archive(archive, folder + "member.json", json_text(member.member, true) + "\n");
-    append_to_archive(archive, folder + "status.json", json_text(member.status, true) + "\n");
-    append_to_archive(archive, folder + "metrics.txt", member.metrics_page);
-    append_to_archive(archive, folder + "measurements.json", measurements_json(member) + "\n");
+    const std::string directory = report.error.ok() ? fmt::format("{:x}/", member.member.id())
+                                                    : fmt::format("endpoint-{}/", &member - report.members.data() + 1);
+    append_to_archive(archive, directory + "member.json", json_text(member.member, true) + "\n");
+    append_to_archive(archive, directory + "status.json", json_text(member.status, true) + "\n");
+    append_to_archive(archive, directory + "metrics.txt", member.metrics_page);
+    append_to_archive(archive, directory + "measurements.json", measurements_json(member) + "\n");
     if (member.inspection.version().empty()) continue;
-    append_to_archive(archive, folder + "settings.txt", member.inspection.settings());
-    append_to_archive(archive, folder + "log.txt", member.inspection.log());
-    append_to_archive(archive, folder + "top.json", json_text(member.top, false) + "\n");
+    append_to_archive(archive, directory + "settings.txt", member.inspection.settings());
+    append_to_archive(archive, directory + "log.txt", member.inspection.log());
+    append_to_archive(archive, directory + "top.json", json_text(member.top, false) + "\n");
   }
   archive.append(1024, '\0');
   if (const absl::Status status = os::write_private_file(path, http::gzip(archive)); !status.ok())
@@ -147,7 +147,7 @@ doctor::AdviceCommand advice_command_of(CommandContext& session, const doctor::C
   const bool has_service = std::ranges::any_of(report.members, &doctor::MemberReport::serves);
   std::vector<std::string> endpoints;
   for (const doctor::MemberReport& member : report.members)
-    if (member.answers() && !member.member.islearner() && (member.serves() || !has_service))
+    if (member.responds() && !member.member.islearner() && (member.serves() || !has_service))
       endpoints.push_back(member.endpoint);
   const char* variable = std::getenv("ETCDCTL_ENDPOINTS");
   return {session.program(), session.connection_flags(), fmt::format("{}", fmt::join(endpoints, ",")),

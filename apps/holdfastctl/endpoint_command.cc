@@ -23,23 +23,23 @@ std::string quoted_json(std::string_view text) {
 }
 
 // The answers of several endpoints, in each format. `simple` and the table have the same cells.
-struct Answers {
+struct Responses {
   std::vector<std::string> titles;
   std::vector<std::vector<std::string>> rows;
   std::string fields;
   std::vector<std::string> json;
 };
 
-void print(CommandContext& session, const Answers& answers) {
+void print(CommandContext& session, const Responses& responses) {
   switch (session.format()) {
     case Format::simple:
-      return write(cli::comma_separated(answers.rows));
+      return write(cli::comma_separated(responses.rows));
     case Format::table:
-      return write(cli::table(answers.titles, answers.rows));
+      return write(cli::table(responses.titles, responses.rows));
     case Format::fields:
-      return write(answers.fields);
+      return write(responses.fields);
     case Format::json:
-      return write(answers.json.empty() ? "null\n" : fmt::format("[{}]\n", absl::StrJoin(answers.json, ",")));
+      return write(responses.json.empty() ? "null\n" : fmt::format("[{}]\n", absl::StrJoin(responses.json, ",")));
     case Format::protobuf:
       refuse_format(Format::protobuf);
   }
@@ -99,31 +99,31 @@ std::vector<Health> check_all(CommandContext& session, const std::vector<std::st
 void health(CommandContext& session, bool cluster) {
   require_known_format(session);
   const std::vector<Health> results = check_all(session, session.endpoints(cluster));
-  Answers answers{{"endpoint", "health", "took", "error"}, {}, "", {}};
+  Responses responses{{"endpoint", "health", "took", "error"}, {}, "", {}};
   bool all_healthy = true;
   for (const Health& health : results) {
     all_healthy = all_healthy && health.error.empty();
-    answers.rows.push_back({health.endpoint, fmt::format("{}", health.healthy), health.took, health.error});
-    answers.fields += fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
-                                  go_quote(health.endpoint), health.healthy, health.took, health.error);
-    answers.json.push_back(fmt::format("{{\"endpoint\":{},\"health\":{},\"took\":{}{}}}", quoted_json(health.endpoint),
-                                       health.healthy, quoted_json(health.took),
-                                       health.error.empty() ? "" : ",\"error\":" + quoted_json(health.error)));
+    responses.rows.push_back({health.endpoint, fmt::format("{}", health.healthy), health.took, health.error});
+    responses.fields += fmt::format("\"Endpoint\" : {}\n\"Health\" : {}\n\"Took\" : {}\n\"Error\" : {}\n\n",
+                                    go_quote(health.endpoint), health.healthy, health.took, health.error);
+    responses.json.push_back(fmt::format("{{\"endpoint\":{},\"health\":{},\"took\":{}{}}}",
+                                         quoted_json(health.endpoint), health.healthy, quoted_json(health.took),
+                                         health.error.empty() ? "" : ",\"error\":" + quoted_json(health.error)));
     if (session.format() != Format::simple) continue;
     if (health.error.empty())
       write(fmt::format("{} is healthy: successfully committed proposal: took = {}\n", health.endpoint, health.took));
     else
       fmt::print(stderr, "{} is unhealthy: failed to commit proposal: {}\n", health.endpoint, health.error);
   }
-  if (session.format() != Format::simple) print(session, answers);
+  if (session.format() != Format::simple) print(session, responses);
   if (!all_healthy) throw cli::Exit{cli::kExitError, "unhealthy cluster", ""};
 }
 
 // Asks each endpoint in turn. Prints the errors, and returns the last one.
 template <class Request>
-absl::Status ask_each(CommandContext& session, const std::vector<std::string>& endpoints, const Request& request,
-                      std::string_view what,
-                      const std::function<void(const std::string&, const client::ResponseTo<Request>&)>& add) {
+absl::Status query_each(CommandContext& session, const std::vector<std::string>& endpoints, const Request& request,
+                        std::string_view what,
+                        const std::function<void(const std::string&, const client::ResponseTo<Request>&)>& add) {
   absl::Status failure;
   for (const std::string& endpoint : endpoints) {
     const auto response = session.client().call(request, session.short_call(endpoint));
@@ -176,21 +176,21 @@ std::string status_fields(const std::string& endpoint, const pb::StatusResponse&
 
 void status(CommandContext& session, bool cluster) {
   require_known_format(session);
-  Answers answers{{"endpoint", "ID", "version", "storage version", "db size", "in use", "percentage not in use",
-                   "quota", "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors",
-                   "downgrade target version", "downgrade enabled"},
-                  {},
-                  "",
-                  {}};
-  const absl::Status failure = ask_each<pb::StatusRequest>(
+  Responses responses{{"endpoint", "ID", "version", "storage version", "db size", "in use", "percentage not in use",
+                       "quota", "is leader", "is learner", "raft term", "raft index", "raft applied index", "errors",
+                       "downgrade target version", "downgrade enabled"},
+                      {},
+                      "",
+                      {}};
+  const absl::Status failure = query_each<pb::StatusRequest>(
       session, session.endpoints(cluster), {}, "status",
       [&](const std::string& endpoint, const pb::StatusResponse& status) {
-        answers.rows.push_back(status_row(endpoint, status));
-        answers.fields += status_fields(endpoint, status, session.options().hex);
-        answers.json.push_back(
+        responses.rows.push_back(status_row(endpoint, status));
+        responses.fields += status_fields(endpoint, status, session.options().hex);
+        responses.json.push_back(
             fmt::format("{{\"Endpoint\":{},\"Status\":{}}}", quoted_json(endpoint), json_text(status, false)));
       });
-  print(session, answers);
+  print(session, responses);
   if (!failure.ok()) throw cli::Exit{cli::kExitError, "", ""};
 }
 
@@ -261,17 +261,18 @@ absl::Status hash_at_common_revision(CommandContext& session, std::vector<std::s
     request.set_revision(attempt % 2 == 0 ? 0 : common.revision);
     std::vector<pb::HashKVResponse> hashes;
     for (const std::string& endpoint : endpoints) {
-      const auto answer = session.client().call(request, session.short_call(endpoint));
-      if (!answer.ok() || (!hashes.empty() && answer->compact_revision() != hashes.front().compact_revision())) break;
-      if (request.revision() == 0 && answer->header().revision() != common.revision) break;
-      hashes.push_back(*answer);
+      const auto response = session.client().call(request, session.short_call(endpoint));
+      if (!response.ok() || (!hashes.empty() && response->compact_revision() != hashes.front().compact_revision()))
+        break;
+      if (request.revision() == 0 && response->header().revision() != common.revision) break;
+      hashes.push_back(*response);
     }
     if (hashes.size() == endpoints.size()) {
       for (size_t i = 0; i < hashes.size(); ++i) add(endpoints[i], hashes[i]);
       return absl::OkStatus();
     }
     request.set_revision(common.revision);
-    if (attempt == kAttempts || common.has_timed_out) return ask_each(session, endpoints, request, "hash", add);
+    if (attempt == kAttempts || common.has_timed_out) return query_each(session, endpoints, request, "hash", add);
   }
 }
 
@@ -279,22 +280,22 @@ void hash(CommandContext& session, const EndpointOptions& options) {
   require_known_format(session);
   const std::vector<std::string> endpoints = session.endpoints(options.cluster);
   KeyHashes keys;
-  Answers answers{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
+  Responses responses{{"endpoint", "hash", "hash_revision"}, {}, "", {}};
   pb::HashKVRequest request;
   request.set_revision(options.revision);
   const HashReport add = [&](const std::string& endpoint, const pb::HashKVResponse& hash) {
     keys[hash.compact_revision()][hash.hash()].push_back(endpoint);
-    answers.rows.push_back({endpoint, fmt::format("{}", hash.hash()), fmt::format("{}", hash.hash_revision())});
-    answers.fields += header_fields(hash.header(), session.options().hex) +
-                      fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
-                                  hash.hash(), hash.hash_revision());
-    answers.json.push_back(
+    responses.rows.push_back({endpoint, fmt::format("{}", hash.hash()), fmt::format("{}", hash.hash_revision())});
+    responses.fields += header_fields(hash.header(), session.options().hex) +
+                        fmt::format("\"Endpoint\" : {}\n\"Hash\" : {}\n\"HashRevision\" : {}\n\n", go_quote(endpoint),
+                                    hash.hash(), hash.hash_revision());
+    responses.json.push_back(
         fmt::format("{{\"Endpoint\":{},\"HashKV\":{}}}", quoted_json(endpoint), json_text(hash, false)));
   };
   const absl::Status failure = options.compare && options.revision == 0
                                    ? hash_at_common_revision(session, endpoints, add)
-                                   : ask_each(session, endpoints, request, "hash", add);
-  print(session, answers);
+                                   : query_each(session, endpoints, request, "hash", add);
+  print(session, responses);
   if (!failure.ok()) throw cli::Exit{cli::kExitError, error_text(failure), ""};
   if (options.compare) require_equal(session, endpoints, keys);
 }

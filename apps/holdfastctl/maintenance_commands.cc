@@ -88,14 +88,14 @@ void move_leader(CommandContext& session, const cli::Arguments& arguments) {
   size_t failures = 0;
   for (const std::string& endpoint : endpoints) {
     options.endpoint = endpoint;
-    const auto answer = session.client().call(pb::StatusRequest(), options);
-    if (!answer.ok()) {
-      failure = answer.status();
+    const auto response = session.client().call(pb::StatusRequest(), options);
+    if (!response.ok()) {
+      failure = response.status();
       if (++failures == endpoints.size()) session.fail(failure);
       fmt::print(stderr, "Skipping {}: {}\n", endpoint, error_text(failure));
       continue;
     }
-    const pb::StatusResponse& status = *answer;
+    const pb::StatusResponse& status = *response;
     if (status.leader() != status.header().member_id()) continue;
     pb::MoveLeaderRequest request;
     request.set_targetid(*target);
@@ -204,9 +204,9 @@ void expect(const absl::Status& status, std::string_view what) {
 }
 
 // Hashes a stream of bytes that ends with its own SHA-256 hash.
-class EndingHash {
+class TrailingHash {
  public:
-  EndingHash() { EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr); }
+  TrailingHash() { EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr); }
 
   void add(std::string_view bytes) {
     held_ += bytes;
@@ -295,7 +295,7 @@ std::string download(CommandContext& session, const std::function<void(std::stri
     session.fail(status, cli::kExitInterrupted);
   }
   auto stream = session.client().snapshot(options);
-  EndingHash hash;
+  TrailingHash hash;
   pb::SnapshotResponse piece;
   std::string version;
   uint64_t bytes = 0;

@@ -43,7 +43,7 @@ client::Options destination_options(CommandContext& session, const MirrorOptions
   to.user = options.user.substr(0, colon);
   to.password = colon == std::string::npos ? options.password : options.user.substr(colon + 1);
   if (!to.user.empty() && colon == std::string::npos && to.password.empty())
-    to.password = ask_password("Destination Password: ");
+    to.password = prompt_password("Destination Password: ");
   return to;
 }
 

@@ -56,7 +56,7 @@ void wait_until_connected(CommandContext& session, MemberId old, MemberId learne
     const auto found = std::ranges::find(list->members(), learner.value, &pb::Member::id);
     if (found == list->members().end() || !found->islearner()) return;  // the promotion reports that
     if (found->name().empty()) continue;
-    const std::string objection = doctor::objection_to_removal(survey(session), old, learner);
+    const std::string objection = doctor::removal_rejection_reason(survey(session), old, learner);
     if (objection.empty()) return;
     report(objection);
   }
@@ -85,7 +85,7 @@ client::CallOptions call_to_old_member(CommandContext& session, const std::strin
   return {.timeout = probe_timeout(session), .endpoint = url};
 }
 
-bool answers(CommandContext& session, const pb::Member& member) {
+bool responds(CommandContext& session, const pb::Member& member) {
   return std::any_of(member.clienturls().begin(), member.clienturls().end(), [&](const std::string& url) {
     const auto status = session.client().call(pb::StatusRequest(), call_to_old_member(session, url));
     return status.ok() && status->header().member_id() == member.id();
@@ -106,7 +106,7 @@ void require_quorum_without(CommandContext& session, const pb::Member& old, bool
   constexpr int kSurveys = 3;  // one may meet an election
   for (int attempt = 1;; ++attempt) {
     const doctor::ClusterReport report = survey(session);
-    const std::string objection = doctor::objection_to_removal(report, MemberId(old.id()));
+    const std::string objection = doctor::removal_rejection_reason(report, MemberId(old.id()));
     const bool is_listed =
         report.error.ok() && std::ranges::count(report.members, MemberId(old.id()), &doctor::MemberReport::id) > 0;
     if (objection.empty() || (may_be_removed && !is_listed)) return;
@@ -140,7 +140,7 @@ void remove_old(CommandContext& session, const pb::Member& old, const pb::Respon
 
 // If the old member leads, makes it hand over, so that its removal doesn't stop writes for an election. Other members
 // reject the request.
-void hand_over_leadership(CommandContext& session, const pb::Member& old, uint64_t successor) {
+void transfer_leadership(CommandContext& session, const pb::Member& old, uint64_t successor) {
   if (old.clienturls().empty()) return;
   pb::MoveLeaderRequest request;
   request.set_targetid(successor);
@@ -148,9 +148,9 @@ void hand_over_leadership(CommandContext& session, const pb::Member& old, uint64
 }
 
 // Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
-// `make_room` is called before each new attempt.
+// `make_space` is called before each new attempt.
 pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRequest& request,
-                                  const std::function<void()>& make_room) {
+                                  const std::function<void()>& make_space) {
   ProgressLine progress;
   for (int attempt = 1;; ++attempt) {
     auto added = session.client().call(request, session.short_call());
@@ -159,7 +159,7 @@ pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRe
       throw cli::Exit{cli::kExitError, std::string(message(added.status())),
                       "Promote or remove another learner, or raise --max-learners. Then run this command again."};
     if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) session.fail(added.status());
-    make_room();
+    make_space();
     progress.show("waiting until all members are connected");
     wait_for(std::chrono::seconds(1));
   }
@@ -197,7 +197,7 @@ pb::MemberListResponse current_members(CommandContext& session) {
 
 // `member remove` has only the server's check, and etcd takes a silent machine for connected.
 std::string advice_to_finish(CommandContext& session, const pb::Member& old, MemberId successor) {
-  const std::string objection = doctor::objection_to_removal(survey(session), MemberId(old.id()), successor);
+  const std::string objection = doctor::removal_rejection_reason(survey(session), MemberId(old.id()), successor);
   if (!objection.empty())
     return fmt::format("Check the names. Don't remove {} now, because {}. Run the doctor.", describe(old), objection);
   return fmt::format(
@@ -270,7 +270,7 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
   const auto runs = [&](const pb::Member& member) {
     const MemberId id(member.id());
     if (member.id() == plan.members.header().member_id() || member.id() == leader) return true;
-    return (view && (view->id == id || view->connected.contains(id))) || answers(session, member);
+    return (view && (view->id == id || view->connected.contains(id))) || responds(session, member);
   };
   plan.old_runs = plan.old && runs(*plan.old);
   // The leader would promote it for the progress that it once made.
@@ -387,7 +387,7 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   write(change_text(member.id(), "promoted in", header));
   const std::string url = client_url_of(session, member.id());
   if (has_old) {
-    hand_over_leadership(session, *plan.old, member.id());
+    transfer_leadership(session, *plan.old, member.id());
     remove_old(session, *plan.old, header, url);
   }
   check_outcome(session, plan, member, url);

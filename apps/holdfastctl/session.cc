@@ -210,7 +210,7 @@ void CommandContext::login(client::Options& to) {
   if (to.user.empty() || !to.password.empty()) return;
   const size_t colon = to.user.find(':');
   // The password is kept, so that a second client doesn't ask again.
-  options_.password = colon == std::string::npos ? ask_password("Password: ") : to.user.substr(colon + 1);
+  options_.password = colon == std::string::npos ? prompt_password("Password: ") : to.user.substr(colon + 1);
   options_.user = to.user.substr(0, colon);
   to.user = options_.user;
   to.password = options_.password;
@@ -305,7 +305,7 @@ std::string error_text(const absl::Status& status) {
   return fmt::format("rpc error: code = {} desc = {}", code == "Cancelled" ? "Canceled" : code, text);
 }
 
-std::string ask_password(const std::string& prompt) {
+std::string prompt_password(const std::string& prompt) {
   // Standard output may be a pipe for the command's result, such as a snapshot.
   const auto show = [](std::string_view text) {
     isatty(STDOUT_FILENO) == 1 ? write(text) : fmt::print(stderr, "{}", text);

@@ -130,7 +130,7 @@ void wait_for(env::Duration duration);
 std::string error_text(const absl::Status& status);
 
 // Reads a password from standard input; a terminal doesn't show it. Ends the program if there is no line.
-std::string ask_password(const std::string& prompt);
+std::string prompt_password(const std::string& prompt);
 
 // Parses an ID in hexadecimal. Ends the program with "WHAT (reason), expecting ID in Hex" if it is invalid.
 int64_t parse_lease(std::string_view text, std::string_view what = "bad lease ID arg");

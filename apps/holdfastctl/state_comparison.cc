@@ -16,8 +16,8 @@ constexpr int kRepetitionsOfADifference = 2;
 using PartHashes = std::map<std::string, uint32_t>;  // by endpoint
 
 // Asks all endpoints that haven't failed at the same time. Returns their hashes by part.
-std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::vector<std::string>& endpoints,
-                                            doctor::StateComparison& result) {
+std::map<std::string, PartHashes> query_round(CommandContext& session, const std::vector<std::string>& endpoints,
+                                              doctor::StateComparison& result) {
   client::Client& client = session.client();
   std::map<std::string, std::future<absl::StatusOr<holdfastpb::HashStateResponse>>> calls;
   for (const std::string& endpoint : endpoints) {
@@ -29,13 +29,13 @@ std::map<std::string, PartHashes> ask_round(CommandContext& session, const std::
   std::map<std::string, PartHashes> parts;
   result.compared = 0;
   for (auto& [endpoint, call] : calls) {
-    const auto answer = call.get();
-    if (!answer.ok()) {
-      result.left_out[endpoint] = answer.status();
+    const auto response = call.get();
+    if (!response.ok()) {
+      result.left_out[endpoint] = response.status();
       continue;
     }
     ++result.compared;
-    for (const auto& part : answer->hashes()) parts[part.first][endpoint] = part.second;
+    for (const auto& part : response->hashes()) parts[part.first][endpoint] = part.second;
   }
   return parts;
 }
@@ -64,7 +64,7 @@ doctor::StateComparison compare_state(CommandContext& session, const std::vector
   std::map<std::string, History> histories;
   for (int round = 0; round < kRoundsMax && (round == 0 || !result.unsettled.empty()); ++round) {
     result.unsettled.clear();
-    for (const auto& [part, hashes] : ask_round(session, endpoints, result)) {
+    for (const auto& [part, hashes] : query_round(session, endpoints, result)) {
       History& history = histories[part];
       if (history.settled) continue;
       const doctor::StateComparison::Groups groups = group_by_hash(hashes);
@@ -94,9 +94,9 @@ doctor::CommonRevision find_common_revision(CommandContext& session, const std::
     if (const auto status = session.client().call(pb::StatusRequest(), session.short_call(endpoint)); status.ok())
       common.revision = std::max(common.revision, status->header().revision());
   for (const std::string& endpoint : endpoints) {
-    const auto answer = session.client().call(health_read(), session.short_call(endpoint));
-    if (answer.ok() && answer->header().revision() < common.revision) common.lacking.push_back(endpoint);
-    if (absl::IsDeadlineExceeded(answer.status())) common.has_timed_out = true;
+    const auto response = session.client().call(health_read(), session.short_call(endpoint));
+    if (response.ok() && response->header().revision() < common.revision) common.lacking.push_back(endpoint);
+    if (absl::IsDeadlineExceeded(response.status())) common.has_timed_out = true;
   }
   return common;
 }

@@ -93,23 +93,23 @@ struct TopFrame {
   TopTable prefixes{TopIn::prefixes}, clients{TopIn::clients};
 };
 
-TopFrame ask_for_frame(CommandContext& session, const std::vector<std::string>& endpoints, env::Duration timeout) {
-  std::vector<std::future<absl::StatusOr<holdfastpb::TopResponse>>> answers;
+TopFrame request_frame(CommandContext& session, const std::vector<std::string>& endpoints, env::Duration timeout) {
+  std::vector<std::future<absl::StatusOr<holdfastpb::TopResponse>>> responses;
   for (const std::string& endpoint : endpoints) {
     const client::CallOptions options{.timeout = timeout, .endpoint = endpoint};
-    answers.push_back(std::async(std::launch::async, [&client = session.client(), options] {
+    responses.push_back(std::async(std::launch::async, [&client = session.client(), options] {
       return client.call(holdfastpb::TopRequest(), options);
     }));
   }
   TopFrame frame;
   for (size_t i = 0; i < endpoints.size(); ++i) {
-    const auto answer = answers[i].get();
-    if (!answer.ok()) frame.errors[endpoints[i]] = answer.status();
-    if (!answer.ok() || !frame.members.insert(answer->member_id()).second) continue;  // it may have several URLs
+    const auto response = responses[i].get();
+    if (!response.ok()) frame.errors[endpoints[i]] = response.status();
+    if (!response.ok() || !frame.members.insert(response->member_id()).second) continue;  // it may have several URLs
     frame.endpoint = endpoints[i];
-    const double seconds = answer->window_ms() / 1e3;
-    for (const TopRow& row : answer->prefixes()) frame.prefixes.add(row, seconds);
-    for (const TopRow& row : answer->clients()) frame.clients.add(row, seconds);
+    const double seconds = response->window_ms() / 1e3;
+    for (const TopRow& row : response->prefixes()) frame.prefixes.add(row, seconds);
+    for (const TopRow& row : response->clients()) frame.clients.add(row, seconds);
   }
   return frame;
 }
@@ -246,11 +246,11 @@ class TopScreen {
   // Returns false if the user quits.
   bool show(TopFrame frame, env::Duration time) {
     frame_ = std::move(frame);
-    read_folder();
+    read_prefix();
     for (const auto end = session_.client().now() + time;;) {
       constexpr const char* kClearScreen = "\x1b[H\x1b[J";
       const winsize size = screen_size();
-      write(kClearScreen + (path_.empty() ? traffic_text(size) : folder_text(size)) +
+      write(kClearScreen + (path_.empty() ? traffic_text(size) : prefix_text(size)) +
             (keyboard_.is_active() ? "q quit  s sort  arrows move  Enter open  Esc back\r" : ""));
       const char key = keyboard_.next(end - session_.client().now());
       if (key == 'q') return false;
@@ -261,16 +261,16 @@ class TopScreen {
 
  private:
   static constexpr const char* kClearLine = "\r\x1b[K";
-  static constexpr std::string_view kFolderTitles[] = {"CHANGE/s", "TOTAL", "HISTORY", "KEYS"};
-  struct FolderLine {
+  static constexpr std::string_view kPrefixTitles[] = {"CHANGE/s", "TOTAL", "HISTORY", "KEYS"};
+  struct PrefixLine {
     std::string name;
     int64_t revisions;
-    std::array<double, std::size(kFolderTitles)> values;
+    std::array<double, std::size(kPrefixTitles)> values;
   };
 
   void follow(char key) {
-    size_t& order = path_.empty() ? order_ : folder_order_;
-    const size_t columns = path_.empty() ? std::size(kTopColumns) : std::size(kFolderTitles);
+    size_t& order = path_.empty() ? order_ : prefix_order_;
+    const size_t columns = path_.empty() ? std::size(kTopColumns) : std::size(kPrefixTitles);
     if (key == 's' || key == 'S') order = (order + (key == 's' ? 1 : columns - 1)) % columns;
     const size_t row = selected_row();
     if (key == 'j' && row + 1 < names_.size()) selected_ = names_[row + 1];
@@ -284,8 +284,8 @@ class TopScreen {
       path_.pop_back();
     }
     if (!opens && !closes) return;
-    folder_.clear();
-    read_folder();
+    prefix_lines_.clear();
+    read_prefix();
   }
 
   size_t selected_row() const {
@@ -293,25 +293,25 @@ class TopScreen {
     return found == names_.end() ? 0 : static_cast<size_t>(found - names_.begin());
   }
 
-  void read_folder() {
+  void read_prefix() {
     if (path_.empty()) return;
     std::string prefix;  // "(other)" and "(no prefix)" open all keys
     if (path_.back().ends_with('/')) prefix = unescaped(path_.back());
     const auto usage =
         session_.client().call(utl::DuOptions{1, 1000, 0}.request(prefix), session_.short_call(frame_.endpoint));
-    folder_error_ = usage.status();
-    const auto last = std::exchange(folder_time_, session_.client().now());
-    const std::vector<FolderLine> before = std::exchange(folder_, {});
+    prefix_error_ = usage.status();
+    const auto last = std::exchange(prefix_time_, session_.client().now());
+    const std::vector<PrefixLine> before = std::exchange(prefix_lines_, {});
     if (!usage.ok()) return;
     for (const holdfastpb::UsageRow& row : usage->rows()) {
       const std::string name = utl::printable_key(row.name());
-      const auto old = std::ranges::find(before, name, &FolderLine::name);
+      const auto old = std::ranges::find(before, name, &PrefixLine::name);
       const int64_t changes = old == before.end() ? 0 : std::max<int64_t>(row.revisions() - old->revisions, 0);
-      folder_.push_back({name,
-                         row.revisions(),
-                         {static_cast<double>(changes) / env::in_seconds(folder_time_ - last),
-                          static_cast<double>(row.live_bytes() + row.history_bytes()),
-                          static_cast<double>(row.history_bytes()), static_cast<double>(row.keys())}});
+      prefix_lines_.push_back({name,
+                               row.revisions(),
+                               {static_cast<double>(changes) / env::in_seconds(prefix_time_ - last),
+                                static_cast<double>(row.live_bytes() + row.history_bytes()),
+                                static_cast<double>(row.history_bytes()), static_cast<double>(row.keys())}});
     }
   }
 
@@ -326,19 +326,19 @@ class TopScreen {
     return top_text(frame, {size.ws_col, order_, keyboard_.is_active() ? selected_row() : SIZE_MAX});
   }
 
-  std::string folder_text(const winsize& size) {
-    std::ranges::stable_sort(folder_, std::greater(),
-                             [this](const FolderLine& line) { return line.values[folder_order_]; });
+  std::string prefix_text(const winsize& size) {
+    std::ranges::stable_sort(prefix_lines_, std::greater(),
+                             [this](const PrefixLine& line) { return line.values[prefix_order_]; });
     names_.clear();
-    for (const FolderLine& line : folder_) names_.push_back(line.name);
+    for (const PrefixLine& line : prefix_lines_) names_.push_back(line.name);
     const size_t height = size.ws_row - 4, first = selected_row() / height * height;
-    const size_t width = size.ws_col - 9 * std::size(kFolderTitles);
+    const size_t width = size.ws_col - 9 * std::size(kPrefixTitles);
     std::string text = fmt::format(
-        "The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n", kFolderTitles[folder_order_],
-        folder_error_.ok() ? "" : error_text(folder_error_), size.ws_col,
-        fitted(path_.back().ends_with('/') ? path_.back() : "(all keys)", width), fmt::join(kFolderTitles, ""));
+        "The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n", kPrefixTitles[prefix_order_],
+        prefix_error_.ok() ? "" : error_text(prefix_error_), size.ws_col,
+        fitted(path_.back().ends_with('/') ? path_.back() : "(all keys)", width), fmt::join(kPrefixTitles, ""));
     for (size_t row = first; row < std::min(first + height, names_.size()); ++row) {
-      const auto [changes, total, history, keys] = folder_[row].values;
+      const auto [changes, total, history, keys] = prefix_lines_[row].values;
       text += as_line(
           fmt::format("{}{:>9}{:>9}{:>9}{:>9.0f}", fitted(names_[row], width), top_cell(changes, TopUnit::per_second),
                       human_bytes(static_cast<int64_t>(total)), human_bytes(static_cast<int64_t>(history)), keys),
@@ -356,15 +356,15 @@ class TopScreen {
     write(kClearLine);
     _exit(128 + SIGINT);
   }};
-  size_t order_, folder_order_ = 0;
+  size_t order_, prefix_order_ = 0;
   TopFrame frame_;
   // All names are escaped.
   std::vector<std::string> path_;   // the prefixes that were opened
   std::vector<std::string> names_;  // on the screen
   std::string selected_;
-  std::vector<FolderLine> folder_;
-  absl::Status folder_error_;
-  std::chrono::nanoseconds folder_time_{};
+  std::vector<PrefixLine> prefix_lines_;
+  absl::Status prefix_error_;
+  std::chrono::nanoseconds prefix_time_{};
 };
 
 std::vector<std::string> top_column_names() {
@@ -391,7 +391,7 @@ void show_top(CommandContext& session, const TopOptions& options) {
     // The keys wait meanwhile, also for a member that is down.
     const bool hurries = live && shown > 0 && !session.is_set("command-timeout");
     TopFrame frame =
-        ask_for_frame(session, endpoints, hurries ? std::chrono::seconds(1) : session.options().command_timeout);
+        request_frame(session, endpoints, hurries ? std::chrono::seconds(1) : session.options().command_timeout);
     if (shown == 0 && frame.members.empty() && !frame.errors.empty()) {
       const auto& [endpoint, status] = *frame.errors.begin();
       if (absl::IsUnimplemented(status)) throw cli::Exit{cli::kExitError, top_error(endpoint, status), ""};

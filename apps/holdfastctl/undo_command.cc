@@ -90,20 +90,20 @@ class Undo {
   }
 
   // Takes the earliest revision, because that of a member with a slow clock may contain the mistake.
-  holdfastpb::RevisionAtResponse ask_members(int64_t time) {
+  holdfastpb::RevisionAtResponse query_members(int64_t time) {
     holdfastpb::RevisionAtRequest request;
     request.set_unix_time_ns(time);
     holdfastpb::RevisionAtResponse best;
     for (const std::string& endpoint : session_.endpoints(false)) {
-      const auto answer = session_.client().call(request, session_.short_call(endpoint));
-      if (!answer.ok()) {
-        if (!absl::IsUnimplemented(answer.status()))
-          fmt::print(stderr, "warning: {}: {}\n", endpoint, error_text(answer.status()));
+      const auto response = session_.client().call(request, session_.short_call(endpoint));
+      if (!response.ok()) {
+        if (!absl::IsUnimplemented(response.status()))
+          fmt::print(stderr, "warning: {}: {}\n", endpoint, error_text(response.status()));
         continue;
       }
-      if (answer->revision() != 0 && (best.revision() == 0 || answer->revision() < best.revision()))
-        best.set_revision(answer->revision());
-      if (!answer->backup_history().empty()) best.set_backup_history(answer->backup_history());
+      if (response->revision() != 0 && (best.revision() == 0 || response->revision() < best.revision()))
+        best.set_revision(response->revision());
+      if (!response->backup_history().empty()) best.set_backup_history(response->backup_history());
     }
     return best;
   }
@@ -113,11 +113,11 @@ class Undo {
     if (target.is_latest()) refuse_arguments("undo needs --to-time or --to-revision");
     if (target.time > options_.backup.console.clock.unix_nanoseconds()) refuse_arguments("--to-time is in the future");
     const ClusterId cluster(session_.value(probe(0)).header().cluster_id());
-    const holdfastpb::RevisionAtResponse known = ask_members(target.time.value_or(0));
+    const holdfastpb::RevisionAtResponse known = query_members(target.time.value_or(0));
     past_ = target.revision.value_or(Revision(known.revision())).value;
     fixed_target_ = fmt::format("--to-revision={}", past_);
     std::string why = "no endpoint remembers its revision at that time";
-    if (!options_.backup.history.empty()) {
+    if (!options_.backup.timeline.empty()) {
       why = "--history names a part of a backup";
     } else if (past_ != 0) {
       const absl::Status status = probe(past_).status();
@@ -135,7 +135,7 @@ class Undo {
   // Right after a mistake, the moment before it may not be uploaded yet.
   backup::Catalog wait_for_backup(const backup::RestoreTarget& target, const std::string& current) {
     constexpr int kSecondsMax = 30;
-    const auto is_behind = [&](const backup::StoredHistory& each) {
+    const auto is_behind = [&](const backup::StoredTimeline& each) {
       return each.id.text() == current && each.head && !target.is_reached_at(each.head->reached);
     };
     for (int seconds = 0;; ++seconds) {
@@ -148,21 +148,22 @@ class Undo {
 
   void restore(const backup::RestoreTarget& target, ClusterId cluster, const std::string& current) {
     utl::BackupAccess& access = options_.backup;
-    const backup::Catalog catalog = wait_for_backup(target, access.history.empty() ? current : "");
-    auto chosen = backup::choose_history(catalog, access.history.empty() ? current : access.history, target);
-    if (!chosen.ok()) chosen = backup::choose_history(catalog, access.history, target);
-    const backup::StoredHistory& history = *utl::expect_value(chosen);
-    const std::string name = history.id.text();
+    const backup::Catalog catalog = wait_for_backup(target, access.timeline.empty() ? current : "");
+    auto chosen = backup::choose_timeline(catalog, access.timeline.empty() ? current : access.timeline, target);
+    if (!chosen.ok()) chosen = backup::choose_timeline(catalog, access.timeline, target);
+    const backup::StoredTimeline& timeline = *utl::expect_value(chosen);
+    const std::string name = timeline.id.text();
     // Two clusters with the same flags have the same ID.
-    if (access.history.empty() && (history.id.cluster != cluster || name != current))
+    if (access.timeline.empty() && (timeline.id.cluster != cluster || name != current))
       throw cli::Exit{cli::kExitError,
                       fmt::format("that moment is in {}, which this cluster isn't known to write", name),
                       fmt::format("If it is this cluster's past, add --history={}.", name)};
     const char* const temporary = std::getenv("TMPDIR");
-    const utl::ScratchFolder folder(access.console.files, temporary != nullptr && *temporary != 0 ? temporary : "/tmp");
-    restored_ = utl::expect_value(backup::restore(access.reader(), access.place(folder), history, target));
-    fixed_target_ = fmt::format("--to-revision={} --history={}", restored_.moment.revision.value, name);
-    write(fmt::format("Going back to {}, from the backup {}.\n", restored_.moment.text(), name));
+    const utl::ScratchDirectory directory(access.console.files,
+                                          temporary != nullptr && *temporary != 0 ? temporary : "/tmp");
+    restored_ = utl::expect_value(backup::restore(access.reader(), access.place(directory), timeline, target));
+    fixed_target_ = fmt::format("--to-revision={} --history={}", restored_.restore_point.revision.value, name);
+    write(fmt::format("Going back to {}, from the backup {}.\n", restored_.restore_point.text(), name));
   }
 
   std::vector<mvcc::KeyValue> read_cluster(const std::string& from, const std::string& end, int64_t revision) {
@@ -283,11 +284,11 @@ class Undo {
       put.set_value(*change.value);
       put.set_lease(change.lease.value);
     }
-    const auto answer = session_.client().call(txn, session_.short_call());
-    const absl::Status& status = answer.status();
-    if (answer.ok() && answer->succeeded()) {
+    const auto response = session_.client().call(txn, session_.short_call());
+    const absl::Status& status = response.status();
+    if (response.ok() && response->succeeded()) {
       committed_ += batch.size();
-    } else if (!answer.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
+    } else if (!response.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
                message(status).find("larger than max") == std::string_view::npos) {
       throw cli::Exit{
           cli::kExitError, error_text(status),
@@ -298,7 +299,7 @@ class Undo {
       commit(batch.subspan(batch.size() / 2));
     } else {
       write(fmt::format("  left    {}: {}\n", go_quote(batch.front().key),
-                        answer.ok() ? "it has changed meanwhile" : message(status)));
+                        response.ok() ? "it has changed meanwhile" : message(status)));
     }
   }
 

@@ -14,7 +14,7 @@ constexpr int64_t kKeysMax = 500;
 
 // Returns an empty answer if the call fails.
 template <class Request>
-client::ResponseTo<Request> ask(CommandContext& session, const Request& request) {
+client::ResponseTo<Request> send_request(CommandContext& session, const Request& request) {
   return session.client().call(request, {.timeout = kTimeout}).value_or(client::ResponseTo<Request>());
 }
 
@@ -28,14 +28,14 @@ std::vector<std::string> list_keys(CommandContext& session, const std::string& p
   request.set_keys_only(true);
   request.set_limit(kKeysMax);
   std::vector<std::string> keys;
-  const auto response = ask(session, request);
+  const auto response = send_request(session, request);
   for (const mvccpb::KeyValue& pair : response.kvs()) keys.push_back(pair.key());
   return keys;
 }
 
 std::vector<std::string> list_members(CommandContext& session) {
   std::vector<std::string> ids;
-  const auto response = ask(session, pb::MemberListRequest());
+  const auto response = send_request(session, pb::MemberListRequest());
   for (const pb::Member& member : response.members())
     ids.push_back(fmt::format("{:x}\t{}", member.id(), member.name()));
   return ids;
@@ -43,19 +43,19 @@ std::vector<std::string> list_members(CommandContext& session) {
 
 std::vector<std::string> list_leases(CommandContext& session) {
   std::vector<std::string> ids;
-  const auto response = ask(session, pb::LeaseLeasesRequest());
+  const auto response = send_request(session, pb::LeaseLeasesRequest());
   for (const pb::LeaseStatus& lease : response.leases())
     ids.push_back(fmt::format("{:016x}", static_cast<uint64_t>(lease.id())));
   return ids;
 }
 
 std::vector<std::string> list_users(CommandContext& session) {
-  const auto response = ask(session, pb::AuthUserListRequest());
+  const auto response = send_request(session, pb::AuthUserListRequest());
   return {response.users().begin(), response.users().end()};
 }
 
 std::vector<std::string> list_roles(CommandContext& session) {
-  const auto response = ask(session, pb::AuthRoleListRequest());
+  const auto response = send_request(session, pb::AuthRoleListRequest());
   return {response.roles().begin(), response.roles().end()};
 }
 

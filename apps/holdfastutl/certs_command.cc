@@ -6,7 +6,7 @@
 #include <cctype>
 #include <memory>
 
-#include "apps/holdfastutl/certificate_folder.h"
+#include "apps/holdfastutl/certificate_directory.h"
 #include "base/text.h"
 #include "base/url.h"
 #include "fmt/format.h"
@@ -54,9 +54,9 @@ std::string host_of(const std::string& given) {
   return host;
 }
 
-void create(CertificateFolder folder, const CertsOptions& options) {
+void create(CertificateDirectory dir, const CertsOptions& options) {
   require(!options.members.empty() || !options.clients.empty(), "certs create needs --members or --clients");
-  CertificateFolder::Members members;
+  CertificateDirectory::Members members;
   for (const std::string& pair : options.members) {
     const size_t equals = pair.find('=');
     require(equals != std::string::npos, fmt::format("--members takes NAME=HOST, not {}", go_quote(pair)));
@@ -66,18 +66,17 @@ void create(CertificateFolder folder, const CertsOptions& options) {
       hosts.push_back(host);
   }
   for (const std::string& name : options.clients) check_name(name);
-  folder.create(members, options.clients);
+  dir.create(members, options.clients);
 }
 
-void rotate(CertificateFolder folder, const cli::Arguments& arguments) {
+void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {
   const std::string step = arguments.size() == 1 ? arguments[0] : "";
   require(step == "trust" || step == "switch" || step == "finish",
           "certs rotate-ca takes one of trust, switch and finish");
-  if (step == "trust") folder.trust_new_authorities();
-  if (step == "switch") folder.switch_authorities();
-  if (step == "finish") folder.drop_old_authorities();
-  fmt::print("Copy the folders of {} to their holders. Whoever has no folder here will be locked out.\n",
-             folder.names());
+  if (step == "trust") dir.trust_new_authorities();
+  if (step == "switch") dir.switch_authorities();
+  if (step == "finish") dir.drop_old_authorities();
+  fmt::print("Copy the folders of {} to their holders. Whoever has no folder here will be locked out.\n", dir.names());
   if (step != "switch") fmt::print("Restart those that read their CAs only once: most clients, and members of etcd.\n");
   if (step != "finish") fmt::print("Only then run `certs rotate-ca {}`.\n", step == "trust" ? "switch" : "finish");
 }
@@ -87,7 +86,7 @@ void rotate(CertificateFolder folder, const cli::Arguments& arguments) {
 cli::Command certs_command(Console& console) {
   const auto options = std::make_shared<CertsOptions>();
   const auto open = [&console, options] {
-    return CertificateFolder(console, options->directory, static_cast<int64_t>(options->days));
+    return CertificateDirectory(console, options->directory, static_cast<int64_t>(options->days));
   };
   const auto refuse_arguments = [](const cli::Arguments& arguments) {
     if (!arguments.empty()) require(false, fmt::format("unexpected argument {}", go_quote(arguments[0])));

@@ -33,10 +33,10 @@ struct Options {
   utl::MigrateOptions migrate;
 };
 
-template <class Answer>
-void print(const Options& options, const absl::StatusOr<Answer>& answer) {
-  expect(answer.status());
-  fmt::print("{}", utl::render(utl::output_format(options.format), utl::values_of(*answer)));
+template <class Response>
+void print(const Options& options, const absl::StatusOr<Response>& response) {
+  expect(response.status());
+  fmt::print("{}", utl::render(utl::output_format(options.format), utl::values_of(*response)));
 }
 
 Command snapshot_command(Options& options) {

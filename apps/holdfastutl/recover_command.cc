@@ -31,7 +31,7 @@ struct RecoverOptions {
   uint64_t bump_revision = 1'000'000'000;
   bool yes = false;
   bool dry_run = false;
-  bool drop_damaged = false;
+  bool drop_corrupt = false;
   bool disable_auth = false;
 };
 
@@ -141,22 +141,23 @@ void print_survivor(const recovery::Survivor& survivor) {
     fmt::print("  The database can't be used: {}\n", message(data.database));
 }
 
-void examine_damaged(Console& console, const RecoverOptions& options, const cli::Arguments& directories,
+void examine_corrupt(Console& console, const RecoverOptions& options, const cli::Arguments& directories,
                      recovery::Survivor& survivor) {
-  recovery::DamageOptions damage{.drops_damage = options.drop_damaged, .disables_auth = options.disable_auth};
+  recovery::CorruptionOptions corruption{.drops_corrupt_data = options.drop_corrupt,
+                                         .disables_auth = options.disable_auth};
   for (const std::string& directory : directories)
     if (directory != survivor.paths.data_dir)
-      damage.donors.push_back(cluster::MemberConfig{.data_dir = directory}.backend_path());
+      corruption.donors.push_back(cluster::MemberConfig{.data_dir = directory}.backend_path());
   recovery::Survivor again =
-      value_of(recovery::examine_damaged(console.wal_environment(), survivor.paths, std::move(damage)));
+      value_of(recovery::examine_corrupt(console.wal_environment(), survivor.paths, std::move(corruption)));
   if (!again.data.database.ok()) {
-    if (options.drop_damaged && again.data.database != survivor.data.database)
+    if (options.drop_corrupt && again.data.database != survivor.data.database)
       fmt::print("  Nor without its damaged records: {}\n", message(again.data.database));
     return;
   }
   fmt::print("  It can be read up to entry {}, with {} values from the other directories, and {}.\n",
-             again.data.applied.value, again.damage->borrowed.size(),
-             again.damage->dropped.empty() ? "without a loss" : "without the damaged records");
+             again.data.applied.value, again.corruption->borrowed.size(),
+             again.corruption->dropped.empty() ? "without a loss" : "without the damaged records");
   survivor = std::move(again);
 }
 
@@ -173,8 +174,8 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
                                                  message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
-    if (backend::is_damage(survivors.back().data.database))
-      examine_damaged(console, options, directories, survivors.back());
+    if (backend::is_corruption(survivors.back().data.database))
+      examine_corrupt(console, options, directories, survivors.back());
   }
   return survivors;
 }
@@ -195,11 +196,11 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   for (const recovery::DroppedEntry& dropped : plan.dropped)
     fmt::print("    entry {} in {}: {}\n", dropped.entry.index.value, dropped.found_in->paths.data_dir,
                recovery::describe(dropped.entry));
-  if (plan.database != nullptr && plan.database->damage != nullptr && !plan.database->damage->dropped.empty())
+  if (plan.database != nullptr && plan.database->corruption != nullptr && !plan.database->corruption->dropped.empty())
     fmt::print(
         "- These damaged records. Their keys may be missing, have an earlier value, or be back after a delete. "
         "A request in the log that depends on them may have been applied differently:\n    {}\n",
-        fmt::join(plan.database->damage->dropped, "\n    "));
+        fmt::join(plan.database->corruption->dropped, "\n    "));
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
@@ -209,7 +210,7 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
     if (survivor.lacks_entries)
       fmt::print("{} lacks entries that its member has acknowledged, so that member doesn't vote.\n",
                  survivor.paths.data_dir);
-  const recovery::Restart restart = recovery::judge_restart(survivors);
+  const recovery::Restart restart = recovery::evaluate_restart(survivors);
   const std::vector<MemberId> voters = salvage.cluster.voters();
   std::vector<std::string> usable, missing, outdated;
   for (const MemberId id : voters) {
@@ -232,14 +233,14 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
         usable.size(), voters.size(), fmt::join(usable, ", "));
   else if (!missing.empty())
     fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
-  const auto has_damaged_file = [](const recovery::Survivor& each) {
+  const auto has_corrupt_file = [](const recovery::Survivor& each) {
     std::error_code ignored;
-    return backend::is_damage(each.data.database) && std::filesystem::exists(each.paths.backend_path(), ignored);
+    return backend::is_corruption(each.data.database) && std::filesystem::exists(each.paths.backend_path(), ignored);
   };
   const auto may_start = [&](MemberId id) {
     return restart.usable.contains(id) || std::ranges::any_of(survivors, [&](const recovery::Survivor& each) {
              return each.data.identity.node_id == id && each.data.log.ok() && !each.lacks_entries &&
-                    (each.damage || has_damaged_file(each));
+                    (each.corruption || has_corrupt_file(each));
            });
   };
   if (outdated.empty() && usable.size() <= missing.size() && voters.size() > 1 &&
@@ -248,7 +249,7 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
         "A member with damaged values can usually start, and a majority may repair them. Unless there are older copies "
         "among them, try that first, and keep a copy of each directory.\n");
   for (const recovery::Survivor& each : survivors)
-    if (has_damaged_file(each) && !options.drop_damaged)
+    if (has_corrupt_file(each) && !options.drop_corrupt)
       fmt::print("With --drop-damaged, the database of {} may be usable, and keep more.\n", each.paths.data_dir);
   for (const apply::Alarm& alarm : salvage.alarms) {
     fmt::print("The alarm of member {:x} is kept; `holdfastctl alarm disarm` clears it.\n", alarm.member.value);
@@ -280,7 +281,7 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
         expect(invalid_argument(fmt::format("{} and {} are the same directory", directories[j], directories[i])));
   if (options.bump_revision == 0 || options.bump_revision > uint64_t{INT64_MAX} / 4)
     expect(invalid_argument("--bump-revision must be between 1 and 2^61"));
-  if (options.disable_auth && !options.drop_damaged) expect(invalid_argument("--disable-auth needs --drop-damaged"));
+  if (options.disable_auth && !options.drop_corrupt) expect(invalid_argument("--disable-auth needs --drop-damaged"));
   if (options.data_dir.empty()) expect(invalid_argument("--data-dir must not be empty"));
   if (!value_of(console.files.exists(options.data_dir))) return;
   for (const std::string& name : value_of(console.files.list(options.data_dir)))
@@ -369,7 +370,7 @@ cli::Command recover_command() {
                  "`URLS` of the new member; the default is those of the best old one"},
                 {"bump-revision", &options->bump_revision,
                  "add `N` to the revision; must be more than the number of writes that may be lost"},
-                {"drop-damaged", &options->drop_damaged, "use a damaged database without its unreadable records"},
+                {"drop-damaged", &options->drop_corrupt, "use a damaged database without its unreadable records"},
                 {"disable-auth", &options->disable_auth, "with --drop-damaged: turn auth off if the user root is lost"},
                 {"dry-run", &options->dry_run, "only say what would be kept and lost"},
                 {"yes", &options->yes, "don't ask for a confirmation", 'y'}},

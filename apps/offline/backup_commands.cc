@@ -40,32 +40,32 @@ struct BackupOptions {
   bool keeps_revision = false;
 };
 
-backup::Catalog chosen_histories(BackupAccess& access) {
+backup::Catalog chosen_timelines(BackupAccess& access) {
   backup::Catalog catalog = access.read_catalog();
   if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no backup at this URL"};
-  if (!access.history.empty())
-    std::erase_if(catalog, [&](const auto& each) { return each.id.text() != access.history; });
-  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no history " + access.history};
+  if (!access.timeline.empty())
+    std::erase_if(catalog, [&](const auto& each) { return each.id.text() != access.timeline; });
+  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no history " + access.timeline};
   return catalog;
 }
 
 void list_backup(BackupAccess& access, Format format) {
   cli::Rows rows;
   std::vector<std::string> objects;
-  for (const backup::StoredHistory& history : chosen_histories(access)) {
-    for (const absl::Status& fault : history.faults) access.console.log.warn(message(fault));
-    if (!history.head || history.snapshots.empty()) {
-      access.console.log.warn(fmt::format("{} has no snapshot, so it can't be restored", history.id.text()));
+  for (const backup::StoredTimeline& timeline : chosen_timelines(access)) {
+    for (const absl::Status& fault : timeline.faults) access.console.log.warn(message(fault));
+    if (!timeline.head || timeline.snapshots.empty()) {
+      access.console.log.warn(fmt::format("{} has no snapshot, so it can't be restored", timeline.id.text()));
       continue;
     }
-    if (const auto gap = history.last_gap_after(history.snapshots.front().sequence))
+    if (const auto gap = timeline.last_gap_after(timeline.snapshots.front().sequence))
       access.console.log.warn(fmt::format("the object {} is missing; `backup verify` shows what can be restored",
-                                          backup::name_of(history.id, backup::ObjectKind::log, *gap)));
-    const backup::Moment first = history.snapshots.front().reached, last = history.head->reached;
+                                          backup::name_of(timeline.id, backup::ObjectKind::log, *gap)));
+    const backup::RestorePoint first = timeline.snapshots.front().reached, last = timeline.head->reached;
     const auto& row = rows.emplace_back(
-        std::vector{history.id.text(), utc_text(first.time), utc_text(last.time), std::to_string(first.revision.value),
-                    std::to_string(last.revision.value), std::to_string(history.snapshots.size()),
-                    history.head->key_id == 0 ? "none" : fmt::format("{:016x}", history.head->key_id)});
+        std::vector{timeline.id.text(), utc_text(first.time), utc_text(last.time), std::to_string(first.revision.value),
+                    std::to_string(last.revision.value), std::to_string(timeline.snapshots.size()),
+                    timeline.head->key_id == 0 ? "none" : fmt::format("{:016x}", timeline.head->key_id)});
     objects.push_back(fmt::format(
         R"({{"history":"{}","firstTime":"{}","lastTime":"{}","firstRevision":{},"lastRevision":{},"snapshots":{},"key":"{}"}})",
         row[0], row[1], row[2], row[3], row[4], row[5], row[6]));
@@ -80,9 +80,9 @@ void list_backup(BackupAccess& access, Format format) {
 
 void verify_backup(BackupAccess& access) {
   bool is_sound = true;
-  for (const backup::StoredHistory& history : chosen_histories(access)) {
-    const backup::Verification found = expect_value(backup::verify(access.reader(), history));
-    fmt::print("{}: {} objects are sound\n", history.id.text(), found.objects);
+  for (const backup::StoredTimeline& timeline : chosen_timelines(access)) {
+    const backup::Verification found = expect_value(backup::verify(access.reader(), timeline));
+    fmt::print("{}: {} objects are sound\n", timeline.id.text(), found.objects);
     for (const absl::Status& fault : found.faults) fmt::print("  fault: {}\n", message(fault));
     for (const auto& [first, last] : found.ranges)
       fmt::print("  restorable from {} to {}\n", first.text(), last.text());
@@ -105,15 +105,15 @@ void restore_backup(BackupOptions& options) {
   if (!options.output.empty() && expect_value(console.files.exists(options.output)))
     throw cli::Exit{cli::kExitError, options.output + " exists already"};
   const backup::Catalog catalog = access.read_catalog();
-  const backup::StoredHistory& history = *expect_value(backup::choose_history(catalog, access.history, target));
+  const backup::StoredTimeline& timeline = *expect_value(backup::choose_timeline(catalog, access.timeline, target));
   const Revision revision = options.keeps_revision ? Revision(0) : backup::revision_after(catalog);
-  if (catalog.size() > 1 && access.history.empty())
+  if (catalog.size() > 1 && access.timeline.empty())
     console.log.warn(
-        fmt::format("{} was chosen among {} histories; `backup list` shows them", history.id.text(), catalog.size()));
+        fmt::format("{} was chosen among {} histories; `backup list` shows them", timeline.id.text(), catalog.size()));
   backup::Restored restored;
   Index last_index;
-  const auto restore_into = [&](const backup::RestorePlace& place) {
-    restored = expect_value(backup::restore(access.reader(), place, history, target));
+  const auto restore_into = [&](const backup::RestoreWorkspace& place) {
+    restored = expect_value(backup::restore(access.reader(), place, timeline, target));
     last_index = restored.machine->state().consistent_index();
     restored.machine.reset();
   };
@@ -121,41 +121,41 @@ void restore_backup(BackupOptions& options) {
   if (options.output.empty()) {
     expect(create_data_directory(console, options.member, [&](cluster::MemberConfig config) {
       RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
-      const ScratchFolder folder(console.files, config.snap_dir());
-      const backup::RestorePlace place = access.place(folder);
+      const ScratchDirectory directory(console.files, config.snap_dir());
+      const backup::RestoreWorkspace place = access.place(directory);
       restore_into(place);
       RETURN_IF_ERROR(console.files.rename(place.database(), config.backend_path()));
       // The IDs follow from the token. So neither the old members nor those with another moment can join.
-      config.initial_cluster_token += fmt::format(" {} {} {}", history.id.text(), last_index.value, revision.value);
+      config.initial_cluster_token += fmt::format(" {} {} {}", timeline.id.text(), last_index.value, revision.value);
       return recovery::create_cluster(place.environment, config,
                                       *expect_value(place.open_engine(config.backend_path())), revision);
     }));
   } else {
-    const ScratchFolder folder(console.files, env::parent_of(options.output));
-    const backup::RestorePlace place = access.place(folder);
+    const ScratchDirectory directory(console.files, env::parent_of(options.output));
+    const backup::RestoreWorkspace place = access.place(directory);
     restore_into(place);
     const auto engine = expect_value(place.open_engine(place.database()));
     if (revision)
       expect(engine->commit([&](backend::Engine::Writer& writer) { recovery::raise_revision(writer, revision); }));
-    expect(write_snapshot(console, *engine, folder.path() + "/output"));
+    expect(write_snapshot(console, *engine, directory.path() + "/output"));
     expect(access.reader().progress(""));
-    expect(env::rename_durably(console.files, folder.path() + "/output", options.output));
+    expect(env::rename_durably(console.files, directory.path() + "/output", options.output));
   }
-  fmt::print("Restored {} from {}, after replaying {} entries.\n", restored.moment.text(), history.id.text(),
+  fmt::print("Restored {} from {}, after replaying {} entries.\n", restored.restore_point.text(), timeline.id.text(),
              restored.entries);
   if (revision) fmt::print("The revision is now {}, and all older ones are compacted.\n", revision.value);
 }
 
 }  // namespace
 
-ScratchFolder::ScratchFolder(env::FileSystem& files, const std::string& parent)
+ScratchDirectory::ScratchDirectory(env::FileSystem& files, const std::string& parent)
     : files_(files), path_(parent + "/holdfast-restore-XXXXXX") {
   if (mkdtemp(path_.data()) == nullptr)
     throw cli::Exit{cli::kExitError, fmt::format("can't create a folder in {}: {}", parent, std::strerror(errno))};
   handle_interrupts([](int) { is_interrupted = true; });
 }
 
-ScratchFolder::~ScratchFolder() {
+ScratchDirectory::~ScratchDirectory() {
   files_.remove_all(path_).IgnoreError();
   handle_interrupts(SIG_DFL);
 }
@@ -163,7 +163,7 @@ ScratchFolder::~ScratchFolder() {
 std::vector<cli::Flag> BackupAccess::store_flags() {
   return {{"backup-url", &url, "`URL` or directory of the backup, as for the server"},
           {"backup-key-file", &key_file_, "`FILE` with the key, if the backup is encrypted"},
-          {"history", &history, "`NAME` of one history of the backup"}};
+          {"history", &timeline, "`NAME` of one history of the backup"}};
 }
 
 std::vector<cli::Flag> BackupAccess::target_flags() {
@@ -209,13 +209,13 @@ backup::BackupReader BackupAccess::reader() {
 
 backup::Catalog BackupAccess::read_catalog() { return expect_value(backup::read_catalog(reader().store)); }
 
-backup::RestorePlace BackupAccess::place(const ScratchFolder& folder) {
+backup::RestoreWorkspace BackupAccess::place(const ScratchDirectory& directory) {
   return {console.wal_environment(), console.process,
           [this](const std::string& path) {
             return backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process,
                                              console.log);
           },
-          folder.path()};
+          directory.path()};
 }
 
 cli::Command backup_command(const std::string& format) {

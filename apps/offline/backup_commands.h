@@ -13,11 +13,11 @@
 namespace holdfast::utl {
 
 // A new folder in `parent`, which is deleted with this object. Meanwhile, the first SIGINT, SIGTERM or SIGHUP only ends a restore.
-class ScratchFolder {
+class ScratchDirectory {
  public:
-  ScratchFolder(env::FileSystem& files, const std::string& parent);
-  ScratchFolder(const ScratchFolder&) = delete;
-  ~ScratchFolder();
+  ScratchDirectory(env::FileSystem& files, const std::string& parent);
+  ScratchDirectory(const ScratchDirectory&) = delete;
+  ~ScratchDirectory();
   const std::string& path() const { return path_; }
 
  private:
@@ -34,10 +34,10 @@ class BackupAccess {
   bool is_time_relative() const;
   backup::BackupReader reader();  // shows its progress on standard error
   backup::Catalog read_catalog();
-  backup::RestorePlace place(const ScratchFolder& folder);
+  backup::RestoreWorkspace place(const ScratchDirectory& directory);
 
   Console console;
-  std::string url, history;
+  std::string url, timeline;
 
  private:
   // An empty shell variable must not select the latest moment.

@@ -18,9 +18,9 @@
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/cluster_identity.h"
 #include "datadir/data_check.h"
 #include "datadir/data_format.h"
-#include "datadir/data_owner.h"
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
@@ -53,7 +53,7 @@ auto when_unlocked(Console& console, Attempt attempt) {
 
 // Returns NotFound if the directory has no database at all.
 absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
-  const auto found = datadir::look_for_databases(console.files, dir.paths());
+  const auto found = datadir::find_databases(console.files, dir.paths());
   if (!found.ok()) return found.status();
   if (found->backend.empty() == found->has_etcd_database) return found->has_etcd_database;
   if (found->has_etcd_database)
@@ -261,7 +261,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   return absl::OkStatus();
 }
 
-// Without room for a copy, it makes room as a member does (backend/caretaker.h).
+// Without room for a copy, it makes room as a member does (backend/backend_maintenance.h).
 absl::Status repack(backend::Engine& engine) {
   absl::Status copied = engine.defragment();
   if (!absl::IsResourceExhausted(copied)) return copied;
@@ -309,7 +309,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
   if (!database.ok()) return database.status();
   absl::Status status =
       database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
-  if (status.ok() && !database->engine->damage().empty())
+  if (status.ok() && !database->engine->corruption().empty())
     fmt::print(stderr, "the database still has damaged records; see `holdfastutl check`\n");
   if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
   return status;
@@ -366,15 +366,15 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("One of its two meta pages is unusable, which a start repairs from the log. {}\n",
                message(found->other_state));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
-  const bool may_be_repaired =
-      !found->is_etcd && found->log.ok() && (backend::is_damage(found->database) || backend::is_damage(found->both));
+  const bool may_be_repaired = !found->is_etcd && found->log.ok() &&
+                               (backend::is_corruption(found->database) || backend::is_corruption(found->both));
   if (may_be_repaired)
     fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
                startup::advice_without_peers(dir.paths()));
   if (!found->can_start())
     return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
   if (found->is_etcd)
-    RETURN_IF_ERROR(datadir::check_room_for_takeover(console.files, dir.paths(), found->takeover_bytes));
+    RETURN_IF_ERROR(datadir::check_space_for_takeover(console.files, dir.paths(), found->takeover_bytes));
   fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");
   return absl::OkStatus();
 }

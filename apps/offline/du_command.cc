@@ -58,7 +58,7 @@ holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& pat
     return absl::OkStatus();
   })));
   limits::StopToken never(limits::kOwnRequest);
-  return expect_value(monitor::answer_usage(index, {}, request, never));
+  return expect_value(monitor::build_usage_response(index, {}, request, never));
 }
 
 }  // namespace

@@ -18,7 +18,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "base/wire.h"
-#include "datadir/data_owner.h"
+#include "datadir/cluster_identity.h"
 #include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -217,7 +217,7 @@ absl::Status add_record(std::string_view stored_key, std::string_view value, std
 }  // namespace
 
 absl::Status check_records(backend::DatabaseFile& file) {
-  if (const absl::Status other = file.damage_in_other_state(); !other.ok())
+  if (const absl::Status other = file.corruption_in_other_state(); !other.ok())
     fmt::print(stderr, "warning: the last commit may be missing: {}\n", message(other));
   const absl::Status status = file.confirm(apply::check_database(file));
   return absl::IsFailedPrecondition(status) ? absl::OkStatus() : status;
@@ -261,7 +261,7 @@ namespace {
 using backend::Bucket;
 
 // Converts the options into the configuration of the new member.
-absl::StatusOr<cluster::MemberConfig> founding_config(const RestoreOptions& options) {
+absl::StatusOr<cluster::MemberConfig> bootstrap_config(const RestoreOptions& options) {
   cluster::MemberConfig config;
   config.name = options.name;
   config.data_dir = options.dir.path;
@@ -280,7 +280,7 @@ absl::StatusOr<cluster::MemberConfig> founding_config(const RestoreOptions& opti
   if (!cluster.ok()) return cluster.status();
   config.initial_cluster = *std::move(cluster);
   net::SystemNameResolver names;
-  RETURN_IF_ERROR(startup::verify_founding(names, config));
+  RETURN_IF_ERROR(startup::verify_bootstrap(names, config));
   return config;
 }
 
@@ -344,7 +344,7 @@ absl::Status write_member(Console& console, const cluster::MemberConfig& config,
 
 absl::Status create_data_directory(Console& console, const RestoreOptions& options,
                                    absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write) {
-  auto config = founding_config(options);
+  auto config = bootstrap_config(options);
   if (!config.ok()) return config.status();
   RETURN_IF_ERROR(check_target(console, *config));
   std::vector<std::string> created{config->wal_path(), config->snap_dir(), config->member_dir()};

@@ -17,8 +17,8 @@
 #include <vector>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/random.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
@@ -29,7 +29,7 @@
 
 namespace {
 
-using holdfast::Mark;
+using holdfast::CoverageProbe;
 using holdfast::sim::SimOptions;
 using holdfast::sim::SimReport;
 
@@ -162,32 +162,33 @@ T* map_shared(size_t count) {
 class Coverage {
  public:
   Coverage() {
-    for (Mark* mark = Mark::first(); mark != nullptr; mark = mark->next()) marks_.push_back(mark);
-    std::ranges::sort(marks_, {}, &Mark::name);
-    runs_ = map_shared<uint64_t>(marks_.size());
+    for (CoverageProbe* probe = CoverageProbe::first(); probe != nullptr; probe = probe->next())
+      probes_.push_back(probe);
+    std::ranges::sort(probes_, {}, &CoverageProbe::name);
+    runs_ = map_shared<uint64_t>(probes_.size());
   }
 
   void add_run(const SimReport& report) {
     pairs_.add_run(report.features, report.fault_kinds);
-    for (size_t i = 0; i < marks_.size(); ++i)
-      if (marks_[i]->take()) ++std::atomic_ref(runs_[i]);
+    for (size_t i = 0; i < probes_.size(); ++i)
+      if (probes_[i]->take()) ++std::atomic_ref(runs_[i]);
   }
   // Prints the counts. Returns true if none is 0.
   bool report() const {
     fmt::print("{}", pairs_.describe());
     size_t reached = 0;
-    for (size_t i = 0; i < marks_.size(); ++i) {
+    for (size_t i = 0; i < probes_.size(); ++i) {
       reached += runs_[i] != 0;
-      fmt::print("{} {}: {} runs\n", runs_[i] == 0 ? "NEVER REACHED" : "mark", marks_[i]->name(), runs_[i]);
+      fmt::print("{} {}: {} runs\n", runs_[i] == 0 ? "NEVER REACHED" : "probe", probes_[i]->name(), runs_[i]);
     }
-    fmt::print("{} of {} marks reached\n", reached, marks_.size());
-    return reached == marks_.size() && pairs_.is_complete();
+    fmt::print("{} of {} probes reached\n", reached, probes_.size());
+    return reached == probes_.size() && pairs_.is_complete();
   }
 
  private:
-  std::vector<Mark*> marks_;
+  std::vector<CoverageProbe*> probes_;
   holdfast::sim::PairCounts& pairs_ = *map_shared<holdfast::sim::PairCounts>(1);
-  uint64_t* runs_;  // for each of marks_
+  uint64_t* runs_;  // for each of probes_
 };
 
 // Draws each feature independently. The key workload reaches most of the code, so the other two get few runs.

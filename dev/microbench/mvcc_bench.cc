@@ -70,12 +70,14 @@ struct Threads {
 
 class Bench {
  public:
-  explicit Bench(std::string folder) : folder_(std::move(folder)) { std::filesystem::create_directories(folder_); }
+  explicit Bench(std::string directory) : directory_(std::move(directory)) {
+    std::filesystem::create_directories(directory_);
+  }
 
   double open() {
     const double begin = threads_.now();
     Threads::on(threads_.owner, [&] {
-      auto engine = backend::open_lmdb_engine({.path = folder_ + "/db"}, files_, process_, log_);
+      auto engine = backend::open_lmdb_engine({.path = directory_ + "/db"}, files_, process_, log_);
       CHECK(engine.ok(), "{}", engine.status().ToString());
       backend_ = std::make_unique<backend::Backend>(
           *std::move(engine), backend::BackendOptions{},
@@ -189,7 +191,7 @@ class Bench {
   }
 
  private:
-  const std::string folder_;
+  const std::string directory_;
   Threads threads_;
   os::PosixFileSystem files_;
   NullLogger log_;
@@ -203,8 +205,8 @@ class Bench {
 int run(int argc, char** argv) {
   const std::string what = argc > 1 ? argv[1] : "";
   auto number = [&](int i, int64_t otherwise) { return argc > i ? std::atoll(argv[i]) : otherwise; };
-  auto folder = [&](int i) { return std::string(argc > i ? argv[i] : "/tmp/mvcc-bench"); };
-  const std::string path = folder(what == "put" || what == "read" ? 4 : 3);
+  auto directory = [&](int i) { return std::string(argc > i ? argv[i] : "/tmp/mvcc-bench"); };
+  const std::string path = directory(what == "put" || what == "read" ? 4 : 3);
   if (what != "reopen") std::filesystem::remove_all(path);
   Bench bench(path);
   if (what == "put") {

@@ -84,11 +84,11 @@ class Cluster {
       if (m.to == kLocalAppendThread) {
         if (m.term != Term(0)) member.storage.set_hard_state({m.term, m.vote, m.commit});
         member.storage.append(m.entries);
-        answer(m);
+        respond(m);
       } else if (m.to == kLocalApplyThread) {
         member.applied += m.entries.size();
         const Index last = m.entries.back().index;
-        answer(m);
+        respond(m);
         if (last > member.storage.first_index() + 2 * kCatchUpEntries)
           CHECK(member.storage.compact(last - kCatchUpEntries));
       } else {
@@ -97,7 +97,7 @@ class Cluster {
     }
   }
 
-  void answer(Message& work) {
+  void respond(Message& work) {
     for (Message& response : work.responses) messages_.push_back(std::move(response));
   }
 

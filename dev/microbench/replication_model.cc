@@ -30,7 +30,7 @@ namespace {
 constexpr int kMembers = 3, kLeader = 0, kWatched = 2;
 constexpr size_t kValueBytes = 1500, kHeaderBytes = 50, kBlockBytes = 4096, kLogBytes = 16 << 20;
 
-enum class Type : uint8_t { request, append, acknowledgement, commit, answer, event };
+enum class Type : uint8_t { request, append, acknowledgement, commit, response, event };
 struct Message {
   Type type;
   int origin = 0;  // the member that answers
@@ -128,7 +128,7 @@ struct Member {
     } else if (message.index > committed) {
       committed = message.index;
       broadcast(Type::commit, message);
-      if (id == message.origin) send(client, Type::answer, message);
+      if (id == message.origin) send(client, Type::response, message);
       if (id == kWatched) send(client, Type::event, message);
     }
   }

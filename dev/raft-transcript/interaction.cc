@@ -140,7 +140,7 @@ absl::Status Interaction::process_ready(size_t i) {
 
 void Interaction::print_work(const Message& work) { output_.print("Processing:\n" + describe(work) + "\n"); }
 
-void Interaction::answer(std::vector<Message> responses) {
+void Interaction::respond(std::vector<Message> responses) {
   output_.print("Responses:\n");
   for (Message& response : responses) {
     output_.print(describe(response) + "\n");
@@ -161,7 +161,7 @@ absl::Status Interaction::process_append_thread(size_t i) {
   print_work(work);
   const absl::Status status = append(node, {work.term, work.vote, work.commit}, work.entries, work.snapshot);
   if (!status.ok()) return status;
-  answer(std::move(responses));
+  respond(std::move(responses));
   return absl::OkStatus();
 }
 
@@ -177,7 +177,7 @@ absl::Status Interaction::process_apply_thread(size_t i) {
   responses.swap(work.responses);
   print_work(work);
   RETURN_IF_ERROR(apply(node, work.entries));
-  answer(std::move(responses));
+  respond(std::move(responses));
   return absl::OkStatus();
 }
 

@@ -105,7 +105,7 @@ class Interaction {
   std::vector<raft::Message> take_messages(MemberId to, std::optional<raft::MessageType> type, bool drop);
   bool has_messages(MemberId to) const;
   void print_work(const raft::Message& work);
-  void answer(std::vector<raft::Message> responses);
+  void respond(std::vector<raft::Message> responses);
 
   Output output_;
   std::vector<std::unique_ptr<Node>> nodes_;

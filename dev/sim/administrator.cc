@@ -14,7 +14,7 @@ using std::chrono::seconds;
 
 constexpr env::Duration kTick = milliseconds(200);
 // After this time no answer is expected: several times ReqTimeout and the network delay.
-constexpr env::Duration kAnswerMax = seconds(30);
+constexpr env::Duration kResponseMax = seconds(30);
 // After healing, a proposed change is committed and visible within this time.
 constexpr env::Duration kQuiet = seconds(3);
 // Longest time to prepare a new machine or to wipe a removed one, in nanoseconds.
@@ -161,9 +161,10 @@ bool Administrator::may_remove(const membership::RaftCluster& cluster, MemberId 
 }
 
 void Administrator::remove(MemberId id) {
-  ask("remove", [id](member::Member& member, const consensus::CallContext& context, Answered answered) {
+  send_request("remove", [id](member::Member& member, const consensus::CallContext& context,
+                              ResponseCallback on_response) {
     member.cluster_services().membership.remove(
-        context, id, [answered = std::move(answered)](auto members) mutable { answered(members.status()); });
+        context, id, [on_response = std::move(on_response)](auto members) mutable { on_response(members.status()); });
   });
 }
 
@@ -180,11 +181,13 @@ void Administrator::add_alias() {
   if (!machine.running()) return;
   const auto role =
       random_.chance(1, 2) ? server::MembershipChanges::Role::learner : server::MembershipChanges::Role::voter;
-  ask("add by mistake", [url = machine.alias_url(), role](member::Member& member, const consensus::CallContext& context,
-                                                          Answered answered) {
-    member.cluster_services().membership.add(
-        context, {url}, role, [answered = std::move(answered)](auto added) mutable { answered(added.status()); });
-  });
+  send_request("add by mistake",
+               [url = machine.alias_url(), role](member::Member& member, const consensus::CallContext& context,
+                                                 ResponseCallback on_response) {
+                 member.cluster_services().membership.add(
+                     context, {url}, role,
+                     [on_response = std::move(on_response)](auto added) mutable { on_response(added.status()); });
+               });
 }
 
 void Administrator::change(const membership::RaftCluster& cluster) {
@@ -206,22 +209,23 @@ void Administrator::change(const membership::RaftCluster& cluster) {
     case 3:
     case 4:
       if (!learners.empty() && !knobs_.learners_stay)
-        return ask(
+        return send_request(
             "promote",
-            [id = any_of(learners)](member::Member& member, const consensus::CallContext& context, Answered answered) {
+            [id = any_of(learners)](member::Member& member, const consensus::CallContext& context,
+                                    ResponseCallback on_response) {
               member.cluster_services().membership.promote(
                   context, id, "",
-                  [answered = std::move(answered)](auto members) mutable { answered(members.status()); });
+                  [on_response = std::move(on_response)](auto members) mutable { on_response(members.status()); });
             },
             &counts_.promoted);
       return;
     default:
-      return ask(
+      return send_request(
           "move leadership",
-          [any](member::Member& member, const consensus::CallContext& context, Answered answered) {
+          [any](member::Member& member, const consensus::CallContext& context, ResponseCallback on_response) {
             member.cluster_services().transfer.move(
                 context, any,
-                [answered = std::move(answered)](const absl::Status& status) mutable { answered(status); });
+                [on_response = std::move(on_response)](const absl::Status& status) mutable { on_response(status); });
           },
           &counts_.moved);
   }
@@ -238,14 +242,15 @@ void Administrator::add(const membership::RaftCluster& cluster) {
   if (free.empty()) return;
   const bool learns = random_.chance(1, 2) || knobs_.learners_stay;
   const auto role = learns ? server::MembershipChanges::Role::learner : server::MembershipChanges::Role::voter;
-  ask("add", [url = free[random_.below(free.size())], role](member::Member& member,
-                                                            const consensus::CallContext& context, Answered answered) {
+  send_request("add", [url = free[random_.below(free.size())], role](
+                          member::Member& member, const consensus::CallContext& context, ResponseCallback on_response) {
     member.cluster_services().membership.add(
-        context, {url}, role, [answered = std::move(answered)](auto added) mutable { answered(added.status()); });
+        context, {url}, role,
+        [on_response = std::move(on_response)](auto added) mutable { on_response(added.status()); });
   });
 }
 
-void Administrator::ask(std::string_view what, Request request, uint64_t* acknowledged) {
+void Administrator::send_request(std::string_view what, Request request, uint64_t* acknowledged) {
   std::vector<Machine*> serving;
   for (const auto& machine : machines_)
     if (machine->serving()) serving.push_back(machine.get());
@@ -256,20 +261,20 @@ void Administrator::ask(std::string_view what, Request request, uint64_t* acknow
   ++under_way_;
   unsettled_ = scheduler_.now();
   // Shared by the response and the timeout.
-  auto answered =
-      std::make_shared<Answered>([this, what = std::string(what), acknowledged](const absl::Status& status) {
+  auto on_response =
+      std::make_shared<ResponseCallback>([this, what = std::string(what), acknowledged](const absl::Status& status) {
         --under_way_;
         unsettled_ = scheduler_.now();
         if (status.ok() && acknowledged != nullptr) ++*acknowledged;
         log_.info("answer", {{"what", what}, {"status", message(status)}});
         scheduler_.note(static_cast<uint64_t>(status.code()));
       });
-  const auto answer = [answered](const absl::Status& status) {
-    if (*answered) std::exchange(*answered, nullptr)(status);
+  const auto respond = [on_response](const absl::Status& status) {
+    if (*on_response) std::exchange(*on_response, nullptr)(status);
   };
-  scheduler_.after(kAnswerMax, [answer] { answer(absl::UnknownError("no answer")); });
-  machine.rpc().post([&machine, answer, request = std::move(request)]() mutable {
-    request(machine.member(), machine.root_context(), answer);
+  scheduler_.after(kResponseMax, [respond] { respond(absl::UnknownError("no answer")); });
+  machine.rpc().post([&machine, respond, request = std::move(request)]() mutable {
+    request(machine.member(), machine.root_context(), respond);
   });
 }
 

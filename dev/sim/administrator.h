@@ -69,9 +69,9 @@ class Administrator {
   // Returns the member that was added by mistake, or null.
   const membership::MemberRecord* alias_in(const membership::RaftCluster& cluster) const;
   // Runs on the member's RPC executor and calls Answered there, at most once.
-  using Answered = UniqueFunction<void(const absl::Status&)>;
-  using Request = UniqueFunction<void(member::Member&, const consensus::CallContext&, Answered)>;
-  void ask(std::string_view what, Request request, uint64_t* acknowledged = nullptr);
+  using ResponseCallback = UniqueFunction<void(const absl::Status&)>;
+  using Request = UniqueFunction<void(member::Member&, const consensus::CallContext&, ResponseCallback)>;
+  void send_request(std::string_view what, Request request, uint64_t* acknowledged = nullptr);
   Machine* machine_of(MemberId id) const;
   Machine* machine_at(const std::vector<std::string>& urls) const;
   template <class Map>

@@ -111,7 +111,7 @@ struct LeaseHistory {
   int64_t id = 0;
   struct Renewal {
     env::Instant asked;
-    env::Instant answered;
+    env::Instant responded;
     int64_t ttl_seconds = 0;  // from the response; <= 0: the lease is gone
   };
   std::vector<Renewal> renewals;  // the grant, then the keep-alives; only acknowledged ones

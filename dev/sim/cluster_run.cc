@@ -53,9 +53,10 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
                              },
                              /*ends_after_loss=*/!knobs_.config.is_auto()};
   for (int i = 0; i < knobs_.machines; ++i)
-    machines_.push_back(std::make_unique<Machine>(
-        world, Address{static_cast<uint32_t>(i)}, i < knobs_.members ? Machine::Role::founder : Machine::Role::spare,
-        config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.process));
+    machines_.push_back(
+        std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
+                                  i < knobs_.members ? Machine::Role::initial_member : Machine::Role::spare,
+                                  config_of(knobs_, i), knobs_.wiring, knobs_.snapshot_piece_bytes, knobs_.process));
   for (auto& machine : machines_) machine->detects_stalls = knobs_.detects_stalls;
 }
 

@@ -23,7 +23,7 @@ using backend::Bucket;
 using backend::Engine;
 using Records = std::map<std::pair<Bucket, std::string>, std::string>;
 
-constexpr DiskFaults kRoomyDisk{.capacity_bytes = 1 << 30};
+constexpr DiskFaults kLargeDisk{.capacity_bytes = 1 << 30};
 
 struct DyingProcess final : env::Process {
   [[noreturn]] void die(std::string_view message) override { throw ProcessDied{std::string(message)}; }
@@ -139,7 +139,7 @@ void EngineRun::commit(Records next) {
         if (const auto old = records_.find(id); old == records_.end() || old->second != value)
           writer.put(id.first, id.second, value);
     });
-  } while (absl::IsResourceExhausted(status) && engine_->make_room());
+  } while (absl::IsResourceExhausted(status) && engine_->make_space());
   expect_ok(status, "commit");
   before_ = std::exchange(records_, next_);
   ++report_.acknowledged;
@@ -240,7 +240,7 @@ void EngineRun::fill_disk() {
     }
     commit(changed(records_, 0, 3));
   }
-  disk_.set_faults(kRoomyDisk);
+  disk_.set_faults(kLargeDisk);
   engine_->sizes();
 }
 
@@ -260,7 +260,7 @@ void EngineRun::delete_many_keys_on_full_disk() {
   add_records();
   disk_.set_faults({.capacity_bytes = disk_.used_bytes()});
   add_records();
-  disk_.set_faults(kRoomyDisk);
+  disk_.set_faults(kLargeDisk);
   commit({});
 }
 
@@ -282,7 +282,7 @@ void EngineRun::flip_meta_page() {
 
 SimReport EngineRun::run() {
   static constexpr Step kFaults[] = {&EngineRun::cut_power, &EngineRun::fill_disk, &EngineRun::flip_meta_page};
-  disk_.set_faults(kRoomyDisk);
+  disk_.set_faults(kLargeDisk);
   try {
     open({{}});
     while (report_.operations < 150) {

@@ -71,7 +71,7 @@ void draw_clients(Random& random, ClientKnobs& clients) {
   clients.timeout_max = milliseconds(pick(random, {500, 2'000, 9'000}));
   clients.value_bytes_max = pick<size_t>(random, {8, 64, 1'000});
   if (random.chance(1, 6)) clients.big_value_ppm = 50'000;
-  if (random.chance(1, 2)) clients.lost_request_ppm = clients.lost_answer_ppm = 20'000;
+  if (random.chance(1, 2)) clients.lost_request_ppm = clients.lost_response_ppm = 20'000;
   if (random.chance(1, 4)) clients.txns = 100;
   if (random.chance(1, 4)) clients.compactions = 8;
   clients.leases = pick<uint32_t>(random, {0, 5, 20, 60});

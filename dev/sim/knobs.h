@@ -36,7 +36,7 @@ struct ClientKnobs {
   uint32_t big_value_ppm = 0;  // of puts
   size_t big_value_bytes = 100'000;
   uint32_t lost_request_ppm = 0;  // between client and member
-  uint32_t lost_answer_ppm = 0;
+  uint32_t lost_response_ppm = 0;
   // Maximum length of occasional pauses of a client.
   env::Duration rest_max{0};
   env::Duration read_time_max{0};       // see Machine

@@ -265,14 +265,14 @@ EncodedRequest request_of(const KvOp& op, int64_t lease) {
   return encode(compaction);
 }
 
-KvAnswer answer_of(const KvOp& op, const absl::StatusOr<std::string>& response) {
-  KvAnswer answer{.outcome = outcome_of(op, response.status()), .status = response.status()};
-  if (!response.ok()) return answer;
-  if (op.kind == KvKind::put) answer.result = result_of(decode<pb::PutResponse>(*response));
-  if (op.kind == KvKind::range) answer.result = result_of(decode<pb::RangeResponse>(*response));
-  if (op.kind == KvKind::delete_range) answer.result = result_of(decode<pb::DeleteRangeResponse>(*response));
-  if (op.kind == KvKind::txn) answer.result = result_of(decode<pb::TxnResponse>(*response));
-  return answer;
+KvResponse to_response(const KvOp& op, const absl::StatusOr<std::string>& response) {
+  KvResponse reply{.outcome = outcome_of(op, response.status()), .status = response.status()};
+  if (!response.ok()) return reply;
+  if (op.kind == KvKind::put) reply.result = result_of(decode<pb::PutResponse>(*response));
+  if (op.kind == KvKind::range) reply.result = result_of(decode<pb::RangeResponse>(*response));
+  if (op.kind == KvKind::delete_range) reply.result = result_of(decode<pb::DeleteRangeResponse>(*response));
+  if (op.kind == KvKind::txn) reply.result = result_of(decode<pb::TxnResponse>(*response));
+  return reply;
 }
 
 }  // namespace holdfast::sim

@@ -23,7 +23,7 @@ KvOp op_of(const etcdserverpb::PutRequest& request);
 KvOp op_of(const etcdserverpb::DeleteRangeRequest& request);
 KvOp op_of(const etcdserverpb::TxnRequest& request);
 
-struct KvAnswer {
+struct KvResponse {
   Outcome outcome = Outcome::unknown;
   KvResult result;
   absl::Status status;      // as the client sees it
@@ -33,6 +33,6 @@ struct KvAnswer {
 
 // Puts attach their keys to `lease`, if it isn't 0.
 EncodedRequest request_of(const KvOp& op, int64_t lease);
-KvAnswer answer_of(const KvOp& op, const absl::StatusOr<std::string>& response);
+KvResponse to_response(const KvOp& op, const absl::StatusOr<std::string>& response);
 
 }  // namespace holdfast::sim

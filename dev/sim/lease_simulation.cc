@@ -61,10 +61,10 @@ void LeaseWorkload::grant(Client& client) {
   const env::Instant asked = scheduler_.now();
   pb::LeaseGrantRequest request;
   request.set_ttl(random_.between(1, kTtlMax));
-  send(client, encode(request), [this, &client, asked, ttl = request.ttl()](const Answer& answer) {
+  send(client, encode(request), [this, &client, asked, ttl = request.ttl()](const Response& response) {
     // The lease may have been granted anyway; it then expires unobserved.
-    if (!answer.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
-    client.lease = {.id = decode<pb::LeaseGrantResponse>(*answer).id()};
+    if (!response.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
+    client.lease = {.id = decode<pb::LeaseGrantResponse>(*response).id()};
     // The member may have granted a longer TTL, but never a shorter one.
     client.lease.renewals.push_back({asked, scheduler_.now(), ttl});
     client.key = fmt::format("leased/{}/{}", client.id, client.lease.id);
@@ -77,9 +77,9 @@ void LeaseWorkload::hang_key(Client& client) {
   pb::PutRequest put;
   put.set_key(client.key);
   put.set_lease(client.lease.id);
-  send(client, encode(put), [this, &client](const Answer& answer) {
+  send(client, encode(put), [this, &client](const Response& response) {
     // The key may or may not exist, and so may the lease: start again.
-    if (!answer.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
+    if (!response.ok()) return later(client, milliseconds(200), &LeaseWorkload::grant);
     client.has_lease = true;
     next(client);
   });
@@ -134,9 +134,9 @@ void LeaseWorkload::keep_alive(Client& client) {
   pb::LeaseKeepAliveRequest request;
   request.set_id(client.lease.id);
   send(client, {kKeepAlivePath, client::Retry::always, client::serialize_small(request)},
-       [this, &client, asked](const Answer& answer) {
-         if (!answer.ok()) return next(client);
-         const int64_t ttl = decode<pb::LeaseKeepAliveResponse>(*answer).ttl();
+       [this, &client, asked](const Response& response) {
+         if (!response.ok()) return next(client);
+         const int64_t ttl = decode<pb::LeaseKeepAliveResponse>(*response).ttl();
          if (ttl == 0) {
            // An isolated leader may say this wrongly, as in etcd. A linearizable read through any member decides.
            client.machine = random_.below(machines_.size());
@@ -152,8 +152,8 @@ void LeaseWorkload::look(Client& client) {
   pb::RangeRequest range;
   range.set_key(client.key);
   range.set_count_only(true);
-  send(client, encode(range), [this, &client](const Answer& answer) {
-    if (answer.ok() && decode<pb::RangeResponse>(*answer).count() == 0) return lease_is_gone(client);
+  send(client, encode(range), [this, &client](const Response& response) {
+    if (response.ok() && decode<pb::RangeResponse>(*response).count() == 0) return lease_is_gone(client);
     next(client);
   });
 }
@@ -173,38 +173,38 @@ void LeaseWorkload::send(Client& client, EncodedRequest request, Responded done)
   ++counts_.operations;
   if (random_.chance(1, 3)) client.machine = random_.below(machines_.size());
   auto call = std::make_shared<Call>(Call{client.id, ++client.call, std::move(done)});
-  const env::Duration patience(random_.between(knobs_.timeout_min.count(), knobs_.timeout_max.count()));
+  const env::Duration call_timeout(random_.between(knobs_.timeout_min.count(), knobs_.timeout_max.count()));
   if (client.library != nullptr)
-    return client.library->call(std::move(request), {.timeout = patience},
-                                [this, call](const Answer& answer) { finish(*call, answer); });
-  scheduler_.after(patience, [this, call] { finish(*call, error(EtcdError::deadline_exceeded)); });
+    return client.library->call(std::move(request), {.timeout = call_timeout},
+                                [this, call](const Response& response) { finish(*call, response); });
+  scheduler_.after(call_timeout, [this, call] { finish(*call, error(EtcdError::deadline_exceeded)); });
   if (strikes(knobs_.lost_request_ppm)) return;
   scheduler_.after(travel(),
                    [this, &machine = *machines_[client.machine], call, request = std::move(request)]() mutable {
                      if (!machine.serving()) return;
                      machine.rpc().post([this, &machine, call, request = std::move(request)]() mutable {
                        serve_call(machine, machine.root_context(), request.path, std::move(request.message),
-                                  [this, &machine, call](const Answer& answer) {
-                                    if (strikes(knobs_.lost_answer_ppm)) return;
-                                    scheduler_.at(machine.process()->effect_time(), [this, call, answer] {
-                                      scheduler_.after(travel(), [this, call, answer] { finish(*call, answer); });
+                                  [this, &machine, call](const Response& response) {
+                                    if (strikes(knobs_.lost_response_ppm)) return;
+                                    scheduler_.at(machine.process()->effect_time(), [this, call, response] {
+                                      scheduler_.after(travel(), [this, call, response] { finish(*call, response); });
                                     });
                                   });
                      });
                    });
 }
 
-void LeaseWorkload::finish(Call& call, const Answer& answer) {
+void LeaseWorkload::finish(Call& call, const Response& response) {
   Client& client = clients_[static_cast<size_t>(call.client)];
   if (client.call != call.number || !client.busy) return;  // too late
   client.busy = false;
-  if (answer.ok()) {
+  if (response.ok()) {
     ++counts_.acknowledged;
   } else {
     client.machine = random_.below(machines_.size());
   }
   auto done = std::move(call.done);
-  done(answer);
+  done(response);
 }
 
 namespace {
@@ -267,7 +267,7 @@ void LeaseSimulation::judge() {
     if (!verdict.violated()) continue;
     for (const LeaseHistory::Renewal& r : lease.renewals)
       log_.info("renewal",
-                {{"asked", r.asked.nanoseconds}, {"answered", r.answered.nanoseconds}, {"ttl", r.ttl_seconds}});
+                {{"asked", r.asked.nanoseconds}, {"answered", r.responded.nanoseconds}, {"ttl", r.ttl_seconds}});
     return violate(verdict.what);
   }
 }

@@ -55,7 +55,7 @@ class LeaseWorkload {
   };
   class Renewals;
   // After an error, the request may have taken effect.
-  using Answer = absl::StatusOr<std::string>;
+  using Response = absl::StatusOr<std::string>;
   struct Call {
     int client;
     uint64_t number;
@@ -71,7 +71,7 @@ class LeaseWorkload {
   void look(Client& client);
   void lease_is_gone(Client& client);
   void send(Client& client, EncodedRequest request, Responded done);
-  void finish(Call& call, const Answer& answer);
+  void finish(Call& call, const Response& response);
   env::Duration travel() { return env::Duration(random_.between(20'000, 1'000'000)); }
   bool strikes(uint32_t ppm) { return ppm != 0 && random_.below(1'000'000) < ppm; }
 

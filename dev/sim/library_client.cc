@@ -35,11 +35,11 @@ void serve_auth_call(api::Auth& auth, const api::CallContext& context, std::stri
   CHECK(false, "the simulator doesn't serve {}", method);
 }
 
-api::AnswerDone reading_slowly(Machine& machine, api::Done done) {
-  return [&machine, done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable {
-    if (!answer.ok()) return done(answer.status());
-    if (answer->pieces == nullptr) return done(std::move(answer->bytes));
-    read_slowly(machine, std::move(answer->pieces), std::move(done));
+api::ResponseDone reading_slowly(Machine& machine, api::Done done) {
+  return [&machine, done = std::move(done)](absl::StatusOr<api::EncodedResponse>&& response) mutable {
+    if (!response.ok()) return done(response.status());
+    if (response->pieces == nullptr) return done(std::move(response->bytes));
+    read_slowly(machine, std::move(response->pieces), std::move(done));
   };
 }
 
@@ -159,9 +159,9 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
   }
   // Runs `task` on the client's executor, unless it is lost. Must be called in a task of the member.
   void to_client(Task task) {
-    if (loses(host.knobs.lost_answer_ppm)) return;
-    last_answer_ = std::max(last_answer_, machine.process()->effect_time()) + host.travel();
-    host.scheduler.at(last_answer_, [&executor = host.executor, task = std::move(task)]() mutable {
+    if (loses(host.knobs.lost_response_ppm)) return;
+    last_response_ = std::max(last_response_, machine.process()->effect_time()) + host.travel();
+    host.scheduler.at(last_response_, [&executor = host.executor, task = std::move(task)]() mutable {
       executor.post(std::move(task));
     });
   }
@@ -183,7 +183,7 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
   const uint64_t start_;
   std::vector<std::shared_ptr<SimCall>> calls_;  // in progress; shared with the library
   env::Instant last_request_{0};                 // times of arrival
-  env::Instant last_answer_{0};
+  env::Instant last_response_{0};
   bool open_ = true;  // as far as the client knows
   bool cut_ = false;
   bool checking_ = false;

@@ -82,7 +82,7 @@ class Search {
 
  private:
   // A pair as returned by a read: the key didn't change in (mod, seen_at].
-  struct Sighting {
+  struct ReadObservation {
     int64_t mod;
     int64_t seen_at;
   };
@@ -111,7 +111,7 @@ class Search {
   const ChangesByRevision& changes_;
   std::vector<Slot> slots_;  // by revision; [1] is the empty store
   std::vector<const HistoryEntry*> unknown_;
-  std::map<std::string, std::vector<Sighting>> sightings_;
+  std::map<std::string, std::vector<ReadObservation>> sightings_;
   KvModel model_;
   absl::flat_hash_set<const HistoryEntry*> used_;
   uint64_t used_hash_ = 0;
@@ -149,15 +149,15 @@ Verdict Search::sort_into_slots() {
 }
 
 void Search::mark_what_is_still_read() {
-  std::map<int64_t, int64_t> answered;  // requested past revision -> last revision at which it was read
+  std::map<int64_t, int64_t> responded;  // requested past revision -> last revision at which it was read
   for (size_t r = 0; r < slots_.size(); ++r) {
     const auto mark = [&](const HistoryEntry* e) {
-      for (const int64_t asked : revisions_read(e->op)) answered[asked] = static_cast<int64_t>(r);
+      for (const int64_t asked : revisions_read(e->op)) responded[asked] = static_cast<int64_t>(r);
     };
     for (const auto* reads : {&slots_[r].reads, &slots_[r].relaxed}) std::for_each(reads->begin(), reads->end(), mark);
     if (slots_[r].change != nullptr) mark(slots_[r].change);
   }
-  for (const auto& [asked, last] : answered)
+  for (const auto& [asked, last] : responded)
     for (int64_t r = asked + 1; r <= last; ++r) slots_[static_cast<size_t>(r)].still_read.push_back(asked);
 }
 
@@ -238,7 +238,7 @@ bool Search::ruled_out(const HistoryEntry& unknown, int64_t revision) const {
   if (unknown.op.kind != KvKind::put) return false;
   auto sightings = sightings_.find(unknown.op.key);
   if (sightings == sightings_.end()) return false;
-  for (const Sighting& s : sightings->second)
+  for (const ReadObservation& s : sightings->second)
     if (s.mod < revision && revision <= s.seen_at) return true;
   return false;
 }

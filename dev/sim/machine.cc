@@ -39,10 +39,10 @@ Index stored_index(member::Member& member) {
   return Index(backend::read_consistent_index(view).index);
 }
 
-MemberId founder_id(const cluster::MemberConfig& config) {
-  const auto founders = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
-  CHECK(founders.ok());
-  for (const membership::MemberRecord& m : *founders)
+MemberId initial_member_id(const cluster::MemberConfig& config) {
+  const auto initial_members = membership::bootstrap_members(config.initial_cluster, config.initial_cluster_token);
+  CHECK(initial_members.ok());
+  for (const membership::MemberRecord& m : *initial_members)
     if (m.name == config.name) return m.id;
   return {};
 }
@@ -157,11 +157,11 @@ Machine::Machine(World world, Address address, Role role, cluster::MemberConfig 
       process_options_(process_options),
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
-      id_(role == Role::founder && !config_.is_auto() ? founder_id(config_) : MemberId{}),
-      in_cluster_(role == Role::founder || config_.is_auto()) {
+      id_(role == Role::initial_member && !config_.is_auto() ? initial_member_id(config_) : MemberId{}),
+      in_cluster_(role == Role::initial_member || config_.is_auto()) {
   if (config_.is_auto()) {
     members_file = membership::to_string(config_.initial_cluster);
-    is_wanted = role == Role::founder;
+    is_wanted = role == Role::initial_member;
     config_.read_members_file = [this] { return members_file; };
   }
   config_.client_memory = &client_memory_;
@@ -291,7 +291,7 @@ void Machine::on_transition(member::Boot::State to) {
   if (const auto& origin = boot_->origin(); to == opening && is_joining_ && origin && origin->self != id_)
     process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
   if (to == waiting_for_cluster) id_ = {};
-  if (to == repairing && !expects_damage) world_.violation(fmt::format("{} finds corruption at startup", name()));
+  if (to == repairing && !expects_corruption) world_.violation(fmt::format("{} finds corruption at startup", name()));
   if (to == verifying) on_opened();
 }
 
@@ -354,8 +354,8 @@ void Machine::inspect(const SimExecutor& executor) {
   if (std::exchange(database_reads_, reads) != reads && &executor == timers_ && timers_ != raft_)
     world_.violation(fmt::format("a task on the timers executor of {} has read the database", name()));
   if (member_ == nullptr) return;
-  if (&executor == timers_ && !expects_damage && !stopping_ && !member_->backend()->damage().empty())
-    world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->damage().structure())));
+  if (&executor == timers_ && !expects_corruption && !stopping_ && !member_->backend()->corruption().empty())
+    world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->corruption().structure())));
   if (world_.ends_after_loss && member_->has_missed_entries() && !std::exchange(lacks_entries_, true))
     end_after(kEndAfterLoss, std::string(kLostEntries));
   const raft::Raft& raft = member_->node().raft();

@@ -99,7 +99,7 @@ class Machine {
   // data whose sync returned OK but was lost (DiskFaults::lost_sync_ppm).
   enum class Loss : uint8_t { power, process, cache };
 
-  enum class Role : uint8_t { founder, spare };
+  enum class Role : uint8_t { initial_member, spare };
 
   Machine(World world, Address address, Role role, cluster::MemberConfig config, Wiring wiring,
           size_t snapshot_piece_bytes, SimProcess::Options process_options = {});
@@ -185,7 +185,7 @@ class Machine {
   bool is_wanted = true;
   bool detects_stalls = false;  // for the next start
   // Unless it is set, damage that the member finds in its database is a violation.
-  bool expects_damage = false;
+  bool expects_corruption = false;
   // For the next start; without the path.
   backend::LmdbOptions database_options{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
   // Longest time that a client takes to read a large answer from this machine.

@@ -14,45 +14,48 @@
 
 namespace holdfast::sim {
 
-Ambush::Ambush(SimScheduler& scheduler, Random random, env::Duration delay_max, Strike strike)
-    : scheduler_(scheduler), random_(random), delay_max_(delay_max), strike_(std::move(strike)) {}
+ElectionFaultInjector::ElectionFaultInjector(SimScheduler& scheduler, Random random, env::Duration delay_max,
+                                             InjectFault inject_fault)
+    : scheduler_(scheduler), random_(random), delay_max_(delay_max), inject_fault_(std::move(inject_fault)) {}
 
-void Ambush::lie_in_wait(Moment moment, env::Instant until) {
-  env::Instant& end = until_[static_cast<size_t>(moment)];
+void ElectionFaultInjector::arm(Trigger trigger, env::Instant until) {
+  env::Instant& end = until_[static_cast<size_t>(trigger)];
   end = std::max(end, until);
 }
 
-void Ambush::call_off() { until_ = {}; }
+void ElectionFaultInjector::call_off() { until_ = {}; }
 
-bool Ambush::waits_for(Moment moment) const { return scheduler_.now() < until_[static_cast<size_t>(moment)]; }
+bool ElectionFaultInjector::waits_for(Trigger trigger) const {
+  return scheduler_.now() < until_[static_cast<size_t>(trigger)];
+}
 
-void Ambush::saw(const raft::Message& message) {
+void ElectionFaultInjector::saw(const raft::Message& message) {
   switch (message.type) {
     case raft::MessageType::vote_resp:
-      if (!message.reject && waits_for(Moment::vote_given)) strike_soon(message.from, Moment::vote_given);
+      if (!message.reject && waits_for(Trigger::vote_given)) strike_soon(message.from, Trigger::vote_given);
       return;
     case raft::MessageType::vote:
       if (message.term <= candidate_seen_) return;
       candidate_seen_ = message.term;
-      if (waits_for(Moment::votes_asked)) strike_(message.from, Moment::votes_asked);
+      if (waits_for(Trigger::votes_requested)) inject_fault_(message.from, Trigger::votes_requested);
       return;
     case raft::MessageType::app:
     case raft::MessageType::heartbeat:
       if (message.term <= leader_seen_) return;
       leader_seen_ = message.term;
-      if (waits_for(Moment::leader_elected)) strike_soon(message.from, Moment::leader_elected);
+      if (waits_for(Trigger::leader_elected)) strike_soon(message.from, Trigger::leader_elected);
       return;
     default:
       return;
   }
 }
 
-void Ambush::strike_soon(MemberId whom, Moment moment) {
+void ElectionFaultInjector::strike_soon(MemberId whom, Trigger trigger) {
   if (!random_.chance(2, 3)) return;
   // Before, between or after the arrivals of its messages.
   const auto bound = static_cast<uint64_t>(delay_max_.count()) >> random_.below(8);
-  scheduler_.after(env::Duration(static_cast<int64_t>(random_.below(bound + 1))), [this, whom, moment] {
-    if (waits_for(moment)) strike_(whom, moment);
+  scheduler_.after(env::Duration(static_cast<int64_t>(random_.below(bound + 1))), [this, whom, trigger] {
+    if (waits_for(trigger)) inject_fault_(whom, trigger);
   });
 }
 
@@ -92,13 +95,14 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
       random_(scheduler.random().fork()),
       rot_random_(Random(random_).next() ^ 0x726f74),  // separate generator, so that other faults don't depend on these
       lie_random_(Random(random_).next() ^ 0x6c6965),
-      patients_(machines.size()),
-      ambush_(scheduler, random_.fork(), 8 * knobs.link.delay_max,
-              [this](MemberId whom, Ambush::Moment moment) { strike_from_ambush(whom, moment); }) {
-  network_.on_send([this](const raft::Message& message) { ambush_.saw(message); });
+      fault_states_(machines.size()),
+      election_faults_(
+          scheduler, random_.fork(), 8 * knobs.link.delay_max,
+          [this](MemberId whom, ElectionFaultInjector::Trigger trigger) { strike_from_ambush(whom, trigger); }) {
+  network_.on_send([this](const raft::Message& message) { election_faults_.saw(message); });
   for (size_t i = 0; i < machines_.size(); ++i) {
-    patients_[i].latency = random_.fork();
-    patients_[i].rot = BitRot(rot_random_.next());
+    fault_states_[i].latency = random_.fork();
+    fault_states_[i].rot = BitRot(rot_random_.next());
     machines_[i]->database_options = knobs.database;
     machines_[i]->disk().set_latency(
         [this, &machine = *machines_[i]](const DiskOperation& operation) { return latency(machine, operation); });
@@ -112,7 +116,7 @@ void Nemesis::start() {
                                        &Nemesis::pause_leader};
   static constexpr Fault kNetwork[] = {&Nemesis::partition, &Nemesis::isolate, &Nemesis::one_way, &Nemesis::bad_link,
                                        &Nemesis::bad_network};
-  static constexpr Fault kAmbush[] = {&Nemesis::lie_in_wait};
+  static constexpr Fault kAmbush[] = {&Nemesis::arm};
   static constexpr Fault kClock[] = {&Nemesis::clock_rate, &Nemesis::clock_jump};
   static constexpr Fault kDisk[] = {&Nemesis::disk_errors, &Nemesis::disk_full, &Nemesis::slow_disk,
                                     &Nemesis::stall_at_next_sync, &Nemesis::disk_full};
@@ -130,11 +134,11 @@ void Nemesis::start() {
   if (machines_.size() > 2 && random_.chance(1, 3)) chosen_.push_back(&Nemesis::leave_behind);
   if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::convert_to_etcd);
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
-  if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { strike(); });
+  if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
   if (rot_random_.chance(1, 4)) rot_later();
   victim_ = machines_[lie_random_.below(static_cast<uint64_t>(knobs_.members))].get();
   if (lie_random_.chance(1, 4)) lie_later();
-  if (lie_random_.chance(1, 3)) damage_database_later(*victim_);
+  if (lie_random_.chance(1, 3)) corrupt_database_later(*victim_);
 }
 
 void Nemesis::later(env::Duration delay, Task task) {
@@ -149,10 +153,10 @@ env::Duration Nemesis::a_while(env::Duration max) {
   return env::Duration(static_cast<int64_t>(random_.below(bound + 1)));
 }
 
-void Nemesis::strike() {
+void Nemesis::inject_fault() {
   ++faults_;
   (this->*chosen_[random_.below(chosen_.size())])();
-  later(a_while(2 * knobs_.between_faults), [this] { strike(); });
+  later(a_while(2 * knobs_.between_faults), [this] { inject_fault(); });
 }
 
 void Nemesis::note(std::string_view what, std::string_view whom) {
@@ -182,16 +186,16 @@ Machine& Nemesis::any_machine() {
   return *members[random_.below(members.size())];
 }
 
-Nemesis::Patient& Nemesis::patient(const Machine& machine) {
+Nemesis::FaultState& Nemesis::fault_state(const Machine& machine) {
   for (size_t i = 0; i < machines_.size(); ++i)
-    if (machines_[i].get() == &machine) return patients_[i];
-  return patients_.front();
+    if (machines_[i].get() == &machine) return fault_states_[i];
+  return fault_states_.front();
 }
 
 bool Nemesis::excuses(Machine& machine, std::string_view message) {
-  if (BitRot& rot = patient(machine).rot;
+  if (BitRot& rot = fault_state(machine).rot;
       rot.named_in(message) ||
-      (rot.damaged() && message.find("The log can't be used either") != std::string_view::npos)) {
+      (rot.corrupted() && message.find("The log can't be used either") != std::string_view::npos)) {
     machine.disk().set_faults({});
     rot.mend(machine.disk());
     restart_later(machine);
@@ -201,19 +205,20 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     replace(machine);
     return true;
   }
-  if (machine.expects_damage && message == kLmdbAborted) {  // as the server's signal handler does
+  if (machine.expects_corruption && message == kLmdbAborted) {  // as the server's signal handler does
     machine.disk().open(backend::suspect_path(machine.database_path()), env::OpenMode::create_or_open).IgnoreError();
     restart_later(machine);
     return true;
   }
-  const bool repairs = machine.expects_damage && (message.starts_with("the database is damaged") ||
-                                                  (message.starts_with("failed to install the snapshot") &&
-                                                   message.find("is cut off or damaged") != std::string_view::npos));
+  const bool repairs =
+      machine.expects_corruption && (message.starts_with("the database is damaged") ||
+                                     (message.starts_with("failed to install the snapshot") &&
+                                      message.find("is cut off or damaged") != std::string_view::npos));
   const bool retires = knobs_.config.is_auto() && message.starts_with(datadir::kNeedsNewId);
   // Membership changes can leave a corrupt member alone. ClusterRun::cannot_recover() checks that at the end.
-  const bool is_last_copy = machine.expects_damage && knobs_.between_changes.count() != 0 &&
+  const bool is_last_copy = machine.expects_corruption && knobs_.between_changes.count() != 0 &&
                             message.find(startup::advice_without_peers(config_of(knobs_, 0))) != std::string_view::npos;
-  if (!is_last_copy && !repairs && !retires && !patient(machine).excused && !machine.died_joining()) return false;
+  if (!is_last_copy && !repairs && !retires && !fault_state(machine).excused && !machine.died_joining()) return false;
   restart_later(machine);
   return true;
 }
@@ -221,7 +226,7 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
 void Nemesis::start_machine(Machine& machine) {
   // The operator has repaired the disk before the start.
   machine.disk().set_faults({});
-  patient(machine).excused = false;
+  fault_state(machine).excused = false;
   machine.start();
 }
 
@@ -233,7 +238,7 @@ void Nemesis::restart_later(Machine& machine, env::Duration max) {
 }
 
 env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation) {
-  Patient& p = patient(machine);
+  FaultState& p = fault_state(machine);
   const bool sync = operation.action == DiskAction::sync || operation.action == DiskAction::sync_directory;
   if (sync && !p.stalls.empty() && operation.path.starts_with(p.stalls)) return stall(machine);
   int64_t took = p.latency.between(1'000, sync ? kSyncMax : kOtherMax);
@@ -256,7 +261,7 @@ void Nemesis::power_cut_at_operation() {
   Machine& machine = any_machine();
   if (machine.down()) return;
   note("power cut at a disk operation", machine.name());
-  patient(machine).excused = true;
+  fault_state(machine).excused = true;
   machine.crash_at_disk_operation(1 + random_.below(40));
 }
 
@@ -312,7 +317,7 @@ void Nemesis::pause(Machine& machine, env::Duration time) {
 // Other clients load the I/O thread, so that changes arrive faster than its watchers catch up.
 void Nemesis::busy_io_thread() {
   Machine& machine = any_machine();
-  env::Instant& busy_until = patient(machine).busy_until;
+  env::Instant& busy_until = fault_state(machine).busy_until;
   if (machine.down() || scheduler_.now() < busy_until) return;
   note("busy I/O thread", machine.name());
   const env::Duration time = milliseconds(random_.between(1, 100));
@@ -428,7 +433,7 @@ void Nemesis::clock_jump() {
 
 void Nemesis::heal() {
   over_ = true;
-  ambush_.call_off();
+  election_faults_.call_off();
   network_.heal();
   network_.set_quality(knobs_.link);
   for (size_t i = 0; i < machines_.size(); ++i) {
@@ -436,8 +441,8 @@ void Nemesis::heal() {
     machine.disk().set_faults({});
     machine.disk().set_hook(nullptr);
     machine.clock().set_rate(kFaultMillion);
-    patients_[i].disk = Disk::good;
-    patients_[i].stalls.clear();
+    fault_states_[i].disk = Disk::good;
+    fault_states_[i].stalls.clear();
     if (machine.stopping()) machine.crash(Machine::Loss::process);
     if (!machine.in_cluster()) continue;
     if (machine.down()) {
@@ -453,26 +458,29 @@ void Nemesis::heal() {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-void Nemesis::lie_in_wait() {
-  using enum Ambush::Moment;
-  static constexpr std::pair<Ambush::Moment, std::string_view> kMoments[] = {
-      {vote_given, "voters"}, {votes_asked, "candidates"}, {leader_elected, "leaders"}, {leader_elected, "leaders"}};
-  const auto& [moment, whom] = kMoments[random_.below(std::size(kMoments))];
+void Nemesis::arm() {
+  using enum ElectionFaultInjector::Trigger;
+  static constexpr std::pair<ElectionFaultInjector::Trigger, std::string_view> kTriggers[] = {
+      {vote_given, "voters"},
+      {votes_requested, "candidates"},
+      {leader_elected, "leaders"},
+      {leader_elected, "leaders"}};
+  const auto& [trigger, whom] = kTriggers[random_.below(std::size(kTriggers))];
   note("ambush", whom);
   ambush_style_ = random_.below(5);
   ambush_time_ = a_while(seconds(10));
-  ambush_.lie_in_wait(moment, scheduler_.now() + a_while(seconds(60)));
+  election_faults_.arm(trigger, scheduler_.now() + a_while(seconds(60)));
 }
 
-void Nemesis::strike_from_ambush(MemberId whom, Ambush::Moment moment) {
+void Nemesis::strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger trigger) {
   const auto found =
       std::find_if(machines_.begin(), machines_.end(), [whom](const auto& m) { return m->id() == whom; });
   if (found == machines_.end() || (*found)->down()) return;
   Machine& machine = **found;
-  if (moment == Ambush::Moment::votes_asked) return overthrow(machine);
+  if (trigger == ElectionFaultInjector::Trigger::votes_requested) return overthrow(machine);
   ++faults_;
   // A restart makes the member forget unsaved promises. It returns early enough to be asked again.
-  if (moment == Ambush::Moment::vote_given || ambush_style_ == 0) {
+  if (trigger == ElectionFaultInjector::Trigger::vote_given || ambush_style_ == 0) {
     note(FaultKind::power_loss, "power cut from ambush", machine.name());
     machine.crash(Machine::Loss::power);
     return restart_later(machine, random_.chance(2, 3) ? env::Duration(milliseconds(100)) : seconds(10));
@@ -485,7 +493,7 @@ void Nemesis::strike_from_ambush(MemberId whom, Ambush::Moment moment) {
 // without saving, only some members would learn of it, and after the power cut it would have forgotten its vote while
 // the others still follow.
 void Nemesis::overthrow(Machine& machine) {
-  Patient& p = patient(machine);
+  FaultState& p = fault_state(machine);
   if (p.disk != Disk::good) return;
   ++faults_;
   p.disk = Disk::hung;

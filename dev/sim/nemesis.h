@@ -30,30 +30,30 @@ namespace holdfast::sim {
 
 // Watches raft messages for critical moments of an election and triggers a fault there: a member has just granted its
 // vote, has just requested votes, or has just become leader.
-class Ambush {
+class ElectionFaultInjector {
  public:
-  enum class Moment : uint8_t { vote_given, votes_asked, leader_elected };
-  // Called when a member reaches such a moment. For votes_asked it runs at once, within the sender's task; for the
+  enum class Trigger : uint8_t { vote_given, votes_requested, leader_elected };
+  // Called when a member reaches such a moment. For votes_requested it runs at once, within the sender's task; for the
   // others it runs as an event of its own.
-  using Strike = std::function<void(MemberId, Moment)>;
+  using InjectFault = std::function<void(MemberId, Trigger)>;
 
   // Calls `strike` within `delay_max` of the moment, usually much sooner.
-  Ambush(SimScheduler& scheduler, Random random, env::Duration delay_max, Strike strike);
+  ElectionFaultInjector(SimScheduler& scheduler, Random random, env::Duration delay_max, InjectFault inject_fault);
 
   // Triggers on `moment` from now until `until`.
-  void lie_in_wait(Moment moment, env::Instant until);
+  void arm(Trigger trigger, env::Instant until);
   void call_off();
   // The caller must pass every message that is sent. May be called within a task of the sender.
   void saw(const raft::Message& message);
 
  private:
-  void strike_soon(MemberId whom, Moment moment);
-  bool waits_for(Moment moment) const;
+  void strike_soon(MemberId whom, Trigger trigger);
+  bool waits_for(Trigger trigger) const;
 
   SimScheduler& scheduler_;
   Random random_;
   const env::Duration delay_max_;
-  const Strike strike_;
+  const InjectFault inject_fault_;
   std::array<env::Instant, 3> until_{};  // by moment
   // Highest terms seen so far: each moment causes many messages of its term.
   Term leader_seen_{0};
@@ -69,12 +69,12 @@ class BitRot {
 
   // Flips a bit in a random file under `directory`, more often near its beginning. No process may have the files open.
   // Returns false if there is no file, or the chosen one is empty.
-  bool damage(SimDisk& disk, const std::string& directory);
+  bool corrupt_any_file(SimDisk& disk, const std::string& directory);
   // The same for one given file.
-  bool damage_file(SimDisk& disk, const std::string& path);
+  bool corrupt_file(SimDisk& disk, const std::string& path);
   // Leaves the damage in place: mend() won't repair it.
   void forget() { path_.clear(); }
-  bool damaged() const { return !path_.empty(); }
+  bool corrupted() const { return !path_.empty(); }
   // Returns true if the error message names the damaged file.
   bool named_in(std::string_view message) const;
   // Restores the bit, unless the byte was overwritten meanwhile.
@@ -85,7 +85,7 @@ class BitRot {
   std::string path_;  // empty: no damage
   uint64_t offset_ = 0;
   int bit_ = 0;
-  char damaged_byte_ = 0;
+  char corrupt_byte_ = 0;
 };
 
 // Decides whether a member may lose its synced data without harm to the cluster. It may, if a majority without it has
@@ -127,7 +127,7 @@ class Nemesis {
 
  private:
   enum class Disk : uint8_t { good, slow, hung };
-  struct Patient {
+  struct FaultState {
     Disk disk = Disk::good;
     bool excused = false;        // a fault since its last start may end the process
     bool forgot = false;         // its disk lost synced data
@@ -138,15 +138,15 @@ class Nemesis {
   };
   using Fault = void (Nemesis::*)();
 
-  void strike();
+  void inject_fault();
   void later(env::Duration delay, Task task);
   env::Duration a_while(env::Duration max);
   // Returns a random machine of the cluster, and the leader in at least half of the cases.
   Machine& any_machine();
-  Patient& patient(const Machine& machine);
+  FaultState& fault_state(const Machine& machine);
   void restart_later(Machine& machine, env::Duration max = std::chrono::seconds(20));
   Machine* leader();
-  void strike_from_ambush(MemberId whom, Ambush::Moment moment);
+  void strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger trigger);
   void start_machine(Machine& machine);
   env::Duration latency(Machine& machine, const DiskOperation& operation);
   void note(std::string_view what, std::string_view whom);
@@ -162,7 +162,7 @@ class Nemesis {
   void pause_leader();
   void pause(Machine& machine, env::Duration time);
   void busy_io_thread();
-  void lie_in_wait();
+  void arm();
   void overthrow(Machine& machine);
   void partition();
   void isolate();
@@ -180,9 +180,9 @@ class Nemesis {
   void stall_at_next_sync();
   // Isolates the machine. Returns how long its current sync takes.
   env::Duration stall(Machine& machine);
-  void damage_database_later(Machine& machine);
-  void damage_database(Machine& machine);
-  void damage_leaves(Machine& machine, uint64_t pages, bool flips);
+  void corrupt_database_later(Machine& machine);
+  void corrupt_database(Machine& machine);
+  void corrupt_leaves(Machine& machine, uint64_t pages, bool flips);
   bool is_expendable(const Machine& machine);
   void convert_to_etcd();
   void rot_later();
@@ -191,13 +191,13 @@ class Nemesis {
   void lie_later();
   void lie();
   // A disk that loses syncs: the machine's start count and log term (nemesis.h), and when its power may be cut.
-  struct Lie {
+  struct LostSyncFault {
     uint64_t start;
     Term term;
     env::Instant earliest, latest;
   };
   // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for this moment.
-  void forget(Machine& machine, Lie lie);
+  void forget(Machine& machine, LostSyncFault lie);
   bool noticed_loss(Machine& machine, std::string_view message);
   void replace(Machine& machine);
 
@@ -210,9 +210,9 @@ class Nemesis {
   Random rot_random_;
   Random lie_random_;
   std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being damaged
-  std::vector<Patient> patients_;                  // same order as machines_
+  std::vector<FaultState> fault_states_;           // same order as machines_
   std::vector<Fault> chosen_;                      // enabled faults of this run
-  Ambush ambush_;
+  ElectionFaultInjector election_faults_;
   // All strikes of an ambush are of the same kind, so that successive leaders are cut off one after the other.
   uint64_t ambush_style_ = 0;
   env::Duration ambush_time_{0};

@@ -28,13 +28,13 @@ std::optional<char> byte_at(SimDisk& disk, const std::string& path, uint64_t off
 
 }  // namespace
 
-bool BitRot::damage(SimDisk& disk, const std::string& directory) {
+bool BitRot::corrupt_any_file(SimDisk& disk, const std::string& directory) {
   const std::vector<std::string> files = disk.files_under(directory);
   if (files.empty()) return false;
-  return damage_file(disk, files[random_.below(files.size())]);
+  return corrupt_file(disk, files[random_.below(files.size())]);
 }
 
-bool BitRot::damage_file(SimDisk& disk, const std::string& path) {
+bool BitRot::corrupt_file(SimDisk& disk, const std::string& path) {
   const auto file = disk.open(path, env::OpenMode::read);
   const uint64_t size = file.ok() ? (*file)->size().value_or(0) : 0;
   if (size == 0) return false;
@@ -43,16 +43,16 @@ bool BitRot::damage_file(SimDisk& disk, const std::string& path) {
   bit_ = static_cast<int>(random_.below(8));
   disk.flip_bit(path, offset_, bit_);
   path_ = path;
-  damaged_byte_ = byte_at(disk, path_, offset_).value_or(0);
+  corrupt_byte_ = byte_at(disk, path_, offset_).value_or(0);
   return true;
 }
 
 bool BitRot::named_in(std::string_view message) const {
-  return damaged() && message.find(fmt::format("in file '{}' at position", path_)) != std::string_view::npos;
+  return corrupted() && message.find(fmt::format("in file '{}' at position", path_)) != std::string_view::npos;
 }
 
 void BitRot::mend(SimDisk& disk) {
-  if (damaged() && byte_at(disk, path_, offset_) == damaged_byte_) disk.flip_bit(path_, offset_, bit_);
+  if (corrupted() && byte_at(disk, path_, offset_) == corrupt_byte_) disk.flip_bit(path_, offset_, bit_);
   path_.clear();
 }
 
@@ -102,7 +102,7 @@ void Nemesis::disk_errors() {
   const uint32_t ppm = 1'000'000 >> random_.below(10);
   (random_.chance(1, 2) ? faults.write_error_ppm : faults.sync_error_ppm) = ppm;
   break_disk(machine, faults);
-  patient(machine).excused = true;
+  fault_state(machine).excused = true;
   later(a_while(seconds(10)), [&machine] { machine.disk().set_faults({}); });
 }
 
@@ -112,7 +112,7 @@ void Nemesis::disk_full() {
   DiskFaults faults;
   faults.capacity_bytes = machine.disk().used_bytes() + random_.below(100'000);
   break_disk(machine, faults);
-  patient(machine).excused = true;
+  fault_state(machine).excused = true;
   const env::Duration time = a_while(seconds(10));
   later(time, [&machine] { machine.disk().set_faults({}); });
   if (time > seconds(1) && random_.chance(1, 2)) later(time / 2, [this, &machine] { stop(machine); });
@@ -121,7 +121,7 @@ void Nemesis::disk_full() {
 void Nemesis::slow_disk() {
   Machine& machine = any_machine();
   note(FaultKind::slow_disk, "slow disk", machine.name());
-  Patient& p = patient(machine);
+  FaultState& p = fault_state(machine);
   p.disk = random_.chance(1, 3) ? Disk::hung : Disk::slow;
   later(a_while(seconds(20)), [&p] { p.disk = Disk::good; });
 }
@@ -131,11 +131,11 @@ void Nemesis::slow_disk() {
 void Nemesis::stall_at_next_sync() {
   Machine& machine = any_machine();
   note("a sync will stall", machine.name());
-  patient(machine).stalls = random_.chance(1, 2) ? machine.wal_dir() : machine.snap_dir();
+  fault_state(machine).stalls = random_.chance(1, 2) ? machine.wal_dir() : machine.snap_dir();
 }
 
 env::Duration Nemesis::stall(Machine& machine) {
-  patient(machine).stalls.clear();
+  fault_state(machine).stalls.clear();
   const int64_t timeout = knobs_.config.election_timeout().count();
   const env::Duration away(random_.between(timeout, 3 * timeout));
   isolate(machine, away);
@@ -155,8 +155,8 @@ bool Nemesis::is_expendable(const Machine& machine) {
 }
 
 const Machine* Nemesis::unrepaired_victim() {
-  if (victim_ == nullptr || !victim_->expects_damage) return nullptr;
-  return patient(*victim_).forgot || !databases_are_sound() ? victim_ : nullptr;
+  if (victim_ == nullptr || !victim_->expects_corruption) return nullptr;
+  return fault_state(*victim_).forgot || !databases_are_sound() ? victim_ : nullptr;
 }
 
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
@@ -189,16 +189,16 @@ void Nemesis::convert_to_etcd() {
   (void)disk.take_busy_time();
 }
 
-void Nemesis::damage_database_later(Machine& machine) {
+void Nemesis::corrupt_database_later(Machine& machine) {
   later(env::Duration(static_cast<int64_t>(lie_random_.below(6'000'000'000) >> lie_random_.below(4))),
         [this, &machine] {
-          if (is_expendable(machine)) damage_database(machine);
-          damage_database_later(machine);
+          if (is_expendable(machine)) corrupt_database(machine);
+          corrupt_database_later(machine);
         });
 }
 
 // Flips a bit, zeroes a sector, or brings back an earlier version of a page, whether the member runs or not.
-void Nemesis::damage_database(Machine& machine) {
+void Nemesis::corrupt_database(Machine& machine) {
   SimDisk& disk = machine.disk();
   const std::string path = machine.database_path(), meta = disk.peek(path, 0, 2 * kPageBytes);
   if (meta.size() < 2 * kPageBytes || !wal::exists(disk, machine.wal_dir()).value_or(false)) return;
@@ -208,10 +208,10 @@ void Nemesis::damage_database(Machine& machine) {
   const std::string now = disk.peek(path, page, kPageBytes);
   if (now.size() < kPageBytes) return;
   ++faults_;
-  machine.expects_damage = true;
+  machine.expects_corruption = true;
   const uint64_t kind = lie_random_.below(10);
   if (kind >= 8) {
-    damage_leaves(machine, pages, kind == 8);
+    corrupt_leaves(machine, pages, kind == 8);
   } else if (kind == 0) {
     note(FaultKind::corrupt_database, "a sector of the database is zeroed", machine.name());
     disk.overwrite(path, page + lie_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
@@ -233,7 +233,7 @@ void Nemesis::damage_database(Machine& machine) {
 
 // Aims at the records of keys, which random damage rarely hits just before they are needed. Flips a bit in some of
 // their values, or makes leaves lose their last record, as a lost write would.
-void Nemesis::damage_leaves(Machine& machine, uint64_t pages, bool flips) {
+void Nemesis::corrupt_leaves(Machine& machine, uint64_t pages, bool flips) {
   constexpr size_t kTypeOffset = 10, kLowerOffset = 12, kHeaderBytes = 16, kKeySizeOffset = 6, kNodeBytes = 8,
                    kLeaf = 2;
   note(FaultKind::corrupt_database, flips ? "bits of values flip" : "leaves lose a record", machine.name());
@@ -260,11 +260,11 @@ void Nemesis::damage_leaves(Machine& machine, uint64_t pages, bool flips) {
 
 bool Nemesis::databases_are_sound() {
   return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
-    if (!machine->expects_damage || !machine->in_cluster() || !machine->is_wanted) return true;
-    if (!machine->serving() || !machine->member().backend()->damage().empty()) return false;
+    if (!machine->expects_corruption || !machine->in_cluster() || !machine->is_wanted) return true;
+    if (!machine->serving() || !machine->member().backend()->corruption().empty()) return false;
     const std::unique_ptr<SimDisk> copy = machine->disk().clone(0);
     const auto file = backend::open_database_file(*copy, machine->database_path());
-    return file.ok() && (*file)->damage_in_other_state().ok() && (*file)->check_pages().ok();
+    return file.ok() && (*file)->corruption_in_other_state().ok() && (*file)->check_pages().ok();
   });
 }
 
@@ -281,16 +281,16 @@ void Nemesis::rot() {
   const size_t i = rot_random_.below(machines_.size());
   Machine& machine = *machines_[i];
   for (size_t other = 0; other < machines_.size(); ++other)
-    if (patients_[other].rot.damaged() && machines_[other]->down()) return;
-  if (patients_[i].rot.damaged() || machine.down()) return;
+    if (fault_states_[other].rot.corrupted() && machines_[other]->down()) return;
+  if (fault_states_[i].rot.corrupted() || machine.down()) return;
   ++faults_;
   machine.crash(Machine::Loss::process);
   machine.disk().set_faults({});
   if (rot_random_.chance(1, 4)) {
-    rot_snapshot(machine, patients_[i].rot);
+    rot_snapshot(machine, fault_states_[i].rot);
   } else {
     note(FaultKind::corrupt_wal, "a bit of the log flips", machine.name());
-    (void)patients_[i].rot.damage(machine.disk(), machine.wal_dir());
+    (void)fault_states_[i].rot.corrupt_any_file(machine.disk(), machine.wal_dir());
   }
   restart_later(machine);
 }
@@ -303,7 +303,7 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
   if (files.empty()) return;
   const auto before = env::read_file(machine.disk(), files.back(), kSnapshotFileMax);
   // The file may already be damaged, and a second flip might repair it.
-  if (!before.ok() || !wal::decode_snapshot_file(*before).ok() || !rot.damage_file(machine.disk(), files.back()))
+  if (!before.ok() || !wal::decode_snapshot_file(*before).ok() || !rot.corrupt_file(machine.disk(), files.back()))
     return;
   rot.forget();
   // The damage is invisible if the page is cached.
@@ -363,7 +363,7 @@ void Nemesis::lie() {
          {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)), now + kLieMax});
 }
 
-void Nemesis::forget(Machine& machine, Lie lie) {
+void Nemesis::forget(Machine& machine, LostSyncFault lie) {
   later(kLook, [this, &machine, lie] {
     const auto& [start, term, earliest, latest] = lie;
     const env::Instant now = scheduler_.now();
@@ -376,15 +376,15 @@ void Nemesis::forget(Machine& machine, Lie lie) {
     if (now < earliest || settled_term(machine) != term || !others_have_all_of(machine, machines_))
       return forget(machine, lie);
     note(FaultKind::lost_fsync, "power cut; what was synced is lost", machine.name());
-    patient(machine).forgot = true;
+    fault_state(machine).forgot = true;
     machine.crash(Machine::Loss::cache);
-    machine.expects_damage = true;
+    machine.expects_corruption = true;
     restart_later(machine, seconds(3));
   });
 }
 
 bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {
-  if (!patient(machine).forgot) return false;
+  if (!fault_state(machine).forgot) return false;
   return message.starts_with("does not start: ") || message == kLostEntries;
 }
 

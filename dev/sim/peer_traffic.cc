@@ -39,7 +39,7 @@ void refuse_dials(SimScheduler& scheduler, SimNetwork& network, Machine& gone,
 namespace {
 
 constexpr uint64_t kQuestionBytes = 200;
-constexpr uint64_t kAnswerBytes = 400;
+constexpr uint64_t kResponseBytes = 400;
 
 absl::Status unavailable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
 
@@ -81,11 +81,11 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
       [call, to, &network, &scheduler = scheduler_, serve = std::move(serve)]() mutable {
         const auto reply = [call, to, &network](env::Instant leaves, absl::StatusOr<T> result) {
           network.carry(
-              to->address(), call->from.address(), kAnswerBytes, leaves,
+              to->address(), call->from.address(), kResponseBytes, leaves,
               [call, result = std::move(result)]() mutable { call->answer(std::move(result)); }, [] {});
         };
-        const bool answers = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr);
-        if (!answers) return reply(scheduler.now(), unavailable("connection refused"));
+        const bool responds = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr);
+        if (!responds) return reply(scheduler.now(), unavailable("connection refused"));
         to->rpc().post([to, reply, serve = std::move(serve)]() mutable {
           serve(*to, [to, reply](absl::StatusOr<T> result) { reply(to->process()->effect_time(), std::move(result)); });
         });
@@ -138,7 +138,7 @@ void SimRemoteCalls::get_status(const Request& request, const std::vector<std::s
       std::move(done));
 }
 
-void SimRemoteCalls::ask_for_repair(const Request& request, std::string body, Done<std::string> done) {
+void SimRemoteCalls::request_repair(const Request& request, std::string body, Done<std::string> done) {
   call<std::string>(
       request,
       [body = std::move(body)](Machine& to, Done<std::string> answer) {
@@ -200,7 +200,7 @@ absl::Status as_peers_see(const absl::Status& status) {
 
 void SimRemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {
   call<int64_t>(
-      {question.url, question.patience, question.reply_on},
+      {question.url, question.call_timeout, question.reply_on},
       [id = question.id](Machine& to, Done<int64_t> answer) {
         to.member().leases().renew_for_peer(to.rpc(), id,
                                             [answer = std::move(answer)](const absl::StatusOr<int64_t>& ttl) mutable {
@@ -214,7 +214,7 @@ void SimRemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
                                   UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) {
   using Info = server::LeaseInfo;
   call<Info>(
-      {question.url, question.patience, question.reply_on},
+      {question.url, question.call_timeout, question.reply_on},
       [id = question.id, keys](Machine& to, Done<Info> answer) {
         to.member().leases().time_to_live_for_peer(
             to.rpc(), id, keys, [answer = std::move(answer)](absl::StatusOr<Info> info) mutable {
@@ -227,7 +227,7 @@ void SimRemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
 namespace {
 // The transfer fails after this time without a response, as in peer/.
 constexpr env::Duration kSilenceMax = std::chrono::seconds(5);
-constexpr uint64_t kSnapshotAnswerBytes = 64;
+constexpr uint64_t kSnapshotResponseBytes = 64;
 // Each piece waits for the answer to the previous one. Large bodies are sent in larger pieces, because otherwise they
 // would take minutes even over a good network.
 constexpr uint64_t kPiecesMax = 200;
@@ -271,7 +271,7 @@ void SnapshotStream::read() {
   piece.resize(*size);
   watch();
   end_on_its_way_ = piece.empty();
-  const uint64_t bytes = piece.size() + kSnapshotAnswerBytes;
+  const uint64_t bytes = piece.size() + kSnapshotResponseBytes;
   network_.carry(
       from_.address(), to_.address(), bytes, from_.process()->effect_time(),
       [self = shared_from_this(), piece = std::make_unique<std::string>(std::move(piece))] {
@@ -328,7 +328,7 @@ void SnapshotStream::complete() {
 
 void SnapshotStream::answer(env::Instant leaves, UniqueFunction<void()> then) {
   // If the answer is lost, the sender's timeout ends the transfer.
-  network_.carry(to_.address(), from_.address(), kSnapshotAnswerBytes, leaves, std::move(then), [] {});
+  network_.carry(to_.address(), from_.address(), kSnapshotResponseBytes, leaves, std::move(then), [] {});
 }
 
 void SnapshotStream::finish(raft::SnapshotStatus status) {

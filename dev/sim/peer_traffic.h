@@ -39,7 +39,7 @@ class SimRemoteCalls final : public cluster::RemoteCluster, public server::Leade
                   Done<cluster::MemberStatus> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
-  void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;
+  void request_repair(const Request& request, std::string body, Done<std::string> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override;
 

@@ -12,7 +12,7 @@ struct RestoringMachine final : env::Process, env::Clock {
   [[noreturn]] void die(std::string_view text) override { throw ProcessDied{std::string(text)}; }
   env::Instant now() const override { return {}; }
   int64_t unix_nanoseconds() const override { return 0; }
-  backup::RestorePlace place() {
+  backup::RestoreWorkspace place() {
     CHECK(disk.create_directories("/restore").ok());
     const auto open_engine = [](const std::string&) {
       return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());

@@ -119,9 +119,9 @@ bool Rights::allows(const std::string& user, const KvOp& op) const {
   return false;
 }
 
-// --- RightsChecker ---
+// --- PermissionChecker ---
 
-void RightsChecker::on_committed(const raft::Entry& entry) {
+void PermissionChecker::on_committed(const raft::Entry& entry) {
   CHECK(entry.index == committed_ + 1);
   committed_ = entry.index;
   if (entry.type != raft::EntryType::normal || entry.data.size() == 0 || !request_.parse(entry.data.view())) return;
@@ -136,27 +136,27 @@ void RightsChecker::on_committed(const raft::Entry& entry) {
   }
 }
 
-void RightsChecker::allow_values(const KvOp& op) {
+void PermissionChecker::allow_values(const KvOp& op) {
   if (op.kind == KvKind::put) allowed_values_.insert(op.value);
   for (const KvOp& child : op.then_ops) allow_values(child);
   for (const KvOp& child : op.else_ops) allow_values(child);
 }
 
-void RightsChecker::on_applied(Index index, int64_t revision) {
+void PermissionChecker::on_applied(Index index, int64_t revision) {
   applied_ = std::max(applied_, index);
   Indices& seen = revisions_.try_emplace(revision, Indices{index, index}).first->second;
   seen = {std::min(seen.first, index), std::max(seen.last, index)};
 }
 
-void RightsChecker::on_answer(const std::string& user, const KvOp& op, Index began, const KvAnswer& answer) {
-  const bool succeeded = answer.outcome == Outcome::ok;
-  if (!succeeded && (!is(answer.status, EtcdError::permission_denied) || has_empty_range(op))) return;
+void PermissionChecker::on_response(const std::string& user, const KvOp& op, Index began, const KvResponse& response) {
+  const bool succeeded = response.outcome == Outcome::ok;
+  if (!succeeded && (!is(response.status, EtcdError::permission_denied) || has_empty_range(op))) return;
   if (!succeeded) ++denied_;
   // A member checks these two by its own state, however old that is.
   const bool local = op.serializable || op.kind == KvKind::compact;
   Indices during{local ? Index(0) : began, committed_};
   if (succeeded && op.kind != KvKind::compact) {
-    const auto [same, later] = revisions_.equal_range(answer.result.revision);
+    const auto [same, later] = revisions_.equal_range(response.result.revision);
     if (same != revisions_.begin()) during.first = std::max(during.first, std::prev(same)->second.last);
     if (later != revisions_.end()) during.last = later->second.first;
   }
@@ -168,7 +168,7 @@ void RightsChecker::on_answer(const std::string& user, const KvOp& op, Index beg
                                      succeeded ? "succeeded" : "was denied", during.first.value, during.last.value));
 }
 
-Verdict RightsChecker::check(const ChangesByRevision& changes) const {
+Verdict PermissionChecker::check(const ChangesByRevision& changes) const {
   if (verdict_.violated()) return verdict_;
   for (const auto& [revision, events] : changes)
     for (const WatchEvent& event : events)
@@ -177,10 +177,10 @@ Verdict RightsChecker::check(const ChangesByRevision& changes) const {
   return {};
 }
 
-// --- RightsChanger ---
+// --- PermissionChanger ---
 
-RightsChanger::RightsChanger(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
-                             const ClientKnobs& knobs, RightsChecker& checker)
+PermissionChanger::PermissionChanger(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines,
+                                     const ClientKnobs& knobs, PermissionChecker& checker)
     : scheduler_(scheduler),
       machines_(machines),
       checker_(checker),
@@ -188,7 +188,7 @@ RightsChanger::RightsChanger(SimScheduler& scheduler, std::vector<std::unique_pt
       pause_max_(std::chrono::milliseconds(random_.chance(1, 3) ? 300 : 2000)),
       client_(scheduler, machines, knobs, random_.next(), "root") {}
 
-void RightsChanger::start() {
+void PermissionChanger::start() {
   for (const char* role : kRoles) plan_role(role);
   for (const char* user : kUsers) plan_user(user);
   planned_.push_back(encode(pb::AuthEnableRequest()));
@@ -196,7 +196,7 @@ void RightsChanger::start() {
   try_old_token();
 }
 
-void RightsChanger::plan_user(const std::string& user) {
+void PermissionChanger::plan_user(const std::string& user) {
   pb::AuthUserAddRequest add;
   add.set_name(user);
   add.set_password(kPassword);
@@ -204,21 +204,21 @@ void RightsChanger::plan_user(const std::string& user) {
   plan_grant(user, user == auth::kRoot ? user : kRoles[random_.below(std::size(kRoles))]);
 }
 
-void RightsChanger::plan_role(const std::string& role) {
+void PermissionChanger::plan_role(const std::string& role) {
   pb::AuthRoleAddRequest add;
   add.set_name(role);
   planned_.push_back(encode(add));
   plan_permission(role, {auth::kReadWrite, "k", "l"});
 }
 
-void RightsChanger::plan_grant(const std::string& user, const std::string& role) {
+void PermissionChanger::plan_grant(const std::string& user, const std::string& role) {
   pb::AuthUserGrantRoleRequest grant;
   grant.set_user(user);
   grant.set_role(role);
   planned_.push_back(encode(grant));
 }
 
-void RightsChanger::plan_permission(const std::string& role, const auth::Permission& permission) {
+void PermissionChanger::plan_permission(const std::string& role, const auth::Permission& permission) {
   pb::AuthRoleGrantPermissionRequest grant;
   grant.set_name(role);
   grant.mutable_perm()->set_permtype(static_cast<authpb::Permission::Type>(permission.type));
@@ -227,7 +227,7 @@ void RightsChanger::plan_permission(const std::string& role, const auth::Permiss
   planned_.push_back(encode(grant));
 }
 
-void RightsChanger::plan_change() {
+void PermissionChanger::plan_change() {
   const std::string user = kUsers[1 + random_.below(kUsers.size() - 1)];
   const std::string role = kRoles[random_.below(std::size(kRoles))];
   const auto [key, end] = kGrantedRanges[random_.below(std::size(kGrantedRanges))];
@@ -268,10 +268,10 @@ void RightsChanger::plan_change() {
   }
 }
 
-void RightsChanger::send_next() {
+void PermissionChanger::send_next() {
   if (planned_.empty() && stopped_) return;
   if (planned_.empty()) plan_change();
-  auto answered = [this, token = client_.library().token()](const absl::StatusOr<std::string>& response) {
+  auto on_reply = [this, token = client_.library().token()](const absl::StatusOr<std::string>& response) {
     if (response.ok() && !token.empty() && std::string_view(planned_.front().path).ends_with("ChangePassword"))
       old_tokens_.push_back(token);
     // FAILED_PRECONDITION: the user or role exists already, or doesn't exist.
@@ -281,10 +281,10 @@ void RightsChanger::send_next() {
     const env::Duration most = planned_.empty() ? pause_max_ : std::chrono::milliseconds(known ? 10 : 200);
     scheduler_.after(env::Duration(random_.between(0, most.count())), [this] { send_next(); });
   };
-  client_.call(planned_.front(), {.timeout = std::chrono::seconds(2)}, std::move(answered));
+  client_.call(planned_.front(), {.timeout = std::chrono::seconds(2)}, std::move(on_reply));
 }
 
-void RightsChanger::try_old_token() {
+void PermissionChanger::try_old_token() {
   if (stopped_) return;
   scheduler_.after(std::chrono::milliseconds(random_.between(1, 400)), [this] { try_old_token(); });
   Machine& machine = *machines_[random_.below(machines_.size())];
@@ -297,7 +297,7 @@ void RightsChanger::try_old_token() {
     const EncodedRequest request = request_of(op, 0);
     serve_call(machine, {.reply_on = &machine.rpc(), .caller = *caller}, request.path, request.message,
                [this, op, began = checker_.applied()](const absl::StatusOr<std::string>& response) {
-                 checker_.on_answer(kOldTokenUser, op, began, answer_of(op, response));
+                 checker_.on_response(kOldTokenUser, op, began, to_response(op, response));
                });
   });
 }

@@ -1,4 +1,4 @@
-// RightsChanger changes users, roles and permissions while the clients work. RightsChecker verifies that the members
+// PermissionChanger changes users, roles and permissions while the clients work. PermissionChecker verifies that the members
 // decide each request by the rights of its revision (AUT-17, AUT-18). Rights is the checker's independent model of the
 // rights at one log index.
 #pragma once
@@ -43,7 +43,7 @@ class Rights {
 };
 
 // Derives the rights at each index from the committed log, and compares answers and stored values with them.
-class RightsChecker {
+class PermissionChecker {
  public:
   // Must be called for each committed entry, in order.
   void on_committed(const raft::Entry& entry);
@@ -55,7 +55,7 @@ class RightsChecker {
   // Checks an answer when it arrives. `began` is applied() at the time of the request. If it succeeded, the rights must
   // have allowed it at some index during the call at which the store had the answer's revision. If it was denied, they
   // must have forbidden it at some index during the call.
-  void on_answer(const std::string& user, const KvOp& op, Index began, const KvAnswer& answer);
+  void on_response(const std::string& user, const KvOp& op, Index began, const KvResponse& response);
 
   // Returns the first wrong answer. Also checks that each stored value comes from a log entry that was allowed at its
   // index, which includes the requests without an answer. No two puts may have the same value.
@@ -82,10 +82,10 @@ class RightsChecker {
 
 // Creates the users, switches authentication on, and then makes random changes as root. It also sends requests with the
 // tokens that root had before its password changed. They must have no rights on any member.
-class RightsChanger {
+class PermissionChanger {
  public:
-  RightsChanger(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
-                RightsChecker& checker);
+  PermissionChanger(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
+                    PermissionChecker& checker);
 
   void start();
   // Completes the changes that belong together, and makes no others.
@@ -103,7 +103,7 @@ class RightsChanger {
 
   SimScheduler& scheduler_;
   std::vector<std::unique_ptr<Machine>>& machines_;
-  RightsChecker& checker_;
+  PermissionChecker& checker_;
   Random random_;
   const env::Duration pause_max_;  // between two changes
   LibraryClient client_;

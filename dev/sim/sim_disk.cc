@@ -236,7 +236,7 @@ absl::StatusOr<bool> SimDisk::is_directory(const std::string& path) {
 absl::StatusOr<env::DiskSpace> SimDisk::disk_space(const std::string& path) {
   MutexLock lock(mutex_);
   if (faults_.capacity_bytes == UINT64_MAX) return FileSystem::disk_space(path);
-  return env::DiskSpace{faults_.capacity_bytes, room()};
+  return env::DiskSpace{faults_.capacity_bytes, free_bytes()};
 }
 
 SimDisk* SimDisk::last_opened_on() { return last_opened; }
@@ -455,7 +455,7 @@ uint64_t SimDisk::used() const {
   return total;
 }
 
-uint64_t SimDisk::room() const {
+uint64_t SimDisk::free_bytes() const {
   if (faults_.capacity_bytes == UINT64_MAX) return UINT64_MAX / 2;
   const uint64_t used_now = used();
   return used_now >= faults_.capacity_bytes ? 0 : faults_.capacity_bytes - used_now;

@@ -166,7 +166,7 @@ class SimDisk final : public env::FileSystem {
   void drop_handles() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   bool strikes(uint32_t ppm) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   uint64_t used() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  uint64_t room() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  uint64_t free_bytes() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   std::atomic<int64_t> busy_{0};  // nanoseconds
   mutable Mutex mutex_;

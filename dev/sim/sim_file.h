@@ -42,10 +42,10 @@ class SimFile final : public env::File {
       if (end > offset) node_->write(offset, data.substr(0, end - offset));
       return io_error("write", path_);
     }
-    const uint64_t room = disk_.room();
-    if (node_->bytes_to_allocate(offset, data.size()) > room) {
+    const uint64_t free_bytes = disk_.free_bytes();
+    if (node_->bytes_to_allocate(offset, data.size()) > free_bytes) {
       const auto hole = node_->holes.lower_bound(offset / kPageBytes);
-      const uint64_t limit = hole != node_->holes.end() ? *hole * kPageBytes : node_->size + room;
+      const uint64_t limit = hole != node_->holes.end() ? *hole * kPageBytes : node_->size + free_bytes;
       const uint64_t fits = limit > offset ? std::min<uint64_t>(data.size(), limit - offset) : 0;
       node_->write(offset, data.substr(0, fits));
       return failure(absl::StatusCode::kResourceExhausted, "write", path_, "No space left on device");
@@ -73,7 +73,7 @@ class SimFile final : public env::File {
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("fallocate"));
     if (size <= node_->size) return absl::OkStatus();
-    if (size - node_->size > disk_.room())
+    if (size - node_->size > disk_.free_bytes())
       return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
     node_->resize(size);
     return absl::OkStatus();
@@ -83,7 +83,7 @@ class SimFile final : public env::File {
     RETURN_IF_ERROR(disk_.begin({DiskAction::preallocate, path_, offset, bytes}));
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("fallocate"));
-    if (node_->bytes_to_allocate(offset, bytes) > disk_.room())
+    if (node_->bytes_to_allocate(offset, bytes) > disk_.free_bytes())
       return failure(absl::StatusCode::kResourceExhausted, "fallocate", path_, "No space left on device");
     node_->allocate(offset, bytes);
     return absl::OkStatus();

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 
 namespace holdfast::sim {
 
@@ -134,7 +134,7 @@ void SimExecutor::dispatch(Task task) {
   if (!process.options_.inline_dispatch || !process.alive_ || process.running_ == nullptr || !idle ||
       process.effect_time() > now)
     return post(std::move(task));
-  mark<"sim.dispatched_inline">();
+  coverage_probe<"sim.dispatched_inline">();
   SimExecutor* const caller = std::exchange(process.running_, this);
   in_task_ = true;
   post(std::move(task));

@@ -44,7 +44,7 @@ SimulatedBackup::SimulatedBackup(SimScheduler& scheduler, uint64_t seed)
               .key = backup::EncryptionKey(random_.chance(1, 2) ? "" : "secret"),
               .object_bytes = size_t{1} << random_.between(9, 20),
               .snapshot_log_bytes = 1,
-              .marks_max = size_t{1} << random_.between(3, 12),
+              .time_index_entries_max = size_t{1} << random_.between(3, 12),
               .audit_rounds = 2 + random_.below(10)};
 }
 
@@ -78,11 +78,11 @@ absl::StatusOr<std::string> SimulatedBackup::read(const std::string& name, uint6
   return found->second.substr(std::min<uint64_t>(offset, found->second.size()), size);
 }
 
-absl::StatusOr<std::vector<std::string>> SimulatedBackup::list(const std::string& folder) {
+absl::StatusOr<std::vector<std::string>> SimulatedBackup::list(const std::string& directory) {
   RETURN_IF_ERROR(connect());
   std::set<std::string> names;
-  for (auto at = objects_.lower_bound(folder); at != objects_.end() && at->first.starts_with(folder); ++at)
-    names.insert(at->first.substr(folder.size(), at->first.find('/', folder.size()) - folder.size()));
+  for (auto at = objects_.lower_bound(directory); at != objects_.end() && at->first.starts_with(directory); ++at)
+    names.insert(at->first.substr(directory.size(), at->first.find('/', directory.size()) - directory.size()));
   return std::vector(names.begin(), names.end());
 }
 
@@ -101,28 +101,29 @@ void SimulatedBackup::observe(mvcc::Store& store) {
 
 bool SimulatedBackup::can_restore(Revision revision) {
   const backup::Catalog catalog = *backup::read_catalog(*this);
-  return std::ranges::any_of(catalog, [&](const backup::StoredHistory& history) {
-    return history.head && history.head->reached.revision >= revision && !history.snapshots.empty();
+  return std::ranges::any_of(catalog, [&](const backup::StoredTimeline& timeline) {
+    return timeline.head && timeline.head->reached.revision >= revision && !timeline.snapshots.empty();
   });
 }
 
-absl::Status SimulatedBackup::check_history(const backup::StoredHistory& history) {
-  if (!history.head || history.snapshots.empty()) return absl::OkStatus();
+absl::Status SimulatedBackup::check_timeline(const backup::StoredTimeline& timeline) {
+  if (!timeline.head || timeline.snapshots.empty()) return absl::OkStatus();
   const backup::BackupReader reader{*this, options_.key};
-  const backup::Verification verified = *backup::verify(reader, history);
+  const backup::Verification verified = *backup::verify(reader, timeline);
   // A late request may bring an expired snapshot back, without the log after it.
   for (const absl::Status& fault : verified.faults)
     if (!absl::IsNotFound(fault) || options_.retention == env::Duration()) return fault;
   const auto& [first, last] = verified.ranges.back();
-  if (last != history.head->reached) return absl::DataLossError("its last moment can't be reached");
+  if (last != timeline.head->reached) return absl::DataLossError("its last moment can't be reached");
   const std::vector<std::pair<Revision, uint32_t>> known(digests_.lower_bound(first.revision),
                                                          digests_.upper_bound(last.revision));
   for (size_t i = 0; i < std::min<size_t>(known.size(), 4); ++i) {
     const auto [revision, digest] = i == 0 ? known.back() : known[random_.below(known.size())];
     RestoringMachine machine;
-    const auto restored = backup::restore(reader, machine.place(), history, {.revision = revision});
+    const auto restored = backup::restore(reader, machine.place(), timeline, {.revision = revision});
     RETURN_IF_ERROR(restored.status());
-    if (restored->moment.revision != revision || digest_of_keys(restored->machine->store()).value_or(~digest) != digest)
+    if (restored->restore_point.revision != revision ||
+        digest_of_keys(restored->machine->store()).value_or(~digest) != digest)
       return absl::DataLossError(fmt::format("revision {} is restored with other keys", revision.value));
   }
   return absl::OkStatus();
@@ -130,9 +131,9 @@ absl::Status SimulatedBackup::check_history(const backup::StoredHistory& history
 
 Verdict SimulatedBackup::check() {
   const backup::Catalog catalog = *backup::read_catalog(*this);
-  for (const backup::StoredHistory& history : catalog)
-    if (const absl::Status status = check_history(history); !status.ok())
-      return Verdict::violation(fmt::format("{}: {}", history.id.text(), message(status)));
+  for (const backup::StoredTimeline& timeline : catalog)
+    if (const absl::Status status = check_timeline(timeline); !status.ok())
+      return Verdict::violation(fmt::format("{}: {}", timeline.id.text(), message(status)));
   return {};
 }
 

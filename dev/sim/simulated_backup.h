@@ -37,7 +37,7 @@ class SimulatedBackup final : public backup::ObjectStore {
 
   absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override;
   absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override;
-  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override;
+  absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override;
   absl::Status remove(const std::string& name) override;
   void cancel() override {}
 
@@ -46,7 +46,7 @@ class SimulatedBackup final : public backup::ObjectStore {
   bool strikes() { return !is_healed_ && random_.chance(fault_percent_, 100); }
   absl::Status connect();
   absl::Status change(const std::function<absl::Status()>& request);
-  absl::Status check_history(const backup::StoredHistory& history);
+  absl::Status check_timeline(const backup::StoredTimeline& timeline);
 
   SimScheduler& scheduler_;
   Random random_;

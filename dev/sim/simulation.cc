@@ -73,8 +73,8 @@ class Simulation final : public ClusterRun {
   // Changes by revision, from the first member that applied them.
   ChangesByRevision changes_;
   int64_t last_change_ = 1;
-  RightsChecker rights_;
-  std::unique_ptr<RightsChanger> changer_;  // null without auth
+  PermissionChecker rights_;
+  std::unique_ptr<PermissionChanger> changer_;  // null without auth
   std::unique_ptr<Workload> workload_;
   std::unique_ptr<WatchClients> watchers_;
   std::unique_ptr<SimulatedBackup> backup_;  // may be null
@@ -100,7 +100,7 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
 Simulation::Simulation(const SimOptions& options) : ClusterRun(options, knobs_of) {
   progress_.resize(machines_.size());
   workload_ = std::make_unique<Workload>(scheduler_, machines_, knobs_.clients, options.auth ? &rights_ : nullptr);
-  if (options.auth) changer_ = std::make_unique<RightsChanger>(scheduler_, machines_, knobs_.clients, rights_);
+  if (options.auth) changer_ = std::make_unique<PermissionChanger>(scheduler_, machines_, knobs_.clients, rights_);
   // A separate seed, so that they don't change the other random numbers.
   watchers_ = std::make_unique<WatchClients>(scheduler_, machines_, knobs_.clients, options.auth ? "root" : "",
                                              options.seed ^ 0x77617463);
@@ -162,7 +162,7 @@ void Simulation::on_task(Machine& machine) {
   if (applied <= progress.comparable) return;
   const auto store = machine.member().info().store();
   const Revision revision = store->current_revision();
-  if (revision.value > last_change_ && backup_ && !machine.expects_damage) backup_->observe(*store);
+  if (revision.value > last_change_ && backup_ && !machine.expects_corruption) backup_->observe(*store);
   if (revision.value > last_change_) learn_changes(*store);
   scheduler_.note(applied.value << 20 ^ static_cast<uint64_t>(revision.value));
   require(digests_.add_applied(machine.id(), applied, revision.value), "state");
@@ -191,7 +191,7 @@ void Simulation::learn_changes(mvcc::Store& store) {
     found[event.revision].push_back(std::move(event));
     return true;
   });
-  if (backend::is_damaged_read(status)) return;  // another member will tell
+  if (backend::is_corrupt_read(status)) return;  // another member will tell
   if (!status.ok()) violate(fmt::format("changes after revision {} cannot be read", from));
   last_change_ = now;
   changes_.merge(found);
@@ -218,7 +218,7 @@ void Simulation::add_digest(Machine& machine) {
   if (!hash.ok()) return;
   require(digests_.add(machine.id(), hash->hash_revision.value, hash->compact_revision.value, hash->hash), "state");
   scheduler_.note(hash->hash);
-  if (!machine.expects_damage) require(check_usage(*store, *machine.member().backend()), "usage");
+  if (!machine.expects_corruption) require(check_usage(*store, *machine.member().backend()), "usage");
 }
 
 bool Simulation::agree() const {

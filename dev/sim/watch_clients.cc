@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "base/errors.h"
 #include "client/watcher.h"
 #include "fmt/format.h"
@@ -251,7 +251,7 @@ void WatchClients::learn(Machine& machine) {
                       std::string(change.pair.value), change.revision.main, change.revision.sub});
     return true;
   });
-  if (backend::is_damaged_read(status)) return truth_.resize(known_events);  // another member will tell
+  if (backend::is_corrupt_read(status)) return truth_.resize(known_events);  // another member will tell
   has_gap_ = !status.ok();
   known_ = current.value;
 }

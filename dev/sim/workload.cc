@@ -21,10 +21,10 @@ constexpr env::Duration kOperatorPauseMax = std::chrono::seconds(2);
 }  // namespace
 
 Workload::Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
-                   RightsChecker* rights)
+                   PermissionChecker* rights)
     : scheduler_(scheduler), machines_(machines), knobs_(knobs), rights_(rights), random_(scheduler.random().fork()) {
-  const auto add = [this](size_t machine, Habits habits) {
-    clients_.push_back({.id = static_cast<int>(clients_.size()), .machine = machine, .habits = habits});
+  const auto add = [this](size_t machine, ClientBehavior behavior) {
+    clients_.push_back({.id = static_cast<int>(clients_.size()), .machine = machine, .behavior = behavior});
   };
   for (int i = 0; i < knobs_.clients; ++i)
     add(0, {.loyal = random_.chance(1, 3), .reader = random_.chance(1, 4), .hasty = random_.chance(1, 4)});
@@ -52,43 +52,43 @@ void Workload::put_kept_key() {
   if (stopped_) return;
   KvOp put = draw_put();
   put.key = kKeptKey;
-  send(clients_.front(), random_.below(machines_.size()), {.op = std::move(put)}, [this](const KvAnswer& answer) {
+  send(clients_.front(), random_.below(machines_.size()), {.op = std::move(put)}, [this](const KvResponse& answer) {
     if (answer.outcome == Outcome::ok) return begin();
     scheduler_.after(kHastyThinkMax, [this] { put_kept_key(); });
   });
 }
 
 void Workload::begin() {
-  for (size_t i = 0; i + 2 < clients_.size(); ++i) ask_later(clients_[i]);
+  for (size_t i = 0; i + 2 < clients_.size(); ++i) send_request_later(clients_[i]);
 }
 
 void Workload::operate_later() {
   scheduler_.after(env::Duration(random_.between(0, kOperatorPauseMax.count())),
-                   [this] { operate(random_.below(machines_.size()), Chore::look); });
+                   [this] { operate(random_.below(machines_.size()), OperatorStep::look); });
 }
 
-void Workload::operate(size_t at, Chore chore) {
+void Workload::operate(size_t at, OperatorStep chore) {
   Machine& machine = *machines_[at];
   if (!machine.serving()) return operate_later();
   const std::vector<apply::Alarm> alarms = machine.member().info().alarms();
   const auto alarm = std::ranges::find(alarms, apply::AlarmType::nospace, &apply::Alarm::type);
-  const auto perform = [&](Request request, Chore next) {
-    send(operator_client(), at, std::move(request), [this, at, next](const KvAnswer& answer) {
+  const auto perform = [&](Request request, OperatorStep next) {
+    send(operator_client(), at, std::move(request), [this, at, next](const KvResponse& answer) {
       answer.outcome == Outcome::ok || answer.outcome == Outcome::compacted ? operate(at, next) : operate_later();
     });
   };
   switch (chore) {
-    case Chore::look:
-      if (alarm != alarms.end()) return operate(at, Chore::erase);
-      return !stopped_ && random_.chance(1, 8) ? operate(at, Chore::defragment) : operate_later();
-    case Chore::erase:
-      return perform({.op = {.kind = KvKind::delete_range, .key = "k", .end = "l"}}, Chore::compact);
-    case Chore::compact:
-      return perform({.op = {.kind = KvKind::compact, .revision = latest_revision_}}, Chore::defragment);
-    case Chore::defragment:
+    case OperatorStep::look:
+      if (alarm != alarms.end()) return operate(at, OperatorStep::erase);
+      return !stopped_ && random_.chance(1, 8) ? operate(at, OperatorStep::defragment) : operate_later();
+    case OperatorStep::erase:
+      return perform({.op = {.kind = KvKind::delete_range, .key = "k", .end = "l"}}, OperatorStep::compact);
+    case OperatorStep::compact:
+      return perform({.op = {.kind = KvKind::compact, .revision = latest_revision_}}, OperatorStep::defragment);
+    case OperatorStep::defragment:
       return perform({.kind = Kind::maintenance, .maintenance = encode(etcdserverpb::DefragmentRequest())},
-                     Chore::disarm);
-    case Chore::disarm:
+                     OperatorStep::disarm);
+    case OperatorStep::disarm:
       break;
   }
   // Sometimes leaves it to the members to clear their alarms.
@@ -97,34 +97,34 @@ void Workload::operate(size_t at, Chore chore) {
   disarm.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
   disarm.set_memberid(alarm->member.value);
   disarm.set_alarm(etcdserverpb::NOSPACE);
-  perform({.kind = Kind::maintenance, .maintenance = encode(disarm)}, Chore::disarm);
+  perform({.kind = Kind::maintenance, .maintenance = encode(disarm)}, OperatorStep::disarm);
 }
 
 bool Workload::idle() const {
   return std::none_of(clients_.begin(), clients_.end(), [](const Client& c) { return c.busy; });
 }
 
-void Workload::ask_later(Client& client) {
+void Workload::send_request_later(Client& client) {
   if (stopped_ || client.asking) return;
   client.asking = true;
-  const env::Duration most = client.habits.hasty ? std::min(knobs_.think_max, kHastyThinkMax) : knobs_.think_max;
+  const env::Duration most = client.behavior.hasty ? std::min(knobs_.think_max, kHastyThinkMax) : knobs_.think_max;
   int64_t wait = random_.between(knobs_.think_min.count(), most.count());
   if (knobs_.rest_max.count() > 0 && random_.chance(1, 50))
     wait += static_cast<int64_t>(random_.below(static_cast<uint64_t>(knobs_.rest_max.count())));
   scheduler_.after(env::Duration(wait), [this, &client] {
     client.asking = false;
-    if (!stopped_) ask(client);
+    if (!stopped_) send_request(client);
   });
 }
 
-void Workload::ask(Client& client) {
-  if (random_.chance(1, client.habits.loyal ? 50 : 5)) client.machine = random_.below(machines_.size());
-  send(client, client.machine, draw_request(client), [this, &client](const KvAnswer& answer) {
+void Workload::send_request(Client& client) {
+  if (random_.chance(1, client.behavior.loyal ? 50 : 5)) client.machine = random_.below(machines_.size());
+  send(client, client.machine, draw_request(client), [this, &client](const KvResponse& answer) {
     // Another member may know the leader.
-    if (client.habits.loyal) return ask_later(client);
+    if (client.behavior.loyal) return send_request_later(client);
     if (answer.outcome == Outcome::unknown || answer.outcome == Outcome::refused)
       client.machine = random_.below(machines_.size());
-    ask_later(client);
+    send_request_later(client);
   });
 }
 
@@ -134,16 +134,16 @@ void Workload::probe(size_t machine, UniqueFunction<void(bool)> done) {
   KvOp put = draw_put();
   KvOp range{.kind = KvKind::range, .key = put.key};
   send(client, machine, {.op = std::move(put)},
-       [this, &client, machine, range = std::move(range), done = std::move(done)](const KvAnswer& answer) mutable {
+       [this, &client, machine, range = std::move(range), done = std::move(done)](const KvResponse& answer) mutable {
          if (answer.outcome != Outcome::ok) return done(false);
          send(client, machine, {.op = std::move(range)},
-              [done = std::move(done)](const KvAnswer& answer) mutable { done(answer.outcome == Outcome::ok); });
+              [done = std::move(done)](const KvResponse& answer) mutable { done(answer.outcome == Outcome::ok); });
        });
 }
 
 env::Duration Workload::travel() { return env::Duration(random_.between(20'000, 1'000'000)); }
 
-void Workload::send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvAnswer&)> done) {
+void Workload::send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvResponse&)> done) {
   CHECK(!client.busy);
   client.busy = true;
   ++counts_.operations;
@@ -153,18 +153,19 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   if (request.kind == Kind::revoke && lease->second.record.revoked_by_client.nanoseconds < 0)
     lease->second.record.revoked_by_client = scheduler_.now();
   auto learning = [this, request, had_key, asked = scheduler_.now(),
-                   done = std::move(done)](const KvAnswer& answer) mutable {
+                   done = std::move(done)](const KvResponse& answer) mutable {
     learn_lease(request, asked, had_key, answer);
     done(answer);
   };
   auto call = std::make_shared<Call>(Call{client.id, ++client.call, 0, std::move(request), std::move(learning)});
   const bool kv = call->request.kind == Kind::kv;
-  const bool balanced = client.library != nullptr && !client.habits.loyal;
+  const bool balanced = client.library != nullptr && !client.behavior.loyal;
   if (kv) call->entry = recorder_.invoke(client.id, balanced ? MemberId() : machines_[machine]->id(), call->request.op);
-  const env::Duration most = client.habits.hasty ? std::min(knobs_.timeout_max, kHastyTimeoutMax) : knobs_.timeout_max;
-  const env::Duration patience(random_.between(knobs_.timeout_min.count(), most.count()));
-  if (client.library != nullptr) return call_library(client, machine, patience, std::move(call));
-  scheduler_.after(patience, [this, call, kv] {
+  const env::Duration most =
+      client.behavior.hasty ? std::min(knobs_.timeout_max, kHastyTimeoutMax) : knobs_.timeout_max;
+  const env::Duration call_timeout(random_.between(knobs_.timeout_min.count(), most.count()));
+  if (client.library != nullptr) return call_library(client, machine, call_timeout, std::move(call));
+  scheduler_.after(call_timeout, [this, call, kv] {
     const KvOp& op = call->request.op;
     const bool may_have_happened = !kv || op.writes() || op.kind == KvKind::compact;
     finish(*call, {may_have_happened ? Outcome::unknown : Outcome::refused, {}, {}, 0});
@@ -173,15 +174,15 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   scheduler_.after(travel(), [this, machine, call] { arrive(machine, call); });
 }
 
-void Workload::call_library(Client& client, size_t machine, env::Duration patience, std::shared_ptr<Call> call) {
+void Workload::call_library(Client& client, size_t machine, env::Duration call_timeout, std::shared_ptr<Call> call) {
   const Index began = rights_ != nullptr ? rights_->applied() : Index();
   client.library->call(encode_request(call->request),
-                       {.timeout = patience, .endpoint = client.habits.loyal ? machines_[machine]->name() : ""},
+                       {.timeout = call_timeout, .endpoint = client.behavior.loyal ? machines_[machine]->name() : ""},
                        [this, &client, call, began](const absl::StatusOr<std::string>& response) {
                          const Request& request = call->request;
-                         KvAnswer answer = decode_answer(request, response);
+                         KvResponse answer = decode_kv_response(request, response);
                          if (rights_ != nullptr && request.kind == Kind::kv)
-                           rights_->on_answer(client.user, request.op, began, answer);
+                           rights_->on_response(client.user, request.op, began, answer);
                          finish(*call, std::move(answer));
                        });
 }
@@ -202,8 +203,8 @@ EncodedRequest Workload::encode_request(const Request& request) const {
   return encode(grant);
 }
 
-KvAnswer Workload::decode_answer(const Request& request, const absl::StatusOr<std::string>& response) {
-  if (request.kind == Kind::kv) return answer_of(request.op, response);
+KvResponse Workload::decode_kv_response(const Request& request, const absl::StatusOr<std::string>& response) {
+  if (request.kind == Kind::kv) return to_response(request.op, response);
   if (!response.ok()) return {.outcome = Outcome::unknown, .status = response.status()};
   if (request.kind != Kind::grant) return {.outcome = Outcome::ok};
   const auto granted = decode<etcdserverpb::LeaseGrantResponse>(*response);
@@ -214,22 +215,23 @@ void Workload::arrive(size_t at, std::shared_ptr<Call> call) {
   Machine& machine = *machines_[at];
   if (!machine.serving()) return answer(call, {Outcome::refused, {}, {}, 0});
   machine.rpc().post([this, &machine, call = std::move(call)] {
-    auto answered = [this, &machine, call](const absl::StatusOr<std::string>& response) {
-      if (strikes(knobs_.lost_answer_ppm)) return;
-      scheduler_.at(
-          machine.process()->effect_time(),
-          [this, call, result = decode_answer(call->request, response)]() mutable { answer(call, std::move(result)); });
+    auto on_reply = [this, &machine, call](const absl::StatusOr<std::string>& response) {
+      if (strikes(knobs_.lost_response_ppm)) return;
+      scheduler_.at(machine.process()->effect_time(),
+                    [this, call, result = decode_kv_response(call->request, response)]() mutable {
+                      answer(call, std::move(result));
+                    });
     };
     EncodedRequest request = encode_request(call->request);
-    serve_call(machine, machine.root_context(), request.path, std::move(request.message), std::move(answered));
+    serve_call(machine, machine.root_context(), request.path, std::move(request.message), std::move(on_reply));
   });
 }
 
-void Workload::answer(const std::shared_ptr<Call>& call, KvAnswer answer) {
+void Workload::answer(const std::shared_ptr<Call>& call, KvResponse answer) {
   scheduler_.after(travel(), [this, call, answer = std::move(answer)]() mutable { finish(*call, std::move(answer)); });
 }
 
-void Workload::finish(Call& call, KvAnswer answer) {
+void Workload::finish(Call& call, KvResponse answer) {
   Client& client = clients_[static_cast<size_t>(call.client)];
   if (client.call != call.number || !client.busy) return;  // too late
   client.busy = false;
@@ -244,7 +246,7 @@ void Workload::finish(Call& call, KvAnswer answer) {
   done(answer);
 }
 
-void Workload::learn(const KvOp& op, const KvAnswer& answer) {
+void Workload::learn(const KvOp& op, const KvResponse& answer) {
   if (answer.outcome != Outcome::ok) return;
   latest_revision_ = std::max(latest_revision_, answer.result.revision);
   if (op.kind == KvKind::compact) compacted_ = std::max(compacted_, op.revision);
@@ -387,7 +389,7 @@ std::vector<LeaseHistory> Workload::leases() const {
   return records;
 }
 
-void Workload::learn_lease(const Request& request, env::Instant asked, bool had_key, const KvAnswer& answer) {
+void Workload::learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& answer) {
   const auto found = leases_.find(request.lease);
   if (found == leases_.end()) return;
   Lease& lease = found->second;
@@ -442,7 +444,7 @@ bool Workload::draw_lease_request(Request& request) {
 
 Workload::Request Workload::draw_request(const Client& client) {
   Request request;
-  if (client.habits.reader) {
+  if (client.behavior.reader) {
     request.op = draw_range(false);
     return request;
   }

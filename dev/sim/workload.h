@@ -27,7 +27,7 @@ class Workload {
   };
   // With `rights`, the clients log in as different users and report their answers to it. That needs knobs.library.
   Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
-           RightsChecker* rights = nullptr);
+           PermissionChecker* rights = nullptr);
 
   void start();
   // Starts no new operations. Those in progress end or time out. The operator still makes room.
@@ -44,7 +44,7 @@ class Workload {
   const Counts& counts() const { return counts_; }
 
  private:
-  struct Habits {
+  struct ClientBehavior {
     bool loyal = false;   // usually stays with its machine, whatever happens there
     bool reader = false;  // only reads, so it never waits for a write
     bool hasty = false;   // has short pauses and timeouts
@@ -55,7 +55,7 @@ class Workload {
     uint64_t call = 0;   // number of the current or last call
     bool busy = false;
     bool asking = false;  // waits before its next operation
-    Habits habits;
+    ClientBehavior behavior;
     std::string user;
     std::unique_ptr<LibraryClient> library;  // null: calls the members directly, as root
   };
@@ -73,29 +73,29 @@ class Workload {
     uint64_t number;
     size_t entry;  // index in the history, for kv requests
     Request request;
-    UniqueFunction<void(const KvAnswer&)> done;
+    UniqueFunction<void(const KvResponse&)> done;
   };
 
   void begin();
   void put_kept_key();
-  void ask_later(Client& client);
-  void ask(Client& client);
+  void send_request_later(Client& client);
+  void send_request(Client& client);
   // Sends a request and calls `done` once, with an unknown outcome if no answer arrives in time.
-  void send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvAnswer&)> done);
-  void call_library(Client& client, size_t machine, env::Duration patience, std::shared_ptr<Call> call);
+  void send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvResponse&)> done);
+  void call_library(Client& client, size_t machine, env::Duration call_timeout, std::shared_ptr<Call> call);
   EncodedRequest encode_request(const Request& request) const;
-  static KvAnswer decode_answer(const Request& request, const absl::StatusOr<std::string>& response);
+  static KvResponse decode_kv_response(const Request& request, const absl::StatusOr<std::string>& response);
   void arrive(size_t machine, std::shared_ptr<Call> call);
-  void answer(const std::shared_ptr<Call>& call, KvAnswer answer);
-  void finish(Call& call, KvAnswer answer);
-  void learn(const KvOp& op, const KvAnswer& answer);
+  void answer(const std::shared_ptr<Call>& call, KvResponse answer);
+  void finish(Call& call, KvResponse answer);
+  void learn(const KvOp& op, const KvResponse& answer);
   env::Duration travel();
 
   // The operator's steps, in their order. See ClientKnobs::has_operator.
-  enum class Chore : uint8_t { look, erase, compact, defragment, disarm };
+  enum class OperatorStep : uint8_t { look, erase, compact, defragment, disarm };
   Client& operator_client() { return clients_[clients_.size() - 2]; }
   void operate_later();
-  void operate(size_t machine, Chore chore);
+  void operate(size_t machine, OperatorStep chore);
 
   // Keys of a lease have their own prefix, and only the end of the lease deletes them. If a client finds none after a
   // put was acknowledged, the lease has ended. In the model, the end of a lease is a deletion of the prefix that may
@@ -107,7 +107,7 @@ class Workload {
   };
   static std::string prefix_of(int64_t lease) { return fmt::format("expiring{}/", lease); }
   bool draw_lease_request(Request& request);
-  void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvAnswer& answer);
+  void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& answer);
 
   Request draw_request(const Client& client);
   KvOp draw_operation();
@@ -123,7 +123,7 @@ class Workload {
   SimScheduler& scheduler_;
   std::vector<std::unique_ptr<Machine>>& machines_;
   const ClientKnobs knobs_;
-  RightsChecker* const rights_;  // null: auth is off
+  PermissionChecker* const rights_;  // null: auth is off
   Random random_;
   HistoryRecorder recorder_;
   Counts counts_;

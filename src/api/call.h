@@ -33,12 +33,12 @@ struct CallContext {
 using Done = UniqueFunction<void(absl::StatusOr<std::string>), 32>;
 
 // A serialized response that may be too large to keep in memory.
-struct Answer {
+struct EncodedResponse {
   std::string bytes;               // if there are `pieces`: only for the log; it may lack its pairs
   std::unique_ptr<Pieces> pieces;  // the whole response if it is large, otherwise null
   size_t size() const { return pieces != nullptr ? pieces->size() : bytes.size(); }
 };
-using AnswerDone = UniqueFunction<void(absl::StatusOr<Answer>&&), 32>;
+using ResponseDone = UniqueFunction<void(absl::StatusOr<EncodedResponse>&&), 32>;
 
 // Whether a read sees all that was committed before it, or what this member has applied so far.
 enum class Consistency : uint8_t { local, linearizable };

@@ -36,7 +36,7 @@ class Quota {
   // Negative: no limit.
   int64_t limit_bytes() const { return limit_; }
   // `backend_bytes` is the size of the backend without its free pages, or with them like in etcd (BKT-15).
-  bool has_room(int64_t backend_bytes, int64_t cost_bytes) const {
+  bool has_capacity(int64_t backend_bytes, int64_t cost_bytes) const {
     return cost_bytes == 0 || limit_ < 0 || backend_bytes + cost_bytes < limit_;
   }
 

@@ -59,15 +59,15 @@ class Kv {
  public:
   virtual ~Kv() = default;
   virtual void range(const CallContext& context, const RangeView& request, const limits::Requester& client,
-                     AnswerDone&& done) = 0;
+                     ResponseDone&& done) = 0;
   using StreamOpened = UniqueFunction<void(absl::StatusOr<std::unique_ptr<ResponseStream>>)>;
   virtual void range_stream(const CallContext& context, const RangeView& request, const limits::Requester& client,
                             StreamOpened opened) = 0;
-  virtual void put(const CallContext& context, const PutView& request, AnswerDone&& done) = 0;
+  virtual void put(const CallContext& context, const PutView& request, ResponseDone&& done) = 0;
   virtual void delete_range(const CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                            std::string_view bytes, AnswerDone&& done) = 0;
+                            std::string_view bytes, ResponseDone&& done) = 0;
   virtual void txn(const CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request,
-                   std::string_view bytes, const limits::Requester& client, AnswerDone&& done) = 0;
+                   std::string_view bytes, const limits::Requester& client, ResponseDone&& done) = 0;
   virtual void compact(const CallContext& context, const etcdserverpb::CompactionRequest& request,
                        std::string_view bytes, Done done) = 0;
 };

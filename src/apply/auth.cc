@@ -28,9 +28,9 @@ std::optional<std::string> decode_padded_base64(std::string text) {
 }
 
 // Derives the salt from the entry, so that all members of Holdfast store the same hash.
-class SaltOfEntry : public env::SecretRandom {
+class EntrySalt : public env::SecretRandom {
  public:
-  explicit SaltOfEntry(uint64_t request_id) : random_(request_id) {}
+  explicit EntrySalt(uint64_t request_id) : random_(request_id) {}
   void fill(void* bytes, size_t size) override {
     std::generate_n(static_cast<uint8_t*>(bytes), size, [this] { return static_cast<uint8_t>(random_.next() >> 56); });
   }
@@ -45,7 +45,7 @@ template <class Request>
 std::optional<std::string> password_hash(const Request& request, uint64_t request_id) {
   if (request.password().empty() || !request.hashedpassword().empty())
     return decode_padded_base64(request.hashedpassword());
-  SaltOfEntry salt(request_id);
+  EntrySalt salt(request_id);
   auto hash = auth::hash_password(request.password(), auth::kDefaultBcryptCost, salt);
   if (!hash.ok()) return std::nullopt;
   return *std::move(hash);

@@ -167,7 +167,7 @@ ConfChangeOutcome apply_conf_change(State& state, const raft::ConfChange& change
   outcome.for_raft = change;
   if (!should_apply && !is_in_effect(state.cluster, change)) return outcome;
   if (should_apply) {
-    outcome.tell_raft = true;
+    outcome.notify_raft = true;
     outcome.status = validate(state, change);
     if (!outcome.status.ok()) {
       state.environment.log.error("Validation on configuration change failed", {{"error", message(outcome.status)}});

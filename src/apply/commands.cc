@@ -22,7 +22,7 @@ constexpr Handler kHandlers[] = {
     // Refused by the alarm NOSPACE only if it puts: see apply_txn().
     {.command = Command::txn, .apply = apply_txn, .refused_if_corrupt = true},
     {.command = Command::delete_range, .apply = apply_delete_range, .refused_if_corrupt = true},
-    {.command = Command::range, .apply = apply_range, .only_answers = true, .refused_if_corrupt = true},
+    {.command = Command::range, .apply = apply_range, .only_responds = true, .refused_if_corrupt = true},
     {.command = Command::lease_grant, .apply = apply_lease_grant, .refused_if_corrupt = true, .refused_if_full = true},
     {.command = Command::lease_revoke, .apply = apply_lease_revoke, .refused_if_corrupt = true},
     {.command = Command::lease_checkpoint, .apply = apply_lease_checkpoint},
@@ -35,20 +35,20 @@ constexpr Handler kHandlers[] = {
     {.command = Command::v2, .apply = skip_v2_request, .repeats = true},
     {.command = Command::auth_enable, .apply = apply_auth_enable},
     {.command = Command::auth_disable, .apply = apply_auth_disable},
-    {.command = Command::auth_status, .apply = apply_auth_status, .only_answers = true},
+    {.command = Command::auth_status, .apply = apply_auth_status, .only_responds = true},
     {.command = Command::authenticate, .apply = apply_authenticate},
     {.command = Command::auth_user_add, .apply = apply_user_add},
     {.command = Command::auth_user_delete, .apply = apply_user_delete},
     {.command = Command::auth_user_change_password, .apply = apply_user_change_password},
     {.command = Command::auth_user_grant_role, .apply = apply_user_grant_role},
     {.command = Command::auth_user_revoke_role, .apply = apply_user_revoke_role},
-    {.command = Command::auth_user_get, .apply = apply_user_get, .only_answers = true},
+    {.command = Command::auth_user_get, .apply = apply_user_get, .only_responds = true},
     {.command = Command::auth_user_list, .apply = apply_user_list},
     {.command = Command::auth_role_add, .apply = apply_role_add},
     {.command = Command::auth_role_delete, .apply = apply_role_delete},
     {.command = Command::auth_role_grant_permission, .apply = apply_role_grant_permission},
     {.command = Command::auth_role_revoke_permission, .apply = apply_role_revoke_permission},
-    {.command = Command::auth_role_get, .apply = apply_role_get, .only_answers = true},
+    {.command = Command::auth_role_get, .apply = apply_role_get, .only_responds = true},
     {.command = Command::auth_role_list, .apply = apply_role_list},
 };
 
@@ -103,7 +103,7 @@ using backend::Bucket;
 namespace {
 
 template <class Response>
-std::unique_ptr<Response> answer(bool has_waiter, const mvcc::Store& store) {
+std::unique_ptr<Response> make_response(bool has_waiter, const mvcc::Store& store) {
   if (!has_waiter) return nullptr;
   auto response = std::make_unique<Response>();
   response->mutable_header()->set_revision(store.current_revision().value);
@@ -114,13 +114,13 @@ std::unique_ptr<Response> answer(bool has_waiter, const mvcc::Store& store) {
 
 void apply_lease_grant(State& state, const Invocation& call, Result& result) {
   const pb::LeaseGrantRequest& grant = call.request.message().lease_grant();
-  const bool has_room = state.quota.has_room(state.backend->quota_size(), api::kLeaseCostBytes);
+  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), api::kLeaseCostBytes);
   auto record = state.leases.grant(LeaseId(grant.id()), grant.ttl(), state.environment.owner.now());
   result.status = record.status();
   if (!record.ok()) return;
   state.backend->put(Bucket::lease, lease::record_key(record->id), lease::record_value(*record));
-  if (!has_room) result.status = error(EtcdError::no_space);
-  auto response = answer<pb::LeaseGrantResponse>(call.has_waiter, *state.store);
+  if (!has_capacity) result.status = error(EtcdError::no_space);
+  auto response = make_response<pb::LeaseGrantResponse>(call.has_waiter, *state.store);
   if (response) {
     response->set_id(record->id.value);
     response->set_ttl(record->ttl);
@@ -146,7 +146,7 @@ void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   state.leases.revoke(id);
   state.backend->erase(Bucket::lease, lease::record_key(id));
   state.end(txn);
-  result.response = answer<pb::LeaseRevokeResponse>(call.has_waiter, *state.store);
+  result.response = make_response<pb::LeaseRevokeResponse>(call.has_waiter, *state.store);
 }
 
 void apply_lease_checkpoint(State& state, const Invocation& call, Result& result) {
@@ -159,7 +159,7 @@ void apply_lease_checkpoint(State& state, const Invocation& call, Result& result
     if (record && persist)
       state.backend->put(Bucket::lease, lease::record_key(record->id), lease::record_value(*record));
   }
-  result.response = answer<pb::LeaseCheckpointResponse>(call.has_waiter, *state.store);
+  result.response = make_response<pb::LeaseCheckpointResponse>(call.has_waiter, *state.store);
 }
 
 // Applies the Compaction command (KV-27..31). Reads at older revisions fail immediately. The deletion continues in the

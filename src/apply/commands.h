@@ -19,7 +19,7 @@ struct Handler {
   api::Command command;
   // Applies the command. Puts an error or the response into `result`; the response is needed only if there is a waiter.
   void (*apply)(State& state, const Invocation& call, Result& result);
-  bool only_answers = false;        // changes nothing, so it is skipped if there is no waiter (PUT-17)
+  bool only_responds = false;       // changes nothing, so it is skipped if there is no waiter (PUT-17)
   bool repeats = false;             // also called for entries that aren't new, to change the state in memory (PUT-16)
   bool refused_if_corrupt = false;  // by the alarm CORRUPT (MNT-03)
   bool refused_if_full = false;     // by the alarm NOSPACE
@@ -69,7 +69,7 @@ struct ConfChangeOutcome {
   absl::Status status;
   // If true, raft must apply `for_raft`. For a rejected change this has node_id 0 and changes nothing (MEM-06). False
   // for changes that the backend already contains (MEM-07).
-  bool tell_raft = false;
+  bool notify_raft = false;
   raft::ConfChange for_raft;
   // What the peer transport must do. Also set for changes that were applied before a restart.
   Effect effect = Effect::none;

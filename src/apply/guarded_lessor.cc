@@ -23,20 +23,21 @@ lease::Lessor::Renewal GuardedLessor::renew_after_checkpoint(LeaseId id, env::In
   return renewal;
 }
 
-void GuardedLessor::answer(std::vector<Waiter> waiters, Fate fate) {
+void GuardedLessor::respond(std::vector<Waiter> waiters, RevocationOutcome fate) {
   for (Waiter& waiter : waiters) waiter.reply_on->post([done = std::move(waiter.done), fate]() mutable { done(fate); });
 }
 
-void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on, UniqueFunction<void(Fate)> done) {
+void GuardedLessor::wait_for_revocation(LeaseId id, env::Executor& reply_on,
+                                        UniqueFunction<void(RevocationOutcome)> done) {
   std::vector<Waiter> now;
-  Fate fate = Fate::revoked;
+  RevocationOutcome fate = RevocationOutcome::revoked;
   {
     MutexLock lock(mutex_);
     const bool waits = lessor_.is_primary() && lessor_.contains(id);
-    if (!lessor_.is_primary()) fate = Fate::not_primary;
+    if (!lessor_.is_primary()) fate = RevocationOutcome::not_primary;
     (waits ? waiters_[id] : now).push_back({&reply_on, std::move(done)});
   }
-  answer(std::move(now), fate);
+  respond(std::move(now), fate);
 }
 
 std::vector<std::string> GuardedLessor::keys_of(LeaseId id) const {
@@ -58,7 +59,7 @@ void GuardedLessor::demote() {
     lessor_.demote();
     waiters.swap(waiters_);
   }
-  for (auto& [id, of_lease] : waiters) answer(std::move(of_lease), Fate::not_primary);
+  for (auto& [id, of_lease] : waiters) respond(std::move(of_lease), RevocationOutcome::not_primary);
 }
 
 absl::StatusOr<lease::LeaseRecord> GuardedLessor::grant(LeaseId id, int64_t ttl, env::Instant now) {
@@ -77,7 +78,7 @@ bool GuardedLessor::revoke(LeaseId id) {
     if (!lessor_.revoke(id)) return false;
     if (auto node = waiters_.extract(id)) waiters = std::move(node.mapped());
   }
-  answer(std::move(waiters), Fate::revoked);
+  respond(std::move(waiters), RevocationOutcome::revoked);
   revoked_.increment();
   return true;
 }

@@ -40,8 +40,8 @@ class GuardedLessor : public mvcc::LeaseAttacher {
   // Waits until an expired lease is revoked (LEA-08). Any thread. `done` runs once, as a task on `reply_on`: when the
   // lease is revoked or doesn't exist, or when this lessor isn't primary (any more). The callers are keep-alives, at
   // most one for each stream.
-  enum class Fate : uint8_t { revoked, not_primary };
-  void wait_for_revocation(LeaseId id, env::Executor& reply_on, UniqueFunction<void(Fate)> done);
+  enum class RevocationOutcome : uint8_t { revoked, not_primary };
+  void wait_for_revocation(LeaseId id, env::Executor& reply_on, UniqueFunction<void(RevocationOutcome)> done);
 
   // Returns the keys attached to the lease, sorted; none if there is no such lease. Any thread.
   std::vector<std::string> keys_of(LeaseId id) const;
@@ -73,9 +73,9 @@ class GuardedLessor : public mvcc::LeaseAttacher {
  private:
   struct Waiter {
     env::Executor* reply_on;
-    UniqueFunction<void(Fate)> done;
+    UniqueFunction<void(RevocationOutcome)> done;
   };
-  static void answer(std::vector<Waiter> waiters, Fate fate);
+  static void respond(std::vector<Waiter> waiters, RevocationOutcome fate);
 
   env::Counter& granted_;
   env::Counter& revoked_;

@@ -7,8 +7,8 @@
 #include "apply/kv_operations.h"
 #include "apply/range.h"
 #include "apply/state.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "raft_internal.pb.h"
 
@@ -20,11 +20,11 @@ namespace {
 
 // A write can't wait until its client has read other answers. So while memory isn't plentiful, its answer copies
 // little.
-AnswerRoom room_for(const State& state, Result& result) {
+ResponseBudget response_budget_for(const State& state, Result& result) {
   constexpr size_t kCopiedBytesMin = 4096;
   const mvcc::StoreOptions& store = state.options.store;
-  if (store.answer_memory == nullptr || store.answer_memory->plentiful()) return {&result.left_out};
-  const size_t usual = store.thresholds.answer_copied_bytes;
+  if (store.response_memory == nullptr || store.response_memory->plentiful()) return {&result.left_out};
+  const size_t usual = store.thresholds.response_copied_bytes;
   return {.left_out = &result.left_out, .copied = usual - std::min(usual, kCopiedBytesMin)};
 }
 
@@ -37,8 +37,8 @@ void apply_range(State& state, const Invocation& call, Result& result) {
   const env::Instant began = state.environment.owner.now();
   auto response = std::make_unique<pb::RangeResponse>();
   mvcc::ReadTxn txn = state.store->read();
-  AnswerRoom room = room_for(state, result);
-  result.status = execute_range(txn, api::view_of(range), nullptr, *response, &room);
+  ResponseBudget response_budget = response_budget_for(state, result);
+  result.status = execute_range(txn, api::view_of(range), nullptr, *response, &response_budget);
   state.metrics->observe_range(result.status.ok(), state.environment.owner.now() - began);
   if (result.status.ok()) result.response = std::move(response);
 }
@@ -47,7 +47,7 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   const api::PutView& put = call.request.put();
   result.status = api::check_put(state.environment.auth, state.leases.key_finder(), call.request.caller(), put);
   if (!result.status.ok()) return;
-  const bool has_room = state.quota.has_room(state.backend->quota_size(), api::put_cost(put.key, put.value));
+  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), api::put_cost(put.key, put.value));
   mvcc::WriteTxn txn = state.store->write();
   const auto lease_exists = [&state](LeaseId id) { return state.leases.contains(id); };
   result.status = check_put_target(txn, lease_exists, put);
@@ -55,15 +55,15 @@ void apply_put(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::PutResponse> response;
   if (call.has_waiter && put.prev_kv) {
     response = std::make_unique<pb::PutResponse>();
-    AnswerRoom room = room_for(state, result);
-    execute_put(txn, put, *response, room);
-    result.status = backend::after_write(room.damage);
+    ResponseBudget response_budget = response_budget_for(state, result);
+    execute_put(txn, put, *response, response_budget);
+    result.status = backend::after_write(response_budget.corruption);
   } else {
     result.revision = execute_put(txn, put);
   }
   state.end(txn);
   if (!result.status.ok()) response.reset();
-  if (!has_room) result.status = error(EtcdError::no_space);  // PUT-14
+  if (!has_capacity) result.status = error(EtcdError::no_space);  // PUT-14
   result.response = std::move(response);
 }
 
@@ -74,10 +74,10 @@ void apply_delete_range(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::DeleteRangeResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::DeleteRangeResponse>();
   mvcc::WriteTxn txn = state.store->write();
-  AnswerRoom room = room_for(state, result);
-  execute_delete_range(txn, range, response.get(), room);
+  ResponseBudget response_budget = response_budget_for(state, result);
+  execute_delete_range(txn, range, response.get(), response_budget);
   state.end(txn);
-  result.status = backend::after_write(room.damage);
+  result.status = backend::after_write(response_budget.corruption);
   if (result.status.ok()) result.response = std::move(response);
 }
 
@@ -86,16 +86,16 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   const api::Release rules = state.releases.oldest();
   const int64_t cost = api::cost(txn, rules);
   if (cost > 0 && state.is_restricted_by(AlarmType::nospace)) {
-    mark<"apply.txn_refused_by_alarm">();
+    coverage_probe<"apply.txn_refused_by_alarm">();
     result.status = error(EtcdError::no_space);
     return;
   }
   result.status = api::check_txn(state.permissions(), state.leases.key_finder(), call.request.caller(), txn, rules);
   if (!result.status.ok()) return;
-  const bool has_room = state.quota.has_room(state.backend->quota_size(), cost);
+  const bool has_capacity = state.quota.has_capacity(state.backend->quota_size(), cost);
   if (is_txn_read_only(txn)) {
     mvcc::ReadTxn read = state.store->read();
-    auto response = read_txn(read, txn, nullptr, room_for(state, result));
+    auto response = read_txn(read, txn, nullptr, response_budget_for(state, result));
     result.status = response.status();
     if (response.ok()) result.response = *std::move(response);
     return;
@@ -105,8 +105,8 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
     mvcc::ReadTxn before = state.store->read();
     path = compare_to_path(before, txn);
     // All members must take the same path.
-    if (before.has_met_damage() && !mutant("apply.compares_damaged_records"))
-      state.backend->stop_for_repair(backend::damage_error("an entry of the log compares a damaged record"),
+    if (before.has_seen_corruption() && !mutant("apply.compares_damaged_records"))
+      state.backend->stop_for_repair(backend::corruption_error("an entry of the log compares a damaged record"),
                                      backend::Engine::NextOpen::refuses);
     const auto lease_exists = [&state](LeaseId id) { return state.leases.contains(id); };
     result.status = check_txn_path(before, lease_exists, txn, path);
@@ -115,10 +115,11 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
   std::unique_ptr<pb::TxnResponse> response;
   if (call.has_waiter) response = std::make_unique<pb::TxnResponse>();
   mvcc::WriteTxn write = state.store->write();
-  result.status = backend::after_write(execute_txn(write, txn, path, response.get(), room_for(state, result)));
+  result.status =
+      backend::after_write(execute_txn(write, txn, path, response.get(), response_budget_for(state, result)));
   state.end(write);
   if (!result.status.ok()) response.reset();
-  if (!has_room) result.status = error(EtcdError::no_space);
+  if (!has_capacity) result.status = error(EtcdError::no_space);
   result.response = std::move(response);
 }
 

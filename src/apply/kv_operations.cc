@@ -6,8 +6,8 @@
 
 #include "apply/range_pieces.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -38,39 +38,40 @@ namespace {
 // Gives `response` the pairs that are about to be changed: to `copy` while there is room, otherwise as left out.
 // Returns false in that case; the caller must remove the copies.
 bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const google::protobuf::MessageLite& response,
-                        uint32_t field, AnswerRoom& room, mvcc::PairVisitor copy) {
+                        uint32_t field, ResponseBudget& response_budget, mvcc::PairVisitor copy) {
   bool copying = true;
   limits::StopToken stop(nullptr);
   const auto summary = txn.visit(range.key, range.range_end, {.stop = &stop}, [&](const mvcc::KeyValueView& pair) {
-    copying = room.may_copy(pair, txn.thresholds());
+    copying = response_budget.may_copy(pair, txn.thresholds());
     copying ? copy(pair) : stop.stop();
   });
   if (copying) {
-    room.damage.Update(summary.status());
+    response_budget.corruption.Update(summary.status());
     return true;
   }
-  mark<"apply.previous_pairs_in_pieces">();
+  coverage_probe<"apply.previous_pairs_in_pieces">();
   auto selected = select_pairs(txn, range, field, nullptr);
-  room.damage.Update(selected.status());
-  if (selected.ok()) room.left_out->push_back({&response, field, std::move(selected->pairs)});
+  response_budget.corruption.Update(selected.status());
+  if (selected.ok()) response_budget.left_out->push_back({&response, field, std::move(selected->pairs)});
   return false;
 }
 
 }  // namespace
 
-void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response, AnswerRoom& room) {
+void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response,
+                 ResponseBudget& response_budget) {
   if (put.prev_kv)
-    add_previous_pairs(txn, {.key = put.key}, response, etcdserverpb::PutResponse::kPrevKvFieldNumber, room,
+    add_previous_pairs(txn, {.key = put.key}, response, etcdserverpb::PutResponse::kPrevKvFieldNumber, response_budget,
                        [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response.mutable_prev_kv()); });
   response.mutable_header()->set_revision(execute_put(txn, put).value);
 }
 
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,
-                          etcdserverpb::DeleteRangeResponse* response, AnswerRoom& room) {
+                          etcdserverpb::DeleteRangeResponse* response, ResponseBudget& response_budget) {
   if (request.prev_kv() && response != nullptr) {
     const auto copy = [&](const mvcc::KeyValueView& pair) { copy_pair(pair, *response->add_prev_kvs()); };
     if (!add_previous_pairs(txn, {.key = request.key(), .range_end = request.range_end()}, *response,
-                            etcdserverpb::DeleteRangeResponse::kPrevKvsFieldNumber, room, copy))
+                            etcdserverpb::DeleteRangeResponse::kPrevKvsFieldNumber, response_budget, copy))
       response->clear_prev_kvs();
   }
   const int64_t deleted = txn.delete_range(request.key(), request.range_end());
@@ -259,49 +260,50 @@ void read_kept_values(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWal
 // --- execution ---
 
 absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, PathWalk& walk, limits::StopToken* stop,
-                         pb::TxnResponse& response, AnswerRoom& room) {
+                         pb::TxnResponse& response, ResponseBudget& response_budget) {
   const Operations& operations = walk.take_branch(request);
   response.set_succeeded(walk.succeeded());
   for (const pb::RequestOp& operation : operations) {
-    auto& answer = *response.add_responses()->mutable_response_range();
-    RETURN_IF_ERROR(execute_range(txn, api::view_of(operation.request_range()), stop, answer, &room));
+    auto& reply = *response.add_responses()->mutable_response_range();
+    RETURN_IF_ERROR(execute_range(txn, api::view_of(operation.request_range()), stop, reply, &response_budget));
   }
   return absl::OkStatus();
 }
 
-// `answered` becomes answer_too_large() when a range doesn't fit. The ranges after it are skipped.
-void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& walk, AnswerRoom& room,
-                  absl::Status& answered, pb::TxnResponse* response) {
+// `answered` becomes response_too_large() when a range doesn't fit. The ranges after it are skipped.
+void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& walk, ResponseBudget& response_budget,
+                  absl::Status& response_status, pb::TxnResponse* response) {
   const Operations& operations = walk.take_branch(request);
   if (response != nullptr) {
     response->set_succeeded(walk.succeeded());
     response->mutable_header();
   }
   for (const pb::RequestOp& operation : operations) {
-    pb::ResponseOp* answer = response != nullptr ? response->add_responses() : nullptr;
+    pb::ResponseOp* reply = response != nullptr ? response->add_responses() : nullptr;
     switch (operation.request_case()) {
       case pb::RequestOp::kRequestRange: {
-        if (answer == nullptr || !answered.ok()) break;  // TXN-17
-        answered = execute_range(txn, api::view_of(operation.request_range()), nullptr,
-                                 *answer->mutable_response_range(), &room);
-        CHECK(answered.ok() || absl::IsResourceExhausted(answered) || backend::is_damaged_read(answered),
-              "a checked range in a txn failed: {}", message(answered));  // TXN-15
+        if (reply == nullptr || !response_status.ok()) break;  // TXN-17
+        response_status = execute_range(txn, api::view_of(operation.request_range()), nullptr,
+                                        *reply->mutable_response_range(), &response_budget);
+        CHECK(response_status.ok() || absl::IsResourceExhausted(response_status) ||
+                  backend::is_corrupt_read(response_status),
+              "a checked range in a txn failed: {}", message(response_status));  // TXN-15
         break;
       }
       case pb::RequestOp::kRequestPut:
-        if (answer != nullptr) {
-          execute_put(txn, api::view_of(operation.request_put()), *answer->mutable_response_put(), room);
+        if (reply != nullptr) {
+          execute_put(txn, api::view_of(operation.request_put()), *reply->mutable_response_put(), response_budget);
         } else {
           execute_put(txn, api::view_of(operation.request_put()));
         }
         break;
       case pb::RequestOp::kRequestDeleteRange:
         execute_delete_range(txn, operation.request_delete_range(),
-                             answer != nullptr ? answer->mutable_response_delete_range() : nullptr, room);
+                             reply != nullptr ? reply->mutable_response_delete_range() : nullptr, response_budget);
         break;
       case pb::RequestOp::kRequestTxn:
-        write_branch(txn, operation.request_txn(), walk, room, answered,
-                     answer != nullptr ? answer->mutable_response_txn() : nullptr);
+        write_branch(txn, operation.request_txn(), walk, response_budget, response_status,
+                     reply != nullptr ? reply->mutable_response_txn() : nullptr);
         break;
       case pb::RequestOp::REQUEST_NOT_SET:
         break;
@@ -332,7 +334,7 @@ absl::Status read_needed_values(mvcc::TxnRead& txn, const pb::TxnRequest& reques
   append_path(txn, request, &stop, path);
   PathWalk walk(path);
   read_kept_values(txn, request, walk, stop);
-  if (txn.has_met_damage()) return backend::damaged_read_error();
+  if (txn.has_seen_corruption()) return backend::corrupt_read_error();
   return stop.step() ? stop.status() : absl::OkStatus();
 }
 
@@ -343,28 +345,28 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
 }
 
 absl::StatusOr<std::unique_ptr<pb::TxnResponse>> read_txn(mvcc::TxnRead& txn, const pb::TxnRequest& request,
-                                                          limits::StopToken* stop, AnswerRoom room) {
+                                                          limits::StopToken* stop, ResponseBudget response_budget) {
   TxnPath path;
   append_path(txn, request, stop, path);
   // In both cases, the path may be wrong.
   if (stop != nullptr && stop->step()) return stop->status();
-  if (txn.has_met_damage()) return backend::damaged_read_error();
+  if (txn.has_seen_corruption()) return backend::corrupt_read_error();
   const auto no_lease = [](LeaseId) { return false; };
   RETURN_IF_ERROR(check_txn_path(txn, no_lease, request, path));
   auto response = std::make_unique<pb::TxnResponse>();
   PathWalk walk(path);
-  RETURN_IF_ERROR(read_branch(txn, request, walk, stop, *response, room));
+  RETURN_IF_ERROR(read_branch(txn, request, walk, stop, *response, response_budget));
   response->mutable_header()->set_revision(txn.revision().value);
   return response;
 }
 
 absl::Status execute_txn(mvcc::WriteTxn& txn, const pb::TxnRequest& request, const TxnPath& path,
-                         pb::TxnResponse* response, AnswerRoom room) {
+                         pb::TxnResponse* response, ResponseBudget response_budget) {
   PathWalk walk(path);
-  absl::Status answered;
-  write_branch(txn, request, walk, room, answered, response);
+  absl::Status response_status;
+  write_branch(txn, request, walk, response_budget, response_status, response);
   if (response != nullptr) response->mutable_header()->set_revision(txn.result_revision().value);
-  return room.damage.ok() ? answered : room.damage;
+  return response_budget.corruption.ok() ? response_status : response_budget.corruption;
 }
 
 }  // namespace holdfast::apply

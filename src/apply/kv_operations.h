@@ -35,11 +35,12 @@ absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, con
 // (TRP-11), an ignored value or lease becomes empty. Returns the revision of the put.
 Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put);
 // The same, and fills the response.
-void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response, AnswerRoom& room);
+void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response,
+                 ResponseBudget& response_budget);
 
 // `response` may be null if nobody needs it.
 void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRequest& request,
-                          etcdserverpb::DeleteRangeResponse* response, AnswerRoom& room);
+                          etcdserverpb::DeleteRangeResponse* response, ResponseBudget& response_budget);
 
 // Executes Txn requests (etcd txn/txn.go; TXN-05..17) in three steps. The compares are evaluated against the state
 // before the txn; this selects a branch of the txn and of all nested ones (the path). Then all operations on the path
@@ -54,7 +55,7 @@ bool is_txn_serializable(const etcdserverpb::TxnRequest& txn);
 using TxnPath = std::vector<bool>;
 TxnPath compare_to_path(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request);
 
-// Reads the stored values that decide what the txn would change now. Any thread. Errors: damaged_read_error(), those of
+// Reads the stored values that decide what the txn would change now. Any thread. Errors: corrupt_read_error(), those of
 // `stop`.
 absl::Status read_needed_values(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request, limits::StopToken& stop);
 
@@ -63,16 +64,16 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
                             const TxnPath& path);
 
 // Executes a read-only txn (TXN-13). Any thread. `stop` is as in mvcc::RangeOptions. Errors: those of
-// check_txn_path(), those of `stop`, answer_too_large() if the ranges return more than `room.bytes`.
+// check_txn_path(), those of `stop`, response_too_large() if the ranges return more than `room.bytes`.
 absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRead& txn,
                                                                     const etcdserverpb::TxnRequest& request,
                                                                     limits::StopToken* stop = nullptr,
-                                                                    AnswerRoom room = {});
+                                                                    ResponseBudget response_budget = {});
 
 // Executes the operations on the path. If `response` is null, nobody waits for it: no response is built, and ranges are
-// skipped (TXN-17). Returns answer_too_large() if the ranges return more than `room.bytes`. All writes are executed
+// skipped (TXN-17). Returns response_too_large() if the ranges return more than `room.bytes`. All writes are executed
 // then too, but the response is incomplete.
 absl::Status execute_txn(mvcc::WriteTxn& txn, const etcdserverpb::TxnRequest& request, const TxnPath& path,
-                         etcdserverpb::TxnResponse* response, AnswerRoom room = {});
+                         etcdserverpb::TxnResponse* response, ResponseBudget response_budget = {});
 
 }  // namespace holdfast::apply

@@ -4,7 +4,7 @@
 #include <limits>
 
 #include "apply/range_pieces.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "rpc.pb.h"
 
 namespace holdfast::apply {
@@ -87,24 +87,24 @@ size_t keep_first(Pairs& pairs, const api::RangeView& request) {
 
 // Fills `response`, except for its pairs.
 absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
-                                 pb::RangeResponse& response, AnswerRoom& room) {
+                                 pb::RangeResponse& response, ResponseBudget& response_budget) {
   auto selected = select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, stop);
   if (!selected.ok()) return selected.status();
   const size_t size = selected->pairs->size();
-  if (size > room.bytes) return answer_too_large(kMessageBytesMax - room.bytes + size);
-  room.bytes -= size;
+  if (size > response_budget.bytes) return response_too_large(kMessageBytesMax - response_budget.bytes + size);
+  response_budget.bytes -= size;
   response.mutable_header()->set_revision(txn.result_revision().value);
   response.set_more(selected->more);
   response.set_count(selected->count);
-  room.left_out->push_back({&response, pb::RangeResponse::kKvsFieldNumber, std::move(selected->pairs)});
+  response_budget.left_out->push_back({&response, pb::RangeResponse::kKvsFieldNumber, std::move(selected->pairs)});
   return absl::OkStatus();
 }
 
 }  // namespace
 
-bool AnswerRoom::may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds) {
+bool ResponseBudget::may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds) {
   copied += sizeof(mvccpb::KeyValue) + 2 * sizeof(std::string) + pair.key.size() + pair.value.size();
-  return left_out == nullptr || copied <= thresholds.answer_copied_bytes;
+  return left_out == nullptr || copied <= thresholds.response_copied_bytes;
 }
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
@@ -117,7 +117,7 @@ void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
 }
 
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
-                           pb::RangeResponse& response, AnswerRoom* room_left) {
+                           pb::RangeResponse& response, ResponseBudget* budget_left) {
   mvcc::RangeOptions options{
       .revision = Revision(request.revision), .limit = fetch_limit(request), .kind = fetch_kind(request), .stop = stop};
   const bool sorted = is_sorted_afterwards(request);
@@ -129,9 +129,9 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
   const auto surplus = static_cast<int64_t>(thresholds.sort_surplus_pairs);
   const int64_t pairs_max =
       sorted && limit > 0 && limit < std::numeric_limits<int>::max() / 4 ? 2 * limit + surplus : 0;
-  AnswerRoom own_room;
-  AnswerRoom& answer = room_left != nullptr ? *room_left : own_room;
-  size_t room = answer.bytes;
+  ResponseBudget own_budget;
+  ResponseBudget& reply = budget_left != nullptr ? *budget_left : own_budget;
+  size_t response_budget = reply.bytes;
   bool copying = true;
   size_t too_large = 0;  // size of the answer with the first pair that doesn't fit
 
@@ -144,27 +144,27 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
       return;
     }
     const size_t size = mvcc::encoded_size(pair);
-    if (size > room) {
-      too_large = kMessageBytesMax - std::min(room, kMessageBytesMax) + size;
+    if (size > response_budget) {
+      too_large = kMessageBytesMax - std::min(response_budget, kMessageBytesMax) + size;
       return part.stop();
     }
-    copying = answer.may_copy(pair, thresholds);
+    copying = reply.may_copy(pair, thresholds);
     if (!copying) return part.stop();
-    room -= size;
+    response_budget -= size;
     copy_pair(pair, *pairs.Add());
     if (pairs_max == 0 || pairs.size() < pairs_max) return;
-    mark<"apply.sorted_range_trimmed">();
-    room += keep_first(pairs, request);
+    coverage_probe<"apply.sorted_range_trimmed">();
+    response_budget += keep_first(pairs, request);
     response.set_more(true);
   });
-  if (too_large != 0) return answer_too_large(too_large);
+  if (too_large != 0) return response_too_large(too_large);
   if (!copying) {
-    mark<"apply.range_in_pieces">();
+    coverage_probe<"apply.range_in_pieces">();
     Pairs().Swap(&pairs);
-    return execute_large_range(txn, request, stop, response, answer);
+    return execute_large_range(txn, request, stop, response, reply);
   }
   if (!summary.ok()) return summary.status();
-  answer.bytes = room;
+  reply.bytes = response_budget;
 
   if (sorted) {
     sort(pairs, request);

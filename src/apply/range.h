@@ -1,5 +1,5 @@
 // Executes a Range request on a snapshot of the store (etcd txn/range.go; KV-02..12). Used by the Range RPC on I/O
-// threads, in txns, and for range entries that older members wrote to the log. AnswerRoom tracks the room left in an
+// threads, in txns, and for range entries that older members wrote to the log. ResponseBudget tracks the room left in an
 // answer. Helper functions interpret a request's limit, filters and sort order, and copy pairs into a response.
 #pragma once
 
@@ -22,11 +22,11 @@ class KeyValue;
 namespace holdfast::apply {
 
 // The room that is left in one answer. All operations of a txn share it.
-struct AnswerRoom {
-  LeftOutPairs* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
-  size_t bytes = kMessageBytesMax;   // by which the answer may still grow
-  size_t copied = 0;                 // memory of the pairs that were copied
-  absl::Status damage = {};          // previous pairs were damaged: the write is executed, but has no answer
+struct ResponseBudget {
+  DeferredPairsList* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
+  size_t bytes = kMessageBytesMax;        // by which the answer may still grow
+  size_t copied = 0;                      // memory of the pairs that were copied
+  absl::Status corruption = {};           // previous pairs were damaged: the write is executed, but has no answer
 
   // Counts the pair and returns true if it should be copied into the response.
   bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);
@@ -34,9 +34,9 @@ struct AnswerRoom {
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
 // passed check_range_request(). `stop` is as in mvcc::RangeOptions (KV-15). `room` may be null. Errors: compacted,
-// future_rev, those of `stop`, answer_too_large(). May run on any thread that may use `txn`.
+// future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
-                           etcdserverpb::RangeResponse& response, AnswerRoom* room = nullptr);
+                           etcdserverpb::RangeResponse& response, ResponseBudget* response_budget = nullptr);
 
 // Returns the limit for the store: one more than requested, to find out whether there are more keys. There is no limit
 // if the request has an order or filters of its own (KV-04, KV-11).

@@ -11,8 +11,8 @@
 #include "apply/range.h"
 #include "apply/serialize.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/pin.h"
 #include "rpc.pb.h"
@@ -158,7 +158,7 @@ class RangePieces final : public mvcc::PinnedPieces {
     return record;
   }
   // Returns a pair as the answer has it (KV-07).
-  KeyValueView answered(Pin::Reader& reader, RevisionPair record) const {
+  KeyValueView pair_for_response(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
     if (!request_.keys_only) return pair;
     pair.value = pair.encoded = {};
@@ -215,12 +215,12 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
     if (!by_value) reader.release_records();
   if (sorted && going) {
-    mark<"apply.sorted_range_in_pieces">();
+    coverage_probe<"apply.sorted_range_in_pieces">();
     list_ = sorter.take_list();
     for (std::string_view rest = list_; !rest.empty() && step(1);)
-      left_ += pair_field_size(answered(reader, consume_record(rest)));
+      left_ += pair_field_size(pair_for_response(reader, consume_record(rest)));
   }
-  if (listed_ && !sorted) mark<"apply.pieces_with_own_changes">();
+  if (listed_ && !sorted) coverage_probe<"apply.pieces_with_own_changes">();
   selected.more = passed > or_all(request_.limit);
   return going ? reader.status() : stop->status();
 }
@@ -244,7 +244,7 @@ absl::Status RangePieces::produce(std::string& out) {
     });
   }
   RETURN_IF_ERROR(reader.status());
-  if (out.size() > end || (out.size() < end && !more)) return answer_has_changed();
+  if (out.size() > end || (out.size() < end && !more)) return response_has_changed();
   left_ = end - out.size();
   return absl::OkStatus();
 }
@@ -255,7 +255,7 @@ size_t copy_bytes(const std::string& copy) { return copy.size() + 96; }
 void RangePieces::append_listed(Pin::Reader& reader, std::string& out) {
   const auto copy = copies_.extract(read_);
   const RevisionPair record = next_record(read_);
-  if (!copy) return append_pair(out, field_, answered(reader, record));
+  if (!copy) return append_pair(out, field_, pair_for_response(reader, record));
   out.append(copy.mapped());
   if (reserved_) reserved_->release(copy_bytes(copy.mapped()));
 }
@@ -296,7 +296,7 @@ bool RangePieces::copy_some(Pin::Reader& reader) {
     size_t next = checked_;
     const RevisionPair record = next_record(next);
     if (!copies_.contains(checked_)) {
-      const KeyValueView pair = answered(reader, record);
+      const KeyValueView pair = pair_for_response(reader, record);
       if (!reader.status().ok()) return false;
       if (reader.find(pair.key, saving_for_) != record) {
         std::string copy;
@@ -314,8 +314,8 @@ bool RangePieces::copy_some(Pin::Reader& reader) {
 // Inserts pairs into the serialized messages that lack them. Fields stay in the order of their numbers.
 class PairInserter {
  public:
-  explicit PairInserter(LeftOutPairs& left_out) {
-    for (LeftOut& each : left_out) by_message_[each.message] = &each;
+  explicit PairInserter(DeferredPairsList& left_out) {
+    for (DeferredPairs& each : left_out) by_message_[each.message] = &each;
   }
 
   // `bytes` is the serialized `message`. Returns null if nothing was left out of it.
@@ -366,7 +366,7 @@ class PairInserter {
     return joined;
   }
 
-  absl::flat_hash_map<const google::protobuf::MessageLite*, LeftOut*> by_message_;
+  absl::flat_hash_map<const google::protobuf::MessageLite*, DeferredPairs*> by_message_;
 };
 
 }  // namespace
@@ -381,15 +381,16 @@ absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeV
   return selected;
 }
 
-absl::StatusOr<api::Answer> serialize_answer(const google::protobuf::MessageLite& response, LeftOutPairs left_out) {
+absl::StatusOr<api::EncodedResponse> serialize_response(const google::protobuf::MessageLite& response,
+                                                        DeferredPairsList left_out) {
   absl::StatusOr<std::string> bytes = serialize(response);
   if (!bytes.ok()) return bytes.status();
-  api::Answer answer{*std::move(bytes)};
-  if (left_out.empty()) return answer;
-  answer.pieces = PairInserter(left_out).complete(response, answer.bytes);
-  CHECK(answer.pieces != nullptr, "the pairs belong to another response");
-  if (answer.size() > kMessageBytesMax) return answer_too_large(answer.size());
-  return answer;
+  api::EncodedResponse reply{*std::move(bytes)};
+  if (left_out.empty()) return reply;
+  reply.pieces = PairInserter(left_out).complete(response, reply.bytes);
+  CHECK(reply.pieces != nullptr, "the pairs belong to another response");
+  if (reply.size() > kMessageBytesMax) return response_too_large(reply.size());
+  return reply;
 }
 
 }  // namespace holdfast::apply

@@ -1,5 +1,5 @@
 // select_pairs() finds and measures the pairs of a large range without copying them. They are read from the store again
-// while the client receives them (docs/decisions/0060). serialize_answer() encodes a response together with such pairs.
+// while the client receives them (docs/decisions/0060). serialize_response() encodes a response together with such pairs.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,8 @@ struct SelectedPairs {
 absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
                                            limits::StopToken* stop);
 
-// Serializes `response` with the pairs that were left out of it or of the messages in it. Errors: answer_too_large().
-absl::StatusOr<api::Answer> serialize_answer(const google::protobuf::MessageLite& response, LeftOutPairs left_out);
+// Serializes `response` with the pairs that were left out of it or of the messages in it. Errors: response_too_large().
+absl::StatusOr<api::EncodedResponse> serialize_response(const google::protobuf::MessageLite& response,
+                                                        DeferredPairsList left_out);
 
 }  // namespace holdfast::apply

@@ -1,4 +1,4 @@
-// Result carries the outcome of an applied command to the request that proposed it. LeftOut refers to large pairs that
+// Result carries the outcome of an applied command to the request that proposed it. DeferredPairs refers to large pairs that
 // belong in the response but were left in the store. CompactionBarrier lets a request wait until a compaction has
 // finished its deletions.
 #pragma once
@@ -23,13 +23,13 @@ class CompactionBarrier {
   virtual void on_done(env::Executor& executor, Task done) = 0;
 };
 
-// Pairs that belong into a response, but were left in the store because they are large; see serialize_answer().
-struct LeftOut {
+// Pairs that belong into a response, but were left in the store because they are large; see serialize_response().
+struct DeferredPairs {
   const google::protobuf::MessageLite* message;  // the response, or one of a txn's
   uint32_t field;
   std::unique_ptr<Pieces> pairs;
 };
-using LeftOutPairs = std::vector<LeftOut>;
+using DeferredPairsList = std::vector<DeferredPairs>;
 
 struct Result {
   absl::Status status;  // an error of base/errors.h, or OK
@@ -39,7 +39,7 @@ struct Result {
   // The revision, if `response` is null because it would contain nothing else. This is so for most puts.
   Revision revision{};
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
-  LeftOutPairs left_out;                          // of `response`
+  DeferredPairsList left_out;                     // of `response`
 
   // Returns the response, or only its header if it isn't of type T: a peer can propose another command with the ID of
   // ours. Only if `status` is OK.

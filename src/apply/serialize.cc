@@ -6,14 +6,14 @@
 
 namespace holdfast::apply {
 
-absl::Status answer_too_large(size_t bytes) {
+absl::Status response_too_large(size_t bytes) {
   return make_status(absl::StatusCode::kResourceExhausted,
                      fmt::format("grpc: trying to send message larger than max ({} vs. {})", bytes, kMessageBytesMax));
 }
 
 absl::StatusOr<std::string> serialize(const google::protobuf::MessageLite& message) {
   const size_t size = message.ByteSizeLong();
-  if (size > kMessageBytesMax) return answer_too_large(size);
+  if (size > kMessageBytesMax) return response_too_large(size);
   std::string bytes(size, '\0');
   message.SerializeWithCachedSizesToArray(reinterpret_cast<uint8_t*>(bytes.data()));
   return bytes;

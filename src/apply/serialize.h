@@ -17,9 +17,9 @@ namespace holdfast::apply {
 inline constexpr size_t kMessageBytesMax = std::numeric_limits<int32_t>::max();
 
 // grpc-go's error for an answer that is too large to send.
-absl::Status answer_too_large(size_t bytes);
+absl::Status response_too_large(size_t bytes);
 
-// Returns answer_too_large() if the message has more than kMessageBytesMax bytes.
+// Returns response_too_large() if the message has more than kMessageBytesMax bytes.
 absl::StatusOr<std::string> serialize(const google::protobuf::MessageLite& message);
 
 // For messages whose size the code limits, such as a response that has only a header. A larger one is a failed CHECK.

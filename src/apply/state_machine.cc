@@ -61,7 +61,7 @@ absl::Status StateMachine::install(backend::Backend& backend) {
   RETURN_IF_ERROR(load(backend));
   if (api::Auditor* auditor = state_.environment.auditor) auditor->on_snapshot_installed(applied, consistent_index());
   if (state_.observer != nullptr) state_.observer->on_store_installed(state_.store);
-  if (!old_backend_is_shared || !old->has_unread_answers()) return absl::OkStatus();
+  if (!old_backend_is_shared || !old->has_unread_responses()) return absl::OkStatus();
   old->retire();
   const std::chrono::milliseconds delay(state_.options.store.compaction_delay_ms.value);
   replaced_.push_back({old, state_.environment.owner.now() + delay});
@@ -72,7 +72,7 @@ absl::Status StateMachine::install(backend::Backend& backend) {
 void StateMachine::close_replaced_stores() {
   env::Executor& owner = state_.environment.owner;
   std::erase_if(replaced_, [&](const ReplacedStore& each) {
-    if (!each.store->has_unread_answers()) return true;
+    if (!each.store->has_unread_responses()) return true;
     if (owner.now() < each.keep_until) return false;
     state_.options.store.compaction_delay_ms.count_action();
     return true;
@@ -220,7 +220,7 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
   // 3.7.4 skips all of them (MEM-10).
   const bool is_old_v2 = request.v2_request() && !options.should_apply;
   const Handler& handler = handler_of(is_old_v2 ? api::Command::v2 : request.command());
-  if (handler.only_answers && !options.has_waiter) return nullptr;
+  if (handler.only_responds && !options.has_waiter) return nullptr;
   if (!handler.repeats && !options.should_apply) return nullptr;
   const env::Instant began = state_.environment.owner.now();
   Result result;
@@ -257,8 +257,8 @@ void StateMachine::audit(api::Auditor& auditor, const api::ParsedRequest& reques
 ConfChangeOutcome StateMachine::apply_conf_change(const raft::ConfChange& change, bool should_apply) {
   ConfChangeOutcome outcome = apply::apply_conf_change(state_, change, should_apply);
   using Type = raft::ConfChangeType;
-  const bool founds_cluster = change.id == 0 && change.type == Type::add_node;
-  if (state_.environment.auditor == nullptr || !should_apply || founds_cluster) return outcome;
+  const bool bootstraps_cluster = change.id == 0 && change.type == Type::add_node;
+  if (state_.environment.auditor == nullptr || !should_apply || bootstraps_cluster) return outcome;
   const auto context = membership::parse_conf_change_context(change.context.view());
   const std::string_view method = change.type == Type::remove_node   ? "/etcdserverpb.Cluster/MemberRemove"
                                   : change.type == Type::update_node ? "/etcdserverpb.Cluster/MemberUpdate"

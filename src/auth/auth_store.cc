@@ -171,45 +171,45 @@ std::vector<KeyRange> ranges_of(const Role& role, int32_t type) {
 
 }  // namespace
 
-RoleRights::RoleRights(Role role)
+RolePermissions::RolePermissions(Role role)
     : role_(std::move(role)), readable_(ranges_of(role_, kRead)), writable_(ranges_of(role_, kWrite)) {}
 
-size_t RoleRights::memory_bytes() const {
+size_t RolePermissions::memory_bytes() const {
   size_t bytes = sizeof *this + role_.name.size();
   for (const Permission& permission : role_.permissions)
     bytes += sizeof permission + 2 * sizeof(KeyRange) + permission.key.size() + permission.range_end.size();
   return bytes;
 }
 
-UserRights::UserRights(User user, std::vector<std::shared_ptr<const RoleRights>> roles)
+UserPermissions::UserPermissions(User user, std::vector<std::shared_ptr<const RolePermissions>> roles)
     : user_(std::move(user)), roles_(std::move(roles)), has_root_role_(has_role(kRoot)) {}
 
-UserRights::~UserRights() = default;
+UserPermissions::~UserPermissions() = default;
 
-size_t UserRights::memory_bytes() const {
+size_t UserPermissions::memory_bytes() const {
   size_t bytes = sizeof *this + user_.name.size() + user_.password.size();
   // The store also keeps the user's name for each role.
   for (const std::string& role : user_.roles) bytes += 2 * sizeof role + role.size() + user_.name.size();
   return bytes;
 }
 
-bool UserRights::has_role(std::string_view role) const {
+bool UserPermissions::has_role(std::string_view role) const {
   return std::binary_search(user_.roles.begin(), user_.roles.end(), role);
 }
 
-const KeyRanges& UserRights::ranges(Access access) const {
+const KeyRanges& UserPermissions::ranges(Access access) const {
   if (roles_.size() == 1) return roles_.front()->ranges(access);
   std::call_once(merged_, [this] { merge(); });
   return access == Access::read ? readable_ : writable_;
 }
 
-bool UserRights::permits(Access access, std::string_view key, std::string_view end) const {
+bool UserPermissions::permits(Access access, std::string_view key, std::string_view end) const {
   if (end.empty()) return ranges(access).contains(key);
   if (!ranges(access).contains(key, end)) return false;
   return key < end || end == std::string_view("\0", 1) || tree(access).finds(key, end);
 }
 
-const IntervalTree& UserRights::tree(Access access) const {
+const IntervalTree& UserPermissions::tree(Access access) const {
   std::call_once(trees_built_, [this] {
     for (const int32_t type : {kRead, kWrite}) {
       std::vector<KeyRange> all;
@@ -221,7 +221,7 @@ const IntervalTree& UserRights::tree(Access access) const {
   return trees_[access == Access::read ? 0 : 1];
 }
 
-void UserRights::merge() const {
+void UserPermissions::merge() const {
   for (const Access access : {Access::read, Access::write}) {
     std::vector<KeyRange> all;
     for (const auto& role : roles_) {
@@ -248,7 +248,7 @@ AuthRecordChange revision_record(uint64_t revision) {
   return {RecordBucket::auth, std::string(kRevisionKey), std::move(value)};
 }
 
-absl::Status damaged(std::string_view what) {
+absl::Status corrupted(std::string_view what) {
   return make_status(absl::StatusCode::kDataLoss, std::string("a record of auth is damaged: ").append(what));
 }
 
@@ -326,44 +326,44 @@ RecordChanges AuthStore::commit(RecordChanges changes) {
   return changes;
 }
 
-std::shared_ptr<const UserRights> AuthStore::rights_of(User user) const {
-  std::vector<std::shared_ptr<const RoleRights>> roles;
+std::shared_ptr<const UserPermissions> AuthStore::permissions_of(User user) const {
+  std::vector<std::shared_ptr<const RolePermissions>> roles;
   for (const std::string& name : user.roles)
     if (const auto& role = state_.roles.find(name); role != nullptr) roles.push_back(role);
-  return std::make_shared<const UserRights>(std::move(user), std::move(roles));
+  return std::make_shared<const UserPermissions>(std::move(user), std::move(roles));
 }
 
 void AuthStore::set_user(User user, RecordChanges& changes) {
   changes.push_back({RecordBucket::users, user.name, encode(user)});
-  state_.users.set(rights_of(std::move(user)));
+  state_.users.set(permissions_of(std::move(user)));
 }
 
 void AuthStore::set_role(Role role, RecordChanges& changes) {
   changes.push_back({RecordBucket::roles, role.name, encode(role)});
   const std::string name = role.name;
-  state_.roles.set(std::make_shared<const RoleRights>(std::move(role)));
+  state_.roles.set(std::make_shared<const RolePermissions>(std::move(role)));
   if (auto holders = holders_.find(name); holders != holders_.end())
-    for (const std::string& user : holders->second) state_.users.set(rights_of(state_.users.find(user)->user()));
+    for (const std::string& user : holders->second) state_.users.set(permissions_of(state_.users.find(user)->user()));
 }
 
 absl::StatusOr<RecordChanges> AuthStore::load(const AuthRecords& records) {
   state_ = {};
   holders_.clear();
   if (records.revision) {
-    if (records.revision->size() != 8) return damaged(kRevisionKey);
+    if (records.revision->size() != 8) return corrupted(kRevisionKey);
     state_.revision = wire::read_be64(records.revision->data());
   }
   state_.enabled = records.enabled == std::string(1, '\1');
   for (const std::string& record : records.roles) {
     auto role = parse_role(record);
-    if (!role) return damaged("role");
-    state_.roles.set(std::make_shared<const RoleRights>(*std::move(role)));
+    if (!role) return corrupted("role");
+    state_.roles.set(std::make_shared<const RolePermissions>(*std::move(role)));
   }
   for (const std::string& record : records.users) {
     auto user = parse_user(record);
-    if (!user) return damaged("user");
+    if (!user) return corrupted("user");
     for (const std::string& role : user->roles) holders_[role].insert(user->name);
-    state_.users.set(rights_of(*std::move(user)));
+    state_.users.set(permissions_of(*std::move(user)));
   }
   if (state_.revision == 0) return commit({});
   publish();

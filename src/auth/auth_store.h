@@ -3,7 +3,7 @@
 //
 // The apply owner alone changes it. All functions of Permissions, and state(), may be called on any thread.
 //
-// RoleRights and UserRights hold the keys that a role or user may read and write, as sorted ranges (KeyRanges).
+// RolePermissions and UserPermissions hold the keys that a role or user may read and write, as sorted ranges (KeyRanges).
 // SharedMap is a copy-on-write map from names to immutable values. AuthState is an immutable snapshot of all users and
 // roles. The file also defines User, Role and Permission, and encodes and parses their stored records.
 #pragma once
@@ -194,13 +194,13 @@ class KeyRanges {
 
 inline constexpr std::string_view kRoot = "root";  // the name of the user and of the role
 
-// RoleRights and UserRights are a role and a user with the keys that they may read and write, ready for fast checks
+// RolePermissions and UserPermissions are a role and a user with the keys that they may read and write, ready for fast checks
 // (etcd auth/range_perm_cache.go; AUT-17, AUT-20). Immutable; any thread.
-class RoleRights {
+class RolePermissions {
  public:
-  explicit RoleRights(Role role);
-  RoleRights(const RoleRights&) = delete;
-  RoleRights& operator=(const RoleRights&) = delete;
+  explicit RolePermissions(Role role);
+  RolePermissions(const RolePermissions&) = delete;
+  RolePermissions& operator=(const RolePermissions&) = delete;
 
   const std::string& name() const { return role_.name; }
   const Role& role() const { return role_; }
@@ -215,13 +215,13 @@ class RoleRights {
 
 class IntervalTree;
 
-class UserRights {
+class UserPermissions {
  public:
   // `roles` are those of the user's roles that exist. They are shared with the map of roles and other users.
-  UserRights(User user, std::vector<std::shared_ptr<const RoleRights>> roles);
-  ~UserRights();
-  UserRights(const UserRights&) = delete;
-  UserRights& operator=(const UserRights&) = delete;
+  UserPermissions(User user, std::vector<std::shared_ptr<const RolePermissions>> roles);
+  ~UserPermissions();
+  UserPermissions(const UserPermissions&) = delete;
+  UserPermissions& operator=(const UserPermissions&) = delete;
 
   const std::string& name() const { return user_.name; }
   const User& user() const { return user_; }
@@ -239,7 +239,7 @@ class UserRights {
   const IntervalTree& tree(Access access) const;
 
   const User user_;
-  const std::vector<std::shared_ptr<const RoleRights>> roles_;
+  const std::vector<std::shared_ptr<const RolePermissions>> roles_;
   const bool has_root_role_;
   mutable std::once_flag merged_;
   mutable KeyRanges readable_;  // point into roles_
@@ -252,8 +252,8 @@ class UserRights {
 struct AuthState {
   bool enabled = false;
   uint64_t revision = 0;
-  SharedMap<UserRights> users;
-  SharedMap<RoleRights> roles;
+  SharedMap<UserPermissions> users;
+  SharedMap<RolePermissions> roles;
 
   // The permission checks of etcd, with its errors (AUT-18).
   absl::Status require_user(const Caller& caller) const;
@@ -311,7 +311,7 @@ class AuthStore : public Permissions {
   void publish();
   void set_user(User user, RecordChanges& changes);
   void set_role(Role role, RecordChanges& changes);
-  std::shared_ptr<const UserRights> rights_of(User user) const;
+  std::shared_ptr<const UserPermissions> permissions_of(User user) const;
   // Raises the auth revision and publishes the new state.
   RecordChanges commit(RecordChanges changes);
 

@@ -67,19 +67,19 @@ size_t split(PermissionSpan list, Predicate is_left) {
 enum class Partition : uint8_t { unchanged, balanced, unbalanced };
 
 // `before` is the element in front of the list, or null. After `patience` unbalanced partitions, heapsort takes over.
-void quicksort(PermissionSpan list, const Permission* before, int patience, Partition last) {
+void quicksort(PermissionSpan list, const Permission* before, int bad_partitions_left, Partition last) {
   if (list.size() <= kShortList) return std::stable_sort(list.begin(), list.end(), by_key);
-  if (patience == 0) return heap_sort(list);
+  if (bad_partitions_left == 0) return heap_sort(list);
   if (last == Partition::unchanged && std::is_sorted(list.begin(), list.end(), by_key)) return;
   if (last == Partition::unbalanced) {
     scatter(list);
-    --patience;
+    --bad_partitions_left;
   }
   std::swap(list[0], median_of_quartiles(list));
   const PermissionSpan rest = list.subspan(1);
   if (before != nullptr && before->key == list[0].key) {
     const size_t equal = split(rest, [&](const Permission& p) { return p.key == before->key; });
-    return quicksort(rest.subspan(equal), before, patience, last);
+    return quicksort(rest.subspan(equal), before, bad_partitions_left, last);
   }
   const auto is_lower = [&](const Permission& p) { return by_key(p, list[0]); };
   Partition now = std::is_partitioned(rest.begin(), rest.end(), is_lower) ? Partition::unchanged : Partition::balanced;
@@ -88,8 +88,8 @@ void quicksort(PermissionSpan list, const Permission* before, int patience, Part
   if (std::min(lower, list.size() - lower) < list.size() / 8) now = Partition::unbalanced;
   // Only the longer part is told how this partition went.
   const bool left_is_longer = 2 * lower >= list.size();
-  quicksort(list.first(lower), before, patience, left_is_longer ? now : Partition::unchanged);
-  quicksort(list.subspan(lower + 1), &list[lower], patience, left_is_longer ? Partition::unchanged : now);
+  quicksort(list.first(lower), before, bad_partitions_left, left_is_longer ? now : Partition::unchanged);
+  quicksort(list.subspan(lower + 1), &list[lower], bad_partitions_left, left_is_longer ? Partition::unchanged : now);
 }
 
 }  // namespace

@@ -2,7 +2,7 @@
 
 #include "backend/backend_core.h"
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/wire.h"
 
 namespace holdfast::backend {
@@ -17,9 +17,9 @@ struct Backend::Pending {
   env::TimerId timer = 0;        // runs while `batch` has operations
   Task resume;                   // when_uncongested
   // Reasons to seal the batch at the next boundary.
-  bool asked = false;        // commit_at_boundary() was called; seals even if congested
-  bool overdue = false;      // the batch is older than batch_interval
-  bool awaits_room = false;  // in the committer's queue
+  bool asked = false;            // commit_at_boundary() was called; seals even if congested
+  bool overdue = false;          // the batch is older than batch_interval
+  bool awaits_capacity = false;  // in the committer's queue
   // For BackendOptions::small_batch_bytes.
   int intervals = 0;           // the batch's age when the timer fires
   size_t operations_seen = 0;  // when it fired last
@@ -47,7 +47,7 @@ Backend::Backend(std::unique_ptr<Engine> engine, const BackendOptions& options, 
   pending_->self = std::make_shared<Backend*>(this);
   pending_->batch = std::make_shared<Batch>();
   core_->add_batch(pending_->batch);
-  if (options.maintains_itself) environment.committer.post([core = core_] { core->take_care(); });
+  if (options.maintains_itself) environment.committer.post([core = core_] { core->run_maintenance(); });
 }
 
 std::shared_ptr<Backend> Backend::make_shared(std::unique_ptr<Engine> engine, const BackendOptions& options,
@@ -126,8 +126,8 @@ void Backend::entry_boundary() {
   } else if (due) {
     if (!core_->queue_is_full()) {
       pending.seal(*this);
-    } else if (!pending.awaits_room) {
-      mark<"backend.batch_waits_for_queue">();
+    } else if (!pending.awaits_capacity) {
+      coverage_probe<"backend.batch_waits_for_queue">();
       when_uncongested({});  // otherwise an idle owner would never seal the batch
     }
   }
@@ -185,13 +185,13 @@ bool Backend::congested() const { return core_->queue_is_full() && pending_->ful
 
 void Backend::when_uncongested(Task resume) {
   if (resume) pending_->resume = std::move(resume);
-  pending_->awaits_room = true;
-  core_->call_when_room([&owner = core_->environment().owner, weak = std::weak_ptr<Backend*>(pending_->self)] {
+  pending_->awaits_capacity = true;
+  core_->notify_on_capacity([&owner = core_->environment().owner, weak = std::weak_ptr<Backend*>(pending_->self)] {
     owner.post([weak] {
       auto alive = weak.lock();
       if (!alive) return;
       Backend& backend = **alive;
-      backend.pending_->awaits_room = false;
+      backend.pending_->awaits_capacity = false;
       if (backend.congested()) return backend.when_uncongested({});
       backend.entry_boundary();
       if (Task task = std::exchange(backend.pending_->resume, {})) task();
@@ -229,17 +229,17 @@ absl::StatusOr<std::unique_ptr<Engine>> Backend::resume_successor(uint64_t id) {
   return core_->engine().resume_successor(id);
 }
 
-void Backend::hand_over(Engine& successor, UniqueFunction<void(absl::Status)> done) {
+void Backend::replace_engine(Engine& successor, UniqueFunction<void(absl::Status)> done) {
   BackendCore::Work work;
   work.successor = &successor;
-  work.handed_over = std::move(done);
+  work.on_engine_replaced = std::move(done);
   core_->submit(std::move(work));
 }
 
 absl::StatusOr<uint32_t> Backend::hash(CommittedView view) { return core_->hash(std::move(view)); }
-const DamageReport& Backend::damage() const { return core_->engine().damage(); }
-void Backend::stop_for_repair(const absl::Status& damage, Engine::NextOpen next) {
-  core_->engine().stop_for_repair(damage, next);
+const CorruptionReport& Backend::corruption() const { return core_->engine().corruption(); }
+void Backend::stop_for_repair(const absl::Status& corruption, Engine::NextOpen next) {
+  core_->engine().stop_for_repair(corruption, next);
   std::abort();
 }
 int64_t Backend::size() const { return core_->size.load(std::memory_order_relaxed); }
@@ -270,7 +270,7 @@ ReadView::ReadView(ReadView&& other) noexcept
       batches_(other.batches_),
       begun_(other.begun_),
       may_block_(other.may_block_),
-      skips_damaged_values_(other.skips_damaged_values_),
+      skips_corrupt_values_(other.skips_corrupt_values_),
       status_(std::move(other.status_)) {}
 
 ReadView::~ReadView() {
@@ -285,7 +285,7 @@ Engine::Reader& ReadView::engine() {
   Engine::Reader& reader = core_->reader_of(slot_);
   if (!begun_) {
     reader.may_block = may_block_;
-    reader.skips_damaged_values = skips_damaged_values_;
+    reader.skips_corrupt_values = skips_corrupt_values_;
     reader.skipped_values = 0;
     reader.begin();
     begun_ = true;
@@ -295,14 +295,14 @@ Engine::Reader& ReadView::engine() {
 
 void ReadView::take_error() {
   const absl::Status error = slot_->reader->take_error();
-  if (!error.ok()) status_.Update(is_would_block(error) ? error : damaged_read_error());
+  if (!error.ok()) status_.Update(is_would_block(error) ? error : corrupt_read_error());
 }
 
 bool ReadView::has_skipped_values() const { return begun_ && slot_->reader->skipped_values != 0; }
 
-const absl::Status& ReadView::report_damage(std::string_view what) {
-  core_->engine().damage().add_to_structure(damage_error(what));
-  return status_ = damaged_read_error();
+const absl::Status& ReadView::report_corruption(std::string_view what) {
+  core_->engine().corruption().add_to_structure(corruption_error(what));
+  return status_ = corrupt_read_error();
 }
 
 std::optional<std::string_view> ReadView::get(RevisionPair revision) {
@@ -344,7 +344,7 @@ void ReadView::scan_revisions(RevisionPair from, RevisionPair to,
                   [&](std::string_view key, std::string_view value) {
                     RevisionKey revision;
                     if (parse_revision_key(key, revision)) return going = visit(revision, value);
-                    return report_damage("a key of the bucket \"key\" is no revision").ok();
+                    return report_corruption("a key of the bucket \"key\" is no revision").ok();
                   });
     take_error();
     if (!status_.ok()) return;

@@ -82,15 +82,15 @@ class ReadView {
   ReadView& operator=(ReadView&&) = delete;
   ~ReadView();
 
-  // Returns why get() or scan_revisions() have failed: damaged_read_error() or would_block_error(). Otherwise OK.
+  // Returns why get() or scan_revisions() have failed: corrupt_read_error() or would_block_error(). Otherwise OK.
   const absl::Status& status() const { return status_; }
   // Makes get() fail instead of waiting for the disk. Call it before the first read.
   void forbid_blocking() { may_block_ = false; }
   // Makes scan_revisions() pass a damaged value as an empty one. Call it before the first read.
-  void skip_damaged_values() { skips_damaged_values_ = true; }
+  void skip_corrupt_values() { skips_corrupt_values_ = true; }
   bool has_skipped_values() const;
   // Reports damage that only the caller can see, such as a missing record. Returns the new status().
-  const absl::Status& report_damage(std::string_view what);
+  const absl::Status& report_corruption(std::string_view what);
 
   // Reads Bucket::key. Returns nullopt for a tombstone, for an unknown revision, and after a failure.
   std::optional<std::string_view> get(RevisionPair revision);
@@ -116,7 +116,7 @@ class ReadView {
   const BatchSet* batches_;
   bool begun_ = false;
   bool may_block_ = true;
-  bool skips_damaged_values_ = false;
+  bool skips_corrupt_values_ = false;
   absl::Status status_;
 };
 
@@ -220,21 +220,21 @@ class Backend : public std::enable_shared_from_this<Backend> {
   void defragment(std::function<void(absl::Status)> done);
 
   // Replace the whole state, for example with a received snapshot; see Engine. resume_successor() returns the engine
-  // for the new state. hand_over() puts `successor` in the engine's place, after the batches sealed so far. `done` runs
+  // for the new state. replace_engine() puts `successor` in the engine's place, after the batches sealed so far. `done` runs
   // on the committer, with Unavailable if this backend was closed before. Readers of this backend can continue, but its
   // later writes are lost when the process ends.
   absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id);
-  void hand_over(Engine& successor, UniqueFunction<void(absl::Status)> done);
+  void replace_engine(Engine& successor, UniqueFunction<void(absl::Status)> done);
 
   // Returns the CRC-32C over the names, keys and values of all buckets, without meta's term, consistent_index and
   // storageVersion (MNT-06). It covers the committed state only: call force_commit first. Reads everything, so don't
   // call it on the committer.
-  // Errors: damaged_read_error().
+  // Errors: corrupt_read_error().
   absl::StatusOr<uint32_t> hash() { return hash(committed_view()); }
   absl::StatusOr<uint32_t> hash(CommittedView view);
 
-  const DamageReport& damage() const;
-  [[noreturn]] void stop_for_repair(const absl::Status& damage, Engine::NextOpen next = Engine::NextOpen::verifies);
+  const CorruptionReport& corruption() const;
+  [[noreturn]] void stop_for_repair(const absl::Status& corruption, Engine::NextOpen next = Engine::NextOpen::verifies);
 
   int64_t size() const;  // bytes, as of the last commit (BKT-15)
   int64_t size_in_use() const;

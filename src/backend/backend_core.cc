@@ -6,9 +6,9 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 
@@ -163,7 +163,7 @@ BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& o
                                               "Total size of the underlying database logically in use in bytes.")),
       open_readers_(environment.metrics.gauge("etcd_mvcc_db_open_read_transactions",
                                               "The number of currently open read transactions")),
-      caretaker_(*engine_, options, environment, [this] { publish_sizes(); }) {
+      maintenance_(*engine_, options, environment, [this] { publish_sizes(); }) {
   // Phases of a bbolt commit that our engine doesn't have. Dashboards expect these histograms, so they exist without
   // samples (MET-21).
   for (const char* phase : {"rebalance", "spill"}) {
@@ -229,20 +229,20 @@ bool BackendCore::execute(Work& work) {
   }
   if (work.side) {
     if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer, environment_.committer); })) return false;
-    for (const SideBatch::Put& put : work.side->repairs) engine_->damage().remove_record(put.key);
+    for (const SideBatch::Put& put : work.side->repairs) engine_->corruption().remove_record(put.key);
   }
   if (work.defragmented) {
-    caretaker_.defragment(std::move(work.defragmented));
-    take_care();
+    maintenance_.defragment(std::move(work.defragmented));
+    run_maintenance();
   }
   if (work.successor != nullptr) {
     const absl::Status status = work.successor->take_place_of(*engine_);
-    if (status.ok()) caretaker_.stop(absl::OkStatus());
-    work.handed_over(status);
+    if (status.ok()) maintenance_.stop(absl::OkStatus());
+    work.on_engine_replaced(status);
   }
   closed_ = work.close == Work::Close::yes;
   if (closed_) {
-    caretaker_.stop(absl::UnavailableError("the backend is closed"));
+    maintenance_.stop(absl::UnavailableError("the backend is closed"));
     settle(work.last_changes);
   }
   for (Task& done : work.done) done();
@@ -251,10 +251,10 @@ bool BackendCore::execute(Work& work) {
 
 // Drops work that was submitted after close().
 void BackendCore::refuse(Work& work) {
-  mark<"backend.work_after_close">();
+  coverage_probe<"backend.work_after_close">();
   const absl::Status closed = absl::UnavailableError("the backend is closed");
   if (work.defragmented) work.defragmented(closed);
-  if (work.handed_over) work.handed_over(closed);
+  if (work.on_engine_replaced) work.on_engine_replaced(closed);
   if (work.side) return;  // `done` would report that it is committed
   for (Task& done : work.done) done();
 }
@@ -270,12 +270,12 @@ void BackendCore::wait_for_space(Work work) {
     const auto closes = [](const Work& w) { return w.close == Work::Close::yes; };
     const auto last = std::find_if(queue_.begin(), queue_.end(), closes);
     if (last == queue_.end()) {
-      mark<"backend.commit_waits_for_space">();
+      coverage_probe<"backend.commit_waits_for_space">();
       waits_for_space = true;
       environment_.committer.post_after(kInterval, [self = shared_from_this()] { self->try_again(); });
       return;
     }
-    mark<"backend.closed_while_disk_full">();
+    coverage_probe<"backend.closed_while_disk_full">();
     std::move(queue_.begin(), last, std::back_inserter(dropped));
     queue_.erase(queue_.begin(), last);
   }
@@ -301,7 +301,7 @@ bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
       fill(writer);
       filled = environment_.committer.now();
     });
-  } while (absl::IsResourceExhausted(status) && engine_->make_room());
+  } while (absl::IsResourceExhausted(status) && engine_->make_space());
   if (absl::IsResourceExhausted(status)) {
     environment_.log.error("no space left for the database; trying again", {{"error", message(status)}});
     return false;
@@ -316,7 +316,7 @@ bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
 }
 
 void BackendCore::require(const absl::Status& committed) {
-  if (is_damage(committed)) engine_->stop_for_repair(committed);
+  if (is_corruption(committed)) engine_->stop_for_repair(committed);
   if (!committed.ok())
     environment_.process.die(fmt::format("failed to commit to the backend: {}", committed.ToString()));
 }
@@ -330,23 +330,23 @@ void BackendCore::settle(Backend::LastChanges last_changes) {
   if (!side.puts.empty())
     status = engine_->commit([&](Engine::Writer& writer) { write_side(side, writer, environment_.committer); });
   if (status.ok() || absl::IsResourceExhausted(status)) status = engine_->settle();
-  if (!absl::IsResourceExhausted(status) && !is_damage(status)) require(status);
+  if (!absl::IsResourceExhausted(status) && !is_corruption(status)) require(status);
 }
 
-void BackendCore::take_care() {
-  const uint64_t plan = ++care_plans_;
-  std::optional<env::Duration> delay = caretaker_.step();
+void BackendCore::run_maintenance() {
+  const uint64_t plan = ++maintenance_generation_;
+  std::optional<env::Duration> delay = maintenance_.step();
   if (engine_->has_replaced_files()) close_replaced_files();
   if (!delay && engine_->has_replaced_files()) delay = std::chrono::seconds(1);
   if (!delay) return;
   // A defragmentation keeps the backend alive, because somebody may wait for it.
   if (*delay == env::Duration(0))
     return environment_.committer.post([self = shared_from_this(), plan] {
-      if (self->care_plans_ == plan) self->take_care();
+      if (self->maintenance_generation_ == plan) self->run_maintenance();
     });
   environment_.committer.post_after(*delay, [weak = weak_from_this(), plan] {
     const std::shared_ptr<BackendCore> self = weak.lock();  // shared with the backend
-    if (self && self->care_plans_ == plan) self->take_care();
+    if (self && self->maintenance_generation_ == plan) self->run_maintenance();
   });
 }
 
@@ -402,7 +402,7 @@ void BackendCore::add_batch(std::shared_ptr<const Batch> pending) {
 }
 
 void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
-  std::function<void()> room_call;
+  std::function<void()> capacity_callback;
   {
     MutexLock lock(mutex_);
     auto next = std::make_unique<BatchSet>();
@@ -410,16 +410,16 @@ void BackendCore::drop_batch(const std::shared_ptr<const Batch>& batch) {
       if (other != batch) next->batches.push_back(other);
     replace_set(std::move(next));
     if (sealed_waiting_.fetch_sub(1, std::memory_order_acq_rel) - 1 < sealed_max_)
-      room_call = std::exchange(room_call_, nullptr);
+      capacity_callback = std::exchange(capacity_callback_, nullptr);
   }
-  if (room_call) room_call();
+  if (capacity_callback) capacity_callback();
 }
 
-void BackendCore::call_when_room(std::function<void()> call) {
+void BackendCore::notify_on_capacity(std::function<void()> call) {
   {
     MutexLock lock(mutex_);
     if (queue_is_full()) {
-      room_call_ = std::move(call);
+      capacity_callback_ = std::move(call);
       return;
     }
   }
@@ -500,7 +500,7 @@ CommittedView BackendCore::committed_view() {
   ReaderSlot* slot = take_slot();
   Engine::Reader& reader = reader_of(slot);
   reader.may_block = true;
-  reader.skips_damaged_values = false;
+  reader.skips_corrupt_values = false;
   CommittedView view(this, slot);  // first, because damage makes begin() throw in the simulator
   reader.begin();
   return view;
@@ -518,7 +518,7 @@ absl::StatusOr<uint32_t> BackendCore::hash(CommittedView view) {
       return true;
     });
   }
-  if (view.reader().has_error()) return damaged_read_error();
+  if (view.reader().has_error()) return corrupt_read_error();
   hash_seconds_.observe(env::in_seconds(environment_.committer.clock().now() - begin));
   return crc;
 }

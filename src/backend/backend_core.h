@@ -15,7 +15,7 @@
 #include <vector>
 
 #include "backend/backend.h"
-#include "backend/caretaker.h"
+#include "backend/backend_maintenance.h"
 #include "backend/engine.h"
 #include "base/mutex.h"
 
@@ -109,7 +109,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
     std::unique_ptr<SideBatch> side;
     std::function<void(absl::Status)> defragmented;
     Engine* successor = nullptr;
-    UniqueFunction<void(absl::Status)> handed_over;
+    UniqueFunction<void(absl::Status)> on_engine_replaced;
     std::vector<Task> done;
     enum class Close : uint8_t { no, yes } close = Close::no;
     Backend::LastChanges last_changes = nullptr;
@@ -123,14 +123,14 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   bool queue_is_full() const { return sealed_waiting_.load(std::memory_order_acquire) >= sealed_max_; }
   // Runs `call` once the queue isn't full: immediately if that is so already, otherwise later on
   // the committer. Keeps one callback.
-  void call_when_room(std::function<void()> call);
+  void notify_on_capacity(std::function<void()> call);
 
   ReadView view();
   CommittedView committed_view();
   absl::StatusOr<uint32_t> hash(CommittedView view);
 
   // Committer only.
-  void take_care();
+  void run_maintenance();
   void settle(Backend::LastChanges last_changes);
 
   ReaderSlot* take_slot();
@@ -171,15 +171,16 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   const size_t sealed_max_;
   const std::unique_ptr<Engine> engine_;
   bool checks_disk_ = false;  // used by the committer only
-  uint64_t care_plans_ = 0;   // used by the committer only; a step runs only if no other was planned after it
-  bool closed_ = false;       // used by the committer only
+  uint64_t maintenance_generation_ =
+      0;                 // used by the committer only; a step runs only if no other was planned after it
+  bool closed_ = false;  // used by the committer only
   env::Histogram& commit_seconds_;
   env::Histogram& write_seconds_;
   env::Histogram& hash_seconds_;
   env::Gauge& total_bytes_;
   env::Gauge& in_use_bytes_;
   env::Gauge& open_readers_;
-  Caretaker caretaker_;
+  BackendMaintenance maintenance_;
 
   std::atomic<const BatchSet*> current_;
   std::atomic<size_t> sealed_waiting_ = 0;
@@ -187,7 +188,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   Mutex mutex_;
   std::deque<Work> queue_ ABSL_GUARDED_BY(mutex_);
   size_t postponed_runs_ ABSL_GUARDED_BY(mutex_) = 0;  // calls of run_one() while the first job had to wait
-  std::function<void()> room_call_ ABSL_GUARDED_BY(mutex_);
+  std::function<void()> capacity_callback_ ABSL_GUARDED_BY(mutex_);
   std::unique_ptr<const BatchSet> owned_current_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::unique_ptr<const BatchSet>> retired_
       ABSL_GUARDED_BY(mutex_);  // replaced sets that a slot still pointed to

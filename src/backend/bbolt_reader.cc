@@ -42,8 +42,8 @@ std::string_view describe(MetaFault fault) {
 
 }  // namespace
 
-absl::Status BboltFile::damaged(uint64_t page, std::string_view what) const {
-  return damage_error(
+absl::Status BboltFile::corrupted(uint64_t page, std::string_view what) const {
+  return corruption_error(
       fmt::format("bbolt file {}: page {} at offset {}: {}", path_, page, page * meta_.page_bytes, what));
 }
 
@@ -101,11 +101,11 @@ absl::Status BboltFile::read_meta() {
 }
 
 absl::StatusOr<BboltFile::Root> BboltFile::decode_root(uint64_t page, std::string_view value) const {
-  if (value.size() < kBucketHeaderBytes) return damaged(page, "a bucket's header is cut off");
+  if (value.size() < kBucketHeaderBytes) return corrupted(page, "a bucket's header is cut off");
   Root root{.page = load64(value.data()), .inline_page = {}};
   if (root.page == 0) {
     root.inline_page = value.substr(kBucketHeaderBytes);
-    if (root.inline_page.size() < kPageHeaderBytes) return damaged(page, "a bucket's inline page is cut off");
+    if (root.inline_page.size() < kPageHeaderBytes) return corrupted(page, "a bucket's inline page is cut off");
   }
   return root;
 }
@@ -118,7 +118,7 @@ absl::Status BboltFile::read_buckets() {
     if (!more.ok()) return more.status();
     if (!*more) return absl::OkStatus();
     const uint64_t page = cursor.frames_.back().page;
-    if (buckets_.size() == kBucketsMax) return damaged(page, "too many buckets");
+    if (buckets_.size() == kBucketsMax) return corrupted(page, "too many buckets");
     auto root = decode_root(page, cursor.value());
     if (!root.ok()) return root.status();
     Named named{std::string(cursor.key()), *std::move(root)};
@@ -140,16 +140,16 @@ absl::Status BboltFile::refuse_unknown(const Named& bucket) {
 }
 
 absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
-  if (id < 2 || id >= meta_.pages) return damaged(id, "lies outside of the file");
+  if (id < 2 || id >= meta_.pages) return corrupted(id, "lies outside of the file");
   run.resize(meta_.page_bytes);
   const uint64_t offset = id * meta_.page_bytes;
   RETURN_IF_ERROR(read_exactly(*file_, offset, run.data(), run.size(), path_));
   const PageHeader header = decode_header(run.data());
-  if (header.id != id) return damaged(id, fmt::format("says that it is page {}", header.id));
+  if (header.id != id) return corrupted(id, fmt::format("says that it is page {}", header.id));
   if (header.overflow >= meta_.pages - id)
-    return damaged(id, fmt::format("{} overflow pages reach beyond the end", header.overflow));
+    return corrupted(id, fmt::format("{} overflow pages reach beyond the end", header.overflow));
   const uint64_t bytes = (uint64_t{header.overflow} + 1) * meta_.page_bytes;
-  if (bytes > kBboltRunBytesMax) return damaged(id, fmt::format("{} overflow pages are too many", header.overflow));
+  if (bytes > kBboltRunBytesMax) return corrupted(id, fmt::format("{} overflow pages are too many", header.overflow));
   run.resize(bytes);
   return read_exactly(*file_, offset + meta_.page_bytes, run.data() + meta_.page_bytes, bytes - meta_.page_bytes,
                       path_);
@@ -192,7 +192,7 @@ absl::StatusOr<bool> BboltFile::is_intact() {
 
 // --- cursor ---
 
-absl::Status BboltCursor::damaged(std::string_view what) const { return file_->damaged(frames_.back().page, what); }
+absl::Status BboltCursor::corrupted(std::string_view what) const { return file_->corrupted(frames_.back().page, what); }
 
 absl::Status BboltCursor::descend(uint64_t page) {
   Frame frame;
@@ -206,15 +206,15 @@ absl::Status BboltCursor::enter(Frame frame) {
   frame.header = decode_header(frame.run.data());
   const PageHeader& header = frame.header;
   if (header.flags != kBranchPage && header.flags != kLeafPage)
-    return file_->damaged(frame.page, fmt::format("is of type {:#x}, no branch and no leaf", header.flags));
-  if (frames_.size() == kDepthMax) return file_->damaged(frame.page, "the tree is too deep");
+    return file_->corrupted(frame.page, fmt::format("is of type {:#x}, no branch and no leaf", header.flags));
+  if (frames_.size() == kDepthMax) return file_->corrupted(frame.page, "the tree is too deep");
   // A loop would lead to more visits than there are pages.
   visited_ += uint64_t{header.overflow} + 1;
-  if (visited_ > file_->meta_.pages) return file_->damaged(frame.page, "the tree has a loop");
+  if (visited_ > file_->meta_.pages) return file_->corrupted(frame.page, "the tree has a loop");
   if (kPageHeaderBytes + header.count * kElementHeaderBytes > frame.run.size())
-    return file_->damaged(frame.page, fmt::format("has no room for {} elements", header.count));
+    return file_->corrupted(frame.page, fmt::format("has no room for {} elements", header.count));
   if (header.flags == kBranchPage && header.count == 0)
-    return file_->damaged(frame.page, "is a branch without children");
+    return file_->corrupted(frame.page, "is a branch without children");
   frames_.push_back(std::move(frame));
   return absl::OkStatus();
 }
@@ -230,7 +230,7 @@ absl::StatusOr<uint64_t> BboltCursor::take_child(Frame& frame) {
   for (; !near_.empty() && frame.position + 1u < frame.header.count; ++frame.position)
     if (const auto next = key_of(frame.position + 1); !next || *next > near_) break;
   if (!key_of(frame.position))
-    return file_->damaged(frame.page, fmt::format("the key of child {} lies outside of the page", frame.position));
+    return file_->corrupted(frame.page, fmt::format("the key of child {} lies outside of the page", frame.position));
   return load64(frame.run.data() + element(frame.position++) + 8);
 }
 
@@ -241,7 +241,7 @@ absl::Status BboltCursor::take_leaf_element(Frame& frame) {
   const uint64_t key_bytes = load32(element + 8);
   const uint64_t value_bytes = load32(element + 12);
   auto wrong = [&](std::string_view what) {
-    return file_->damaged(frame.page, fmt::format("element {}: {}", frame.position, what));
+    return file_->corrupted(frame.page, fmt::format("element {}: {}", frame.position, what));
   };
   if (begin + key_bytes + value_bytes > frame.run.size()) return wrong("lies outside of the page");
   const std::string_view bytes(frame.run);
@@ -268,7 +268,7 @@ absl::StatusOr<bool> BboltCursor::next() {
       frame.run = std::move(root_.inline_page);
       entered = enter(std::move(frame));
       if (entered.ok() && frames_.back().header.flags != kLeafPage)
-        entered = file_->damaged(0, "an inline page is no leaf");
+        entered = file_->corrupted(0, "an inline page is no leaf");
     }
     if (!entered.ok()) return entered;
   }

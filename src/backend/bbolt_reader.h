@@ -58,7 +58,7 @@ class BboltFile final : public DatabaseFile {
   absl::StatusOr<bool> try_meta(uint64_t offset, bbolt::MetaFault& fault);
   absl::Status read_buckets();
   absl::Status refuse_unknown(const Named& bucket);
-  absl::Status damaged(uint64_t page, std::string_view what) const;
+  absl::Status corrupted(uint64_t page, std::string_view what) const;
   absl::StatusOr<Root> decode_root(uint64_t page, std::string_view value) const;
   // Reads page `id` and its overflow pages.
   absl::Status read_run(uint64_t id, std::string& run);
@@ -73,7 +73,7 @@ class BboltFile final : public DatabaseFile {
 class BboltCursor final : public DatabaseFile::Cursor {
  public:
   absl::StatusOr<bool> next() override;
-  absl::Status damaged(std::string_view what) const override;
+  absl::Status corrupted(std::string_view what) const override;
 
  private:
   friend class BboltFile;

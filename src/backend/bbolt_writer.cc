@@ -129,11 +129,11 @@ class BboltWriter::Walk {
     } else if (!has_record_) {
       return false;
     }
-    for (size_t room = kPageBytes; has_record_; advance()) {
+    for (size_t free_bytes = kPageBytes; has_record_; advance()) {
       const Element e{cursor_->key(), cursor_->value()};
       if (elements_.empty()) {
-        room = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
-      } else if (bytes_ + e.bytes() > room || elements_.size() == kRunElementsMax) {
+        free_bytes = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
+      } else if (bytes_ + e.bytes() > free_bytes || elements_.size() == kRunElementsMax) {
         break;
       }
       elements_.push_back(e);
@@ -267,7 +267,7 @@ absl::StatusOr<size_t> BboltWriter::read(std::span<char> buffer) {
   }
   status_ = walk_->status();
   if (filled > left_ || (filled == 0 && left_ != 0))
-    status_.Update(damage_error("the database has changed while it was read"));
+    status_.Update(corruption_error("the database has changed while it was read"));
   if (!status_.ok()) return status_;
   left_ -= filled;
   return filled;

@@ -2,8 +2,8 @@
 
 #include "backend/bbolt_reader.h"
 #include "backend/lmdb_file.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "fmt/format.h"
 
 namespace holdfast::backend {
@@ -37,7 +37,7 @@ absl::Status DatabaseFile::check(absl::FunctionRef<bool(Bucket, std::string_view
   for (const Bucket bucket : kBucketsByName)
     RETURN_IF_ERROR(for_each(bucket, [&](const Cursor& at) {
       if (is_valid(bucket, at.key(), at.value())) return absl::OkStatus();
-      return at.damaged(fmt::format("a record of the bucket \"{}\" is damaged", name(bucket)));
+      return at.corrupted(fmt::format("a record of the bucket \"{}\" is damaged", name(bucket)));
     }));
   return absl::OkStatus();
 }
@@ -91,7 +91,7 @@ absl::Status import_bucket(DatabaseFile& file, Engine& engine, Bucket bucket,
                            absl::FunctionRef<absl::Status()> after_commit, size_t commit_bytes, Source source) {
   const absl::StatusOr<std::string> imported = bucket == Bucket::key ? last_key_of(engine) : std::string();
   if (!imported.ok()) return imported.status();
-  if (!imported->empty()) mark<"backend.import_continued">();
+  if (!imported->empty()) coverage_probe<"backend.import_continued">();
   const auto cursor = file.cursor_near(bucket, *imported);
   absl::StatusOr<bool> more = cursor->next();
   while (more.value_or(false) && cursor->key() <= *imported) more = cursor->next();
@@ -105,7 +105,7 @@ absl::Status import_bucket(DatabaseFile& file, Engine& engine, Bucket bucket,
       }
     });
     if (!committed.ok()) return committed;
-    if (more.ok() && *more) mark<"backend.import_in_several_commits">();
+    if (more.ok() && *more) coverage_probe<"backend.import_in_several_commits">();
     if (source == Source::consumed && bucket == Bucket::key) RETURN_IF_ERROR(file.punch_passed_pages(*cursor));
     RETURN_IF_ERROR(after_commit());
   }

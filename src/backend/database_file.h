@@ -38,7 +38,7 @@ class DatabaseFile {
   // Verifies what cursors don't read: Holdfast's own buckets, and the use of the pages.
   virtual absl::Status check_pages() { return absl::OkStatus(); }
   // Returns an error if one of the file's two meta pages is unusable. The last commit may then be missing.
-  virtual absl::Status damage_in_other_state() const { return absl::OkStatus(); }
+  virtual absl::Status corruption_in_other_state() const { return absl::OkStatus(); }
   // Returns Aborted if a running member may have overwritten pages since the file was opened. Otherwise returns
   // `outcome`, the result of reading. Call it after the last read of a file that may be in use.
   absl::Status confirm(const absl::Status& outcome);

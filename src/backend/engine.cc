@@ -58,8 +58,8 @@ absl::Status Engine::defragment() {
   return done.status();
 }
 
-void Engine::stop_for_repair(const absl::Status& damage, NextOpen) {
-  CHECK(false, "{}", message(damage));
+void Engine::stop_for_repair(const absl::Status& corruption, NextOpen) {
+  CHECK(false, "{}", message(corruption));
   std::abort();
 }
 

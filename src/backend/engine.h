@@ -17,7 +17,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "env/file_system.h"
 
 namespace holdfast::backend {
@@ -131,9 +131,9 @@ class RecordCursor {
   std::string_view key() const { return key_; }
   std::string_view value() const { return value_; }
   // Returns DataLoss with the position of the current record.
-  virtual absl::Status damaged(std::string_view what) const { return damage_error(what); }
+  virtual absl::Status corrupted(std::string_view what) const { return corruption_error(what); }
   // True if the last error of next() was a damaged value of key(), which another member's copy can replace.
-  virtual bool is_at_damaged_value() const { return false; }
+  virtual bool is_at_corrupt_value() const { return false; }
 
  protected:
   std::string_view key_, value_;
@@ -152,7 +152,7 @@ class Engine {
   // begin(). Only one thread at a time may use a reader, but it may move between threads. Returned views are valid
   // until end().
   //
-  // A reader never returns damaged bytes, and notes damage in the engine's DamageReport. In Bucket::key and
+  // A reader never returns damaged bytes, and notes damage in the engine's CorruptionReport. In Bucket::key and
   // Bucket::index, get() then returns false, a scan stops, and take_error() says why. A member can't go on without its
   // other buckets, so damage there makes them call stop_for_repair().
   class Reader {
@@ -175,7 +175,7 @@ class Engine {
     virtual bool prefetch(Bucket bucket, std::string_view key) { return true; }
     virtual void prefetch(Bucket bucket) {}
 
-    // Returns the first error since the last call or since begin(): is_damage() or is_would_block().
+    // Returns the first error since the last call or since begin(): is_corruption() or is_would_block().
     absl::Status take_error() { return std::exchange(error_, absl::OkStatus()); }
     bool has_error() const { return !error_.ok(); }
 
@@ -183,7 +183,7 @@ class Engine {
     bool may_block = true;
     // If true, a scan of Bucket::key passes a damaged value as an empty one, counts it and goes on. Scans of
     // Bucket::index always do.
-    bool skips_damaged_values = false;
+    bool skips_corrupt_values = false;
     uint64_t skipped_values = 0;
 
    protected:
@@ -211,7 +211,7 @@ class Engine {
   virtual int64_t used_bytes() { return sizes().in_use_bytes; }
   // After a commit has failed for lack of space: frees what the engine can spare. Returns false if that is nothing.
   // Committer only.
-  virtual bool make_room() { return false; }
+  virtual bool make_space() { return false; }
   // Makes sure that the last commit survives the loss of one meta page, by committing nothing once more. Committer
   // only.
   virtual absl::Status settle() { return absl::OkStatus(); }
@@ -238,11 +238,11 @@ class Engine {
   virtual bool scrub_step(size_t bytes) { return true; }
   // Call it about once a second. Committer only.
   virtual void tick() {}
-  DamageReport& damage() { return damage_; }
+  CorruptionReport& corruption() { return corruption_; }
   // Restarts the process after damage that it can't go on with. The next open verifies the whole file, or refuses it
   // at once, so that another member's database replaces it.
   enum class NextOpen : uint8_t { verifies, refuses };
-  [[noreturn]] virtual void stop_for_repair(const absl::Status& damage, NextOpen next = NextOpen::verifies);
+  [[noreturn]] virtual void stop_for_repair(const absl::Status& corruption, NextOpen next = NextOpen::verifies);
 
   // Returns the memory that maps the file to the kernel, after a scan over much of it. Thread-safe.
   virtual void release_pages() = 0;
@@ -262,7 +262,7 @@ class Engine {
   virtual absl::Status take_place_of(Engine& predecessor) = 0;
 
  private:
-  DamageReport damage_;
+  CorruptionReport corruption_;
 };
 
 }  // namespace holdfast::backend

@@ -8,8 +8,8 @@
 #include "backend/lmdb_reader.h"
 #include "backend/lmdb_sweeps.h"
 #include "backend/lmdb_writer.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/mutex.h"
 #include "base/text.h"
@@ -67,22 +67,22 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
   const absl::StatusOr<bool> is_refused = files.exists(refusal_path(options.path));
   RETURN_IF_ERROR(is_refused.status());
   if (*is_refused)
-    return damage_error(fmt::format(
+    return corruption_error(fmt::format(
         "{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
         env::read_file(files, refusal_path(options.path), kReasonBytesMax).value_or(""), refusal_path(options.path)));
   const absl::StatusOr<bool> is_suspect = files.exists(suspect_path(options.path));
   RETURN_IF_ERROR(is_suspect.status());
   if (*is_suspect) log.info("verifying the whole database", {{"path", options.path}});
-  std::vector<std::string> damaged;
+  std::vector<std::string> corrupted;
   const auto note_value = [&](std::string_view key, uint64_t page) {
-    damaged.emplace_back(key);
-    if (damaged.size() > DamageReport::kRecordsMax) return lmdb::damaged_record(lmdb::kKeyTree, key, page);
+    corrupted.emplace_back(key);
+    if (corrupted.size() > CorruptionReport::kRecordsMax) return lmdb::corrupt_record(lmdb::kKeyTree, key, page);
     return absl::OkStatus();
   };
   if (*is_suspect || state.used_pages() * state.meta.page_bytes <= options.verified_bytes)
     RETURN_IF_ERROR(lmdb::in_file(lmdb::check_everything(state, note_value), options.path));
   if (!found->other_meta.ok()) {
-    mark<"backend.meta_page_repaired">();
+    coverage_probe<"backend.meta_page_repaired">();
     log.warn("one of the two states in the database is damaged; continuing with the other one and the log",
              {{"path", options.path}, {"transaction", state.meta.transaction}, {"error", message(found->other_meta)}});
     const uint64_t slot = state.meta.transaction % lmdb::kMetaPages;
@@ -93,8 +93,8 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
     RETURN_IF_ERROR((*file)->write_at((1 - slot) * state.meta.page_bytes, page));
     RETURN_IF_ERROR((*file)->sync_data());
   }
-  if (*is_suspect && damaged.empty()) RETURN_IF_ERROR(files.remove_all(suspect_path(options.path)));
-  return damaged;
+  if (*is_suspect && corrupted.empty()) RETURN_IF_ERROR(files.remove_all(suspect_path(options.path)));
+  return corrupted;
 }
 
 class LmdbEngine final : public Engine, private LmdbReader::Source {
@@ -118,7 +118,7 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   int64_t used_bytes() override {
     return static_cast<int64_t>(own_env().state().used_pages() * own_env().state().meta.page_bytes);
   }
-  bool make_room() override { return abandon_copy() || own_env().make_room(); }
+  bool make_space() override { return abandon_copy() || own_env().make_space(); }
   absl::Status settle() override { return own_env().settle(); }
   absl::StatusOr<bool> defragment_step(size_t bytes) override;
   absl::StatusOr<bool> punch_step() override;
@@ -127,7 +127,7 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   std::optional<env::DiskSpace> disk_space() override;
   bool scrub_step(size_t bytes) override;
   void tick() override;
-  [[noreturn]] void stop_for_repair(const absl::Status& damage, NextOpen next) override;
+  [[noreturn]] void stop_for_repair(const absl::Status& corruption, NextOpen next) override;
   void release_pages() override { current()->release_pages(); }
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override;
   absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id) override;
@@ -143,12 +143,12 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   const std::string& path() const override { return options_.path; }
   // For the writer's thread, which needs no lock, because only it replaces env_.
   LmdbEnv& own_env() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return *env_; }
-  absl::Status check_room_for_copy(uint64_t bytes);
+  absl::Status check_space_for_copy(uint64_t bytes);
   absl::StatusOr<bool> continue_copy(size_t bytes);
   bool abandon_copy();
   void sync_directory_or_die();
   void note(const absl::Status& status);
-  void remember_damage();
+  void remember_corruption();
 
   LmdbOptions options_;  // a successor's path and sync change once, when it replaces its predecessor
   env::FileSystem& files_;
@@ -168,14 +168,14 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
 };
 
 // A restart must not forget damage. It may be in a key, and a compaction would then have erased the wrong record.
-void LmdbEngine::remember_damage() {
-  if (is_suspect_ || is_replaced_ || damage().empty()) return;
+void LmdbEngine::remember_corruption() {
+  if (is_suspect_ || is_replaced_ || corruption().empty()) return;
   is_suspect_ = files_.open(suspect_path(options_.path), env::OpenMode::create_or_open).ok();
   if (is_suspect_) sync_directory_or_die();
 }
 
 absl::Status LmdbEngine::commit(absl::FunctionRef<void(Writer&)> fill) {
-  remember_damage();
+  remember_corruption();
   absl::Status status = own_env().commit([&](LmdbWriter& writer) { fill(writer); },
                                          [this](size_t tree, std::string_view key, const lmdb::Digest& change) {
                                            scrub_.on_change(tree, key, change);
@@ -191,7 +191,7 @@ std::optional<env::DiskSpace> LmdbEngine::disk_space() {
 }
 
 // The copy must not bring about the alarm NOSPACE.
-absl::Status LmdbEngine::check_room_for_copy(uint64_t bytes) {
+absl::Status LmdbEngine::check_space_for_copy(uint64_t bytes) {
   const std::optional<env::DiskSpace> space = disk_space();
   if (!space || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
   return absl::ResourceExhaustedError(
@@ -205,13 +205,13 @@ absl::StatusOr<bool> LmdbEngine::defragment_step(size_t bytes) {
   if (done.ok()) return done;
   abandon_copy();
   absl::Status status = lmdb::in_file(done.status(), options_.path);
-  if (is_damage(status)) damage().add_to_structure(status);
+  if (is_corruption(status)) corruption().add_to_structure(status);
   return status;
 }
 
 absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
   const lmdb::FileState state = own_env().state_in_file();
-  RETURN_IF_ERROR(check_room_for_copy(copy_ ? bytes : state.used_pages() * state.meta.page_bytes));
+  RETURN_IF_ERROR(check_space_for_copy(copy_ ? bytes : state.used_pages() * state.meta.page_bytes));
   if (!copy_) {
     auto target = create_env(options_, kDefragmentSuffix, files_, log_);
     if (!target.ok()) return target.status();
@@ -263,10 +263,10 @@ absl::StatusOr<bool> LmdbEngine::punch_step() {
   if (first == 0) {
     absl::Status settled = settle();
     note(settled);
-    if (is_damage(settled)) return settled;
+    if (is_corruption(settled)) return settled;
   }
   if (absl::Status status = own_env().punch_free_pages(first, first + kStepPages); !status.ok()) {
-    if (is_damage(status)) damage().add_to_structure(status);
+    if (is_corruption(status)) corruption().add_to_structure(status);
     return status;
   }
   if (first + kStepPages <= own_env().state().meta.last_page) punched_to_ = first + kStepPages;
@@ -275,8 +275,8 @@ absl::StatusOr<bool> LmdbEngine::punch_step() {
 
 // For work that may fail on a full disk, and that the member can do without.
 void LmdbEngine::note(const absl::Status& status) {
-  if (is_damage(status))
-    damage().add_to_structure(status);
+  if (is_corruption(status))
+    corruption().add_to_structure(status);
   else if (!status.ok() && !absl::IsResourceExhausted(status))
     process_.die(fmt::format("failed to commit to the backend: {}", status.ToString()));
 }
@@ -284,9 +284,9 @@ void LmdbEngine::note(const absl::Status& status) {
 bool LmdbEngine::scrub_step(size_t bytes) {
   Scrub::Findings findings;
   const absl::StatusOr<bool> done = scrub_.step(own_env().state_in_file(), bytes, findings);
-  if (is_damage(done.status())) damage().add_to_structure(lmdb::in_file(done.status(), options_.path));
-  for (const std::string& key : findings.records) damage().add_record(key);
-  if (done.value_or(false) && damage().empty() && std::exchange(is_suspect_, false))
+  if (is_corruption(done.status())) corruption().add_to_structure(lmdb::in_file(done.status(), options_.path));
+  for (const std::string& key : findings.records) corruption().add_record(key);
+  if (done.value_or(false) && corruption().empty() && std::exchange(is_suspect_, false))
     files_.remove(suspect_path(options_.path)).IgnoreError();
   if (findings.chunks.empty()) return done.value_or(true);
   // A start reads the records in place of an empty chunk (mvcc/index_snapshot.h).
@@ -298,19 +298,19 @@ bool LmdbEngine::scrub_step(size_t bytes) {
 }
 
 void LmdbEngine::tick() {
-  remember_damage();
+  remember_corruption();
   own_env().residency().forget();
   note(own_env().restore_roots());
 }
 
-void LmdbEngine::stop_for_repair(const absl::Status& damage, NextOpen next) {
-  mark<"backend.stopped_for_repair">();
+void LmdbEngine::stop_for_repair(const absl::Status& corruption, NextOpen next) {
+  coverage_probe<"backend.stopped_for_repair">();
   if (!is_replaced_) {
     const std::string path = next == NextOpen::refuses ? refusal_path(options_.path) : suspect_path(options_.path);
     if (const auto file = files_.open(path, env::OpenMode::create_or_open); file.ok())
-      (*file)->write_at(0, message(damage)).IgnoreError();  // the disk may be full
+      (*file)->write_at(0, message(corruption)).IgnoreError();  // the disk may be full
   }
-  process_.restart(fmt::format("the database is damaged; starting again to repair it: {}", message(damage)));
+  process_.restart(fmt::format("the database is damaged; starting again to repair it: {}", message(corruption)));
   std::abort();
 }
 
@@ -330,15 +330,15 @@ absl::StatusOr<std::unique_ptr<Engine>> open_or_create(const LmdbOptions& option
   const auto format = format_of(files, options.path);
   if (!format.ok()) return format.status();
   const bool is_new = *format == FileFormat::missing || *format == FileFormat::empty;
-  const auto damaged = is_new ? std::vector<std::string>() : prepare_file(options, files, log);
-  if (!damaged.ok()) return damaged.status();
+  const auto corrupted = is_new ? std::vector<std::string>() : prepare_file(options, files, log);
+  if (!corrupted.ok()) return corrupted.status();
   auto env = is_new ? create_env(options, kSuccessorSuffix, files, log) : LmdbEnv::open(options, files, log);
   if (!env.ok()) return env.status();
-  if (is_new) forget_damage(files, options.path);
+  if (is_new) forget_corruption(files, options.path);
   if (is_new) RETURN_IF_ERROR(move_env(**env, options.path + kSuccessorSuffix, options, files));
   if (options.sync == Sync::yes) RETURN_IF_ERROR(files.sync_directory(env::parent_of(options.path)));
   auto engine = std::make_unique<LmdbEngine>(options, files, process, log, std::move(guard), *std::move(env));
-  for (const std::string& key : *damaged) engine->damage().add_record(key);
+  for (const std::string& key : *corrupted) engine->corruption().add_record(key);
   return engine;
 }
 
@@ -347,7 +347,7 @@ absl::StatusOr<std::unique_ptr<Engine>> LmdbEngine::resume_successor(uint64_t id
   options.path = import_path(options_.path, id);
   remove_imports(files_, options_.path, id);
   auto engine = open_or_create(options, files_, process_, log_, nullptr);
-  if (engine.ok() ? (*engine)->damage().empty() : !is_damage(engine.status())) return engine;
+  if (engine.ok() ? (*engine)->corruption().empty() : !is_corruption(engine.status())) return engine;
   engine = nullptr;
   remove_imports(files_, options_.path);
   return open_or_create(options, files_, process_, log_, nullptr);
@@ -361,7 +361,7 @@ absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   guard_ = before.guard_;
   options_ = before.options_;
   sync_directory_or_die();
-  forget_damage(files_, options_.path);
+  forget_corruption(files_, options_.path);
   return absl::OkStatus();
 }
 
@@ -387,7 +387,7 @@ bool is_in_use(env::FileSystem& files, const std::string& path) {
 
 std::string suspect_path(const std::string& path) { return path + ".suspect"; }
 
-void forget_damage(env::FileSystem& files, const std::string& path) {
+void forget_corruption(env::FileSystem& files, const std::string& path) {
   for (const std::string& marker : {suspect_path(path), refusal_path(path)}) files.remove_all(marker).IgnoreError();
 }
 
@@ -402,7 +402,7 @@ void remove_helper_files(env::FileSystem& files, const std::string& path) {
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix}) remove_file(files, path + suffix).IgnoreError();
   for (const std::string& helper : {path + std::string(kLockSuffix), path + kGuardSuffix})
     files.remove_all(helper).IgnoreError();
-  forget_damage(files, path);
+  forget_corruption(files, path);
 }
 
 }  // namespace holdfast::backend

@@ -40,7 +40,7 @@ struct LmdbOptions {
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
 // `files`. If the newest state is damaged in its meta page or its small buckets, the file returns to the commit before.
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
-// etcd's bbolt file), is_damage(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed open
+// etcd's bbolt file), is_corruption(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed open
 // doesn't change an existing file.
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
@@ -49,7 +49,7 @@ bool is_in_use(env::FileSystem& files, const std::string& path);
 // Returns the path of the file .suspect.
 std::string suspect_path(const std::string& path);
 // Removes the files .suspect and .refused. Ignores errors.
-void forget_damage(env::FileSystem& files, const std::string& path);
+void forget_corruption(env::FileSystem& files, const std::string& path);
 // Removes the unfinished imports next to `path`. Ignores errors.
 void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except = {});
 // Removes the other files next to `path`, which must not be open. Ignores errors.

@@ -10,9 +10,9 @@
 #include "backend/backend.h"
 #include "backend/bbolt_format.h"
 #include "backend/lmdb_writer.h"
+#include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 
@@ -82,7 +82,7 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
   // These two follow from a failed write or sync, which a repair doesn't help.
-  return absl::IsDataLoss(status) && rc != EIO && rc != MDB_PANIC ? as_damage(std::move(status)) : status;
+  return absl::IsDataLoss(status) && rc != EIO && rc != MDB_PANIC ? as_corruption(std::move(status)) : status;
 }
 
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options, env::FileSystem& files,
@@ -165,7 +165,7 @@ absl::Status LmdbEnv::find_map() {
     transaction_ = meta->transaction;
     return absl::OkStatus();
   }
-  return lmdb::in_file(lmdb::damaged_page(slot, "doesn't lead to the main page"), options_.path);
+  return lmdb::in_file(lmdb::corrupt_page(slot, "doesn't lead to the main page"), options_.path);
 }
 
 // Reads the state that LMDB has just opened or committed.
@@ -177,7 +177,7 @@ absl::Status LmdbEnv::publish() {
   const uint64_t slot = transaction % lmdb::kMetaPages;
   const std::optional<lmdb::MetaPage> meta = lmdb::MetaPage::parse(meta_pages_[slot].data(), slot);
   if (!meta || meta->transaction != transaction)
-    return lmdb::in_file(lmdb::damaged_page(slot, "is no valid meta page"), options_.path);
+    return lmdb::in_file(lmdb::corrupt_page(slot, "is no valid meta page"), options_.path);
   const absl::StatusOr<uint64_t> size = file_->size();
   if (!size.ok()) return size.status();
   const auto state = lmdb::read_state({.map = map_, .page_bytes = page_bytes_, .count = *size / page_bytes_}, *meta);
@@ -213,7 +213,7 @@ absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
 
 absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes) {
   if (std::string_view(map_ + page * page_bytes_, bytes.size()) == bytes) return absl::OkStatus();
-  mark<"backend.root_page_restored">();
+  coverage_probe<"backend.root_page_restored">();
   log_.warn("repairing a damaged page of the database from its copy in memory",
             {{"path", options_.path}, {"page", page}});
   RETURN_IF_ERROR(file_->write_at(page * page_bytes_, bytes));
@@ -226,7 +226,7 @@ absl::Status LmdbEnv::restore_roots() {
   RETURN_IF_ERROR(restore(state().meta.main.root, main_page_));
   const absl::StatusOr<uint32_t> checksum = free_list_checksum();
   if (checksum.ok() && *checksum == free_list_checksum_) return absl::OkStatus();
-  return lmdb::in_file(checksum.ok() ? damage_error("its list of free pages has changed") : checksum.status(),
+  return lmdb::in_file(checksum.ok() ? corruption_error("its list of free pages has changed") : checksum.status(),
                        options_.path);
 }
 
@@ -239,10 +239,10 @@ lmdb::FileState LmdbEnv::state_in_file() const {
 
 // LMDB returns EIO for an incomplete write, as for a failed sync. Space is the reason only if there is none.
 absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
-  constexpr uint64_t kRoomBytesMin = 1 << 20;
+  constexpr uint64_t kSpaceBytesMin = 1 << 20;
   if (rc == EIO && errno != EIO) {
     const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
-    if (space.ok() && space->available_bytes < kRoomBytesMin) rc = ENOSPC;
+    if (space.ok() && space->available_bytes < kSpaceBytesMin) rc = ENOSPC;
   }
   return lmdb_status(rc, operation, options_.path);
 }
@@ -256,7 +256,7 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   std::unique_ptr<MDB_txn, decltype(&mdb_txn_abort)> txn(begun, mdb_txn_abort);
   LmdbWriter writer(*this, begun, on_change);
   fill(writer);
-  RETURN_IF_ERROR(lmdb::in_file(writer.damage(), options_.path));
+  RETURN_IF_ERROR(lmdb::in_file(writer.corruption(), options_.path));
   const std::string summary = lmdb::encode_summary(mdb_txn_id(begun), writer.digests());
   MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
   const int rc = writer.error() != 0 ? writer.error() : mdb_put(begun, main_, &key, &value, 0);
@@ -266,8 +266,8 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   is_settled_ = false;
   // The transaction can't be repeated any more, so no error may look as if it could.
   const absl::Status published = publish();
-  return published.ok() || is_damage(published) ? published
-                                                : make_status(absl::StatusCode::kInternal, message(published));
+  return published.ok() || is_corruption(published) ? published
+                                                    : make_status(absl::StatusCode::kInternal, message(published));
 }
 
 absl::Status LmdbEnv::settle() {
@@ -299,7 +299,7 @@ bool LmdbEnv::reserve_space() {
   constexpr uint64_t kPart = 32;  // of the database
   const uint64_t used = counted_bytes(), length = file_->size().value_or(used);
   const bool is_small = used < options_.reserve_bytes / 16 &&
-                        files_.disk_space(env::parent_of(options_.path)).value_or(env::DiskSpace()).is_roomy();
+                        files_.disk_space(env::parent_of(options_.path)).value_or(env::DiskSpace()).has_ample_space();
   const uint64_t reserve = is_small ? options_.reserve_bytes * 3 / 8
                                     : std::clamp(used / kPart, options_.reserve_bytes, 8 * options_.reserve_bytes);
   if (mutant("backend.no_reserve")) return true;
@@ -384,13 +384,14 @@ absl::Status LmdbEnv::punch_free_pages(uint64_t first, uint64_t end) {
 
 // LMDB fills its holes before it appends, so it never reaches the reserve. The reserve is then returned to the file
 // system in slices, and so are the pages that have become free since.
-bool LmdbEnv::make_room() {
+bool LmdbEnv::make_space() {
   const uint64_t length = file_->size().value_or(0), allocated = file_->allocated_bytes().value_or(length);
   if (allocated >= length || mutant("backend.holes_defeat_the_reserve")) return false;
-  mark<"backend.room_made_for_holes">();
+  coverage_probe<"backend.room_made_for_holes">();
   punch_free_pages(lmdb::kMetaPages, lmdb::kNoPage).IgnoreError();
   // A failed commit takes space too. Giving that back is no progress.
-  if (std::exchange(room_made_for_, state().meta.transaction) != state().meta.transaction) least_allocated_ = allocated;
+  if (std::exchange(space_made_for_, state().meta.transaction) != state().meta.transaction)
+    least_allocated_ = allocated;
   const auto has_shrunk = [&] {
     const uint64_t now = std::min(least_allocated_, file_->allocated_bytes().value_or(allocated));
     return std::exchange(least_allocated_, now) != now;

@@ -82,8 +82,8 @@ class LmdbEnv {
   // Punches holes for the free pages in [first, end) that no reader and no meta page can see. Checks the
   // whole free list if `first` is the beginning of the file.
   absl::Status punch_free_pages(uint64_t first, uint64_t end);
-  // See Engine::make_room().
-  bool make_room();
+  // See Engine::make_space().
+  bool make_space();
 
  private:
   LmdbEnv(const LmdbOptions& options, env::FileSystem& files, Logger& log)
@@ -112,7 +112,7 @@ class LmdbEnv {
   bool has_reserved_ = false;
   uint64_t unreserved_bytes_ = 0;  // for tombstones, because the disk was short of space when the file was opened
   bool is_settled_ = false;
-  uint64_t room_made_for_ = 0;    // the transaction after which make_room() was last called
+  uint64_t space_made_for_ = 0;   // the transaction after which make_space() was last called
   uint64_t least_allocated_ = 0;  // bytes of the file since then
 
   // As the last commit has left them.

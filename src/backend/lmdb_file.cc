@@ -23,12 +23,12 @@ class LmdbFile final : public DatabaseFile {
     return std::make_unique<BucketCursor>(found_.state, bucket, key, path_, nullptr);
   }
   absl::Status check_pages() override {
-    const auto damaged = [](std::string_view key, uint64_t page) {
-      return lmdb::damaged_record(lmdb::kKeyTree, key, page);
+    const auto corrupted = [](std::string_view key, uint64_t page) {
+      return lmdb::corrupt_record(lmdb::kKeyTree, key, page);
     };
-    return lmdb::in_file(lmdb::check_everything(found_.state, damaged), path_);
+    return lmdb::in_file(lmdb::check_everything(found_.state, corrupted), path_);
   }
-  absl::Status damage_in_other_state() const override { return lmdb::in_file(found_.other_meta, path_); }
+  absl::Status corruption_in_other_state() const override { return lmdb::in_file(found_.other_meta, path_); }
 
  private:
   absl::StatusOr<bool> is_intact() override;
@@ -44,7 +44,7 @@ absl::Status LmdbFile::open(lmdb::Needed needed) {
   // What looks like damage may come from a member that commits meanwhile, before it has seen the lock.
   for (int attempts_left = 2;; --attempts_left) {
     auto found = lmdb::find_state(*file_, path_, needed);
-    if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_damage(found.status()))) continue;
+    if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_corruption(found.status()))) continue;
     if (!found.ok()) return found.status();
     found_ = *std::move(found);
     return absl::OkStatus();
@@ -76,7 +76,7 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& fi
   return open_file(files, path, lmdb::Needed::small_parts);
 }
 
-absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_lmdb_file(env::FileSystem& files, const std::string& path) {
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path) {
   return open_file(files, path, lmdb::Needed::meta_bucket);
 }
 

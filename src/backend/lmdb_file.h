@@ -16,6 +16,6 @@ namespace holdfast::backend {
 // did. FailedPrecondition for another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
 // The same, but only Bucket::meta must be sound. Its cursors can go on after an error.
-absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_lmdb_file(env::FileSystem& files, const std::string& path);
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

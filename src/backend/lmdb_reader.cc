@@ -27,7 +27,7 @@ void BucketCursor::ReadAhead::on_value(std::string_view value) {
 }
 
 BucketCursor::BucketCursor(const lmdb::FileState& state, Bucket bucket, std::string_view from, const std::string& path,
-                           DamageReport* report, Engine::Reader::Values values)
+                           CorruptionReport* report, Engine::Reader::Values values)
     : state_(state),
       tree_(static_cast<size_t>(bucket)),
       from_(from),
@@ -36,18 +36,18 @@ BucketCursor::BucketCursor(const lmdb::FileState& state, Bucket bucket, std::str
       verifies_(values == Engine::Reader::Values::verified || bucket != Bucket::key),
       cursor_(state.pages, state.trees[tree_]) {}
 
-absl::Status BucketCursor::report(const absl::Status& damage) const {
-  absl::Status named = lmdb::in_file(damage, path_);
-  if (report_ == nullptr || !is_damage(damage)) return named;
-  if (!is_at_damaged_value_)
+absl::Status BucketCursor::report(const absl::Status& corruption) const {
+  absl::Status named = lmdb::in_file(corruption, path_);
+  if (report_ == nullptr || !is_corruption(corruption)) return named;
+  if (!is_at_corrupt_value_)
     report_->add_to_structure(named);
   else if (tree_ == lmdb::kKeyTree)
     report_->add_record(key_);
   return named;
 }
 
-absl::Status BucketCursor::damaged(std::string_view what) const {
-  return lmdb::in_file(lmdb::damaged_page(cursor_.page(), fmt::format("({})", what)), path_);
+absl::Status BucketCursor::corrupted(std::string_view what) const {
+  return lmdb::in_file(lmdb::corrupt_page(cursor_.page(), fmt::format("({})", what)), path_);
 }
 
 absl::Status BucketCursor::read_long_entries() {
@@ -62,7 +62,7 @@ absl::Status BucketCursor::read_long_entries() {
     std::string_view key, value;
     if (!lmdb::verify_record(lmdb::kLongKeysTree, cursor.key(), *entry) ||
         !lmdb::split_long_entry(*entry, key, value) || found.bytes > state_.pages.count * state_.pages.page_bytes)
-      return lmdb::damaged_record(lmdb::kLongKeysTree, cursor.key(), cursor.page());
+      return lmdb::corrupt_record(lmdb::kLongKeysTree, cursor.key(), cursor.page());
     if (static_cast<uint8_t>(cursor.key().front()) != tree_ || key < from_) continue;
     if (state_.pages.map == nullptr) lmdb::split_long_entry(long_bytes_.emplace_back(*entry), key, value);
     long_entries_.emplace(key, value);
@@ -90,19 +90,19 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
   }
   if (compares_) found_ += lmdb::Digest::of(tree_, cursor_.key(), tree_value_);
   if (found_.bytes > state_.pages.count * state_.pages.page_bytes)
-    return lmdb::damaged_page(cursor_.page(), "leads to more data than the file has");
+    return lmdb::corrupt_page(cursor_.page(), "leads to more data than the file has");
   if (!verifies_) tree_value_.remove_suffix(std::min(tree_value_.size(), lmdb::kChecksumBytes));
   if (!verifies_ || lmdb::verify_record(tree_, cursor_.key(), tree_value_)) return true;
   // The damage may be in the key, whose place can't be repaired.
   RevisionKey id;
-  is_at_damaged_value_ = lmdb::has_repairable_values(tree_) && parse_revision_key(cursor_.key(), id);
+  is_at_corrupt_value_ = lmdb::has_repairable_values(tree_) && parse_revision_key(cursor_.key(), id);
   key_ = cursor_.key();
   value_ = {};
-  return lmdb::damaged_record(tree_, key_, cursor_.page());
+  return lmdb::corrupt_record(tree_, key_, cursor_.page());
 }
 
 absl::StatusOr<bool> BucketCursor::next() {
-  is_at_damaged_value_ = false;
+  is_at_corrupt_value_ = false;
   if (!tree_waits_) {
     const absl::StatusOr<bool> more = next_in_tree();
     if (!more.ok()) return report(more.status());
@@ -137,7 +137,7 @@ void LmdbReader::begin() {
   }
   if (rc != 0) {
     const absl::Status status = lmdb_status(rc, "begin read of", source_.path());
-    is_damage(status) ? engine_.stop_for_repair(status) : process_.die(status.ToString());
+    is_corruption(status) ? engine_.stop_for_repair(status) : process_.die(status.ToString());
   }
   env_->update(state_);
 }
@@ -150,9 +150,9 @@ void LmdbReader::end() {
   }
 }
 
-void LmdbReader::fail(Bucket bucket, const absl::Status& damage) {
-  if (!lmdb::has_repairable_values(static_cast<size_t>(bucket))) engine_.stop_for_repair(damage);
-  error_.Update(damage);
+void LmdbReader::fail(Bucket bucket, const absl::Status& corruption) {
+  if (!lmdb::has_repairable_values(static_cast<size_t>(bucket))) engine_.stop_for_repair(corruption);
+  error_.Update(corruption);
 }
 
 bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& value) {
@@ -168,9 +168,9 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
 
 bool LmdbReader::get_by_scan(Bucket bucket, std::string_view key, std::string_view& value) {
   if (key.empty()) return false;
-  BucketCursor cursor(state_, bucket, key, source_.path(), &engine_.damage());
+  BucketCursor cursor(state_, bucket, key, source_.path(), &engine_.corruption());
   const absl::StatusOr<bool> more = cursor.next();
-  if (!more.ok() && (!cursor.is_at_damaged_value() || cursor.key() == key)) fail(bucket, more.status());
+  if (!more.ok() && (!cursor.is_at_corrupt_value() || cursor.key() == key)) fail(bucket, more.status());
   value = cursor.value();
   if (more.value_or(false) && cursor.key() == key) return true;
   // Damage may have moved the key before its place. The cursor has verified the record behind it.
@@ -186,11 +186,11 @@ void LmdbReader::verify_before(Bucket bucket, std::string_view key) {
 }
 
 void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) {
-  BucketCursor cursor(state_, bucket, from, source_.path(), &engine_.damage());
+  BucketCursor cursor(state_, bucket, from, source_.path(), &engine_.corruption());
   for (;;) {
     const absl::StatusOr<bool> more = cursor.next();
     // The key of a damaged record may be wrong, so it can't end the scan.
-    if (!more.ok() && !(cursor.is_at_damaged_value() && (skips_damaged_values || bucket == Bucket::index)))
+    if (!more.ok() && !(cursor.is_at_corrupt_value() && (skips_corrupt_values || bucket == Bucket::index)))
       return fail(bucket, more.status());
     if (!more.ok()) ++skipped_values;
     if (!more.value_or(true) || (!to.empty() && cursor.key() >= to) || !visit(cursor.key(), cursor.value())) return;
@@ -212,13 +212,14 @@ void LmdbReader::scan_back(Bucket bucket, std::string_view before, Visitor visit
     if (!going) return;
   }
   if (more.ok()) return;
-  const absl::Status damage = lmdb::in_file(more.status(), source_.path());
-  engine_.damage().add_to_structure(damage);
-  fail(bucket, damage);
+  const absl::Status corruption = lmdb::in_file(more.status(), source_.path());
+  engine_.corruption().add_to_structure(corruption);
+  fail(bucket, corruption);
 }
 
 std::unique_ptr<RecordCursor> LmdbReader::cursor(Bucket bucket, Values values) {
-  return std::make_unique<BucketCursor>(state_, bucket, std::string_view(), source_.path(), &engine_.damage(), values);
+  return std::make_unique<BucketCursor>(state_, bucket, std::string_view(), source_.path(), &engine_.corruption(),
+                                        values);
 }
 
 bool LmdbReader::prefetch(Bucket bucket, std::string_view key) {

@@ -18,11 +18,11 @@ class BucketCursor final : public RecordCursor {
  public:
   // `state` and `path` must outlive the cursor. Damage is also noted in `report`, unless that is null.
   BucketCursor(const lmdb::FileState& state, Bucket bucket, std::string_view from, const std::string& path,
-               DamageReport* report, Engine::Reader::Values values = Engine::Reader::Values::verified);
+               CorruptionReport* report, Engine::Reader::Values values = Engine::Reader::Values::verified);
 
   absl::StatusOr<bool> next() override;
-  absl::Status damaged(std::string_view what) const override;
-  bool is_at_damaged_value() const override { return is_at_damaged_value_; }
+  absl::Status corrupted(std::string_view what) const override;
+  bool is_at_corrupt_value() const override { return is_at_corrupt_value_; }
 
  private:
   // Loads the pages ahead of a scan while its values follow each other in the file. The kernel's read-ahead is off,
@@ -37,20 +37,20 @@ class BucketCursor final : public RecordCursor {
   };
   absl::Status read_long_entries();
   absl::StatusOr<bool> next_in_tree();
-  absl::Status report(const absl::Status& damage) const;
+  absl::Status report(const absl::Status& corruption) const;
 
   const lmdb::FileState& state_;
   const size_t tree_;
   const std::string_view from_;  // used only by the first next()
   const std::string& path_;
-  DamageReport* const report_;
+  CorruptionReport* const report_;
   const bool verifies_;
   lmdb::TreeCursor cursor_;
   lmdb::Digest found_;
   ReadAhead read_ahead_;
   std::string_view tree_value_;
   bool started_ = false, compares_ = from_.empty(), tree_has_more_ = true, tree_waits_ = false;
-  bool is_at_damaged_value_ = false;
+  bool is_at_corrupt_value_ = false;
   std::map<std::string_view, std::string_view> long_entries_;  // those that haven't been returned
   std::deque<std::string> long_bytes_;                         // of the entries, if there is no map
 };
@@ -85,7 +85,7 @@ class LmdbReader final : public Engine::Reader {
   void leave_env();
   bool get_by_scan(Bucket bucket, std::string_view key, std::string_view& value);
   void verify_before(Bucket bucket, std::string_view key);
-  void fail(Bucket bucket, const absl::Status& damage);
+  void fail(Bucket bucket, const absl::Status& corruption);
 
   Engine& engine_;
   Source& source_;

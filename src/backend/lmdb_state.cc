@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/mutant.h"
@@ -27,10 +27,10 @@ constexpr size_t kSummaryBytes = 8 * (1 + 3 * kTreeCount + 1);
 absl::Status parse_summary(std::string_view bytes, FileState& state) {
   if (bytes.size() != kSummaryBytes ||
       crc32c(bytes.substr(0, kSummaryBytes - 8)) != wire::read_le64(&bytes[kSummaryBytes - 8]))
-    return damaged_page(state.meta.main.root, "has a damaged summary");
+    return corrupt_page(state.meta.main.root, "has a damaged summary");
   const auto number = [&](size_t i) { return wire::read_le64(&bytes[8 * i]); };
   if (number(0) != state.meta.transaction && !mutant("backend.trusts_meta_page"))
-    return damaged_page(state.meta.main.root,
+    return corrupt_page(state.meta.main.root,
                         fmt::format("belongs to transaction {}, not {}", number(0), state.meta.transaction));
   for (size_t i = 0; i < kTreeCount; ++i) state.digests[i] = {number(1 + 3 * i), number(2 + 3 * i), number(3 + 3 * i)};
   return absl::OkStatus();
@@ -38,7 +38,7 @@ absl::Status parse_summary(std::string_view bytes, FileState& state) {
 
 // Reads all records of a tree through `cursor`.
 absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
-                        absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_damaged_value) {
+                        absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value) {
   Digest found;
   absl::StatusOr<bool> more;
   while ((more = cursor.next()).value_or(false)) {
@@ -46,10 +46,10 @@ absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
     if (!stored.ok()) return stored.status();
     found += Digest::of(tree, cursor.key(), *stored);
     if (found.bytes > state.pages.count * state.pages.page_bytes)
-      return damaged_page(cursor.page(), "leads to more data than the file has");
+      return corrupt_page(cursor.page(), "leads to more data than the file has");
     if (verify_record(tree, cursor.key(), *stored) || tree == kIndexTree) continue;
-    RETURN_IF_ERROR(tree == kKeyTree ? on_damaged_value(cursor.key(), cursor.page())
-                                     : damaged_record(tree, cursor.key(), cursor.page()));
+    RETURN_IF_ERROR(tree == kKeyTree ? on_corrupt_value(cursor.key(), cursor.page())
+                                     : corrupt_record(tree, cursor.key(), cursor.page()));
   }
   if (!more.ok()) return more.status();
   return compare_digests(tree, found, state.digests[tree]);
@@ -77,11 +77,11 @@ absl::Status visit_free_entries(const FileState& state, TreeCursor& cursor,
     const uint64_t transaction = cursor.key().size() == 8 ? load<uint64_t>(cursor.key()) : 0;
     if (transaction <= std::exchange(before, transaction) || transaction > state.meta.transaction || list->size() < 8 ||
         load<uint64_t>(*list) >= list->size() / 8)
-      return damaged_page(cursor.page(), "has a malformed entry of the free list");
+      return corrupt_page(cursor.page(), "has a malformed entry of the free list");
     if (!visit(transaction, list->substr(8, 8 * load<uint64_t>(*list)))) return absl::OkStatus();
   }
   if (!more.ok() || entries == state.meta.free.entries) return more.status();
-  return damaged_page(state.meta.free.root, "leads to a free list of the wrong length");
+  return corrupt_page(state.meta.free.root, "leads to a free list of the wrong length");
 }
 
 // The beginnings of the two meta pages, as far as they could be read.
@@ -128,21 +128,21 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
   size_t foreign = 0;
   for (const size_t slot : {newer, 1 - newer}) {
     const std::optional<MetaPage>&meta = metas.parsed[slot], &other = metas.parsed[1 - slot];
-    absl::StatusOr<FileState> state = damaged_page(slot, "is no valid meta page");
+    absl::StatusOr<FileState> state = corrupt_page(slot, "is no valid meta page");
     if (meta && meta->transaction % 2 == slot && meta->main.root != kNoPage)
       state = read_state({.file = &file, .page_bytes = meta->page_bytes, .count = *size / meta->page_bytes}, *meta);
     absl::Status status = state.ok() ? check_parts(*state, needed) : state.status();
     if (status.ok()) {
       if (failure.ok() && (!other || other->transaction + 1 != state->meta.transaction))
-        failure = damaged_page(1 - slot, "is no valid meta page");
+        failure = corrupt_page(1 - slot, "is no valid meta page");
       return FoundState{*std::move(state), failure};
     }
     // A damaged meta page may lead to any leaf. So both must agree that the file is another program's.
     if (absl::IsFailedPrecondition(status)) {
       if (++foreign == 2 || (other && other->main.root == kNoPage)) return status;
-      status = damaged_page(slot, "leads to no list of buckets");
+      status = corrupt_page(slot, "leads to no list of buckets");
     }
-    if (!is_damage(status) || mutant("backend.no_older_meta_page")) return status;
+    if (!is_corruption(status) || mutant("backend.no_older_meta_page")) return status;
     failure.Update(status);
   }
   return failure;
@@ -170,12 +170,12 @@ bool verify_record(size_t tree, std::string_view key, std::string_view& stored) 
          mutant("backend.ignores_checksums");
 }
 
-absl::Status damaged_record(size_t tree, std::string_view key, uint64_t page) {
+absl::Status corrupt_record(size_t tree, std::string_view key, uint64_t page) {
   RevisionKey id;
   if (tree == kKeyTree && parse_revision_key(key, id))
-    return damage_error(fmt::format("the record of revision {}.{} in page {} fails its checksum", id.revision.main,
-                                    id.revision.sub, page));
-  return damage_error(
+    return corruption_error(fmt::format("the record of revision {}.{} in page {} fails its checksum", id.revision.main,
+                                        id.revision.sub, page));
+  return corruption_error(
       fmt::format("a record of the bucket \"{}\" in page {} fails its checksum", tree_name(tree), page));
 }
 
@@ -200,8 +200,8 @@ Digest& Digest::operator-=(const Digest& other) {
 absl::Status compare_digests(size_t tree, const Digest& found, const Digest& expected) {
   if (found == expected) return absl::OkStatus();
   if (found.records == expected.records)
-    return damage_error(fmt::format("the bucket \"{}\" has other records than were written", tree_name(tree)));
-  return damage_error(
+    return corruption_error(fmt::format("the bucket \"{}\" has other records than were written", tree_name(tree)));
+  return corruption_error(
       fmt::format("the bucket \"{}\" has {} records instead of {}", tree_name(tree), found.records, expected.records));
 }
 
@@ -272,7 +272,7 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   if (!more.ok()) return more.status();
   if (entries == meta.main.entries && foreign == entries)
     return failed_precondition("is an LMDB file of another program");
-  if (entries != meta.main.entries || foreign != 0) return damaged_page(meta.main.root, "has a wrong list of buckets");
+  if (entries != meta.main.entries || foreign != 0) return corrupt_page(meta.main.root, "has a wrong list of buckets");
   if (!has_summary)
     return failed_precondition(
         "has no checksums, so a development version before 0.1.0 wrote it. Run Holdfast 0.1.0 on it until "
@@ -281,7 +281,7 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
     const Tree& tree = state.trees[i];
     if (!named[i] || tree.flags != 0 || (tree.root == kNoPage) != (tree.entries == 0) ||
         (tree.root == kNoPage) != (tree.depth == 0) || tree.entries != state.digests[i].records)
-      return damaged_page(meta.main.root, fmt::format("has a wrong entry for the bucket \"{}\"", tree_name(i)));
+      return corrupt_page(meta.main.root, fmt::format("has a wrong entry for the bucket \"{}\"", tree_name(i)));
   }
   return state;
 }
@@ -307,14 +307,14 @@ absl::Status check_page_count(const FileState& state) {
   };
   RETURN_IF_ERROR(visit_free_pages(state, count_entry, [&](uint64_t, uint64_t pages) { own_pages += pages; }));
   if (!is_sorted || own_pages != state.meta.free.pages)
-    return damaged_page(state.meta.free.root, "leads to a free list with impossible pages");
+    return corrupt_page(state.meta.free.root, "leads to a free list with impossible pages");
   if (count == state.meta.last_page + 1) return absl::OkStatus();
-  return damage_error(
+  return corruption_error(
       fmt::format("{} pages are used or free, but the meta page counts {}", count, state.meta.last_page + 1));
 }
 
 absl::Status check_everything(const FileState& state,
-                              absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_damaged_value) {
+                              absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value) {
   if (state.pages.count == 0) return absl::OkStatus();
   std::vector<bool> taken(state.pages.count);
   uint64_t total = kMetaPages;
@@ -322,14 +322,14 @@ absl::Status check_everything(const FileState& state,
   const auto take = [&](uint64_t first, uint64_t count) {
     total += count;
     for (uint64_t page = first; status.ok() && page < std::min<uint64_t>(first + count, taken.size()); ++page) {
-      if (taken[page]) status = damaged_page(page, "has two uses");
+      if (taken[page]) status = corrupt_page(page, "has two uses");
       taken[page] = true;
     }
   };
   for (size_t tree = 0; tree < kTreeCount; ++tree) {
     TreeCursor cursor(state.pages, state.trees[tree]);
     cursor.on_pages = take;
-    RETURN_IF_ERROR(check_tree(state, tree, cursor, on_damaged_value));
+    RETURN_IF_ERROR(check_tree(state, tree, cursor, on_corrupt_value));
   }
   TreeCursor names(state.pages, state.meta.main, TreeCursor::Keys::names);
   TreeCursor free(state.pages, state.meta.free, TreeCursor::Keys::numbers);
@@ -342,7 +342,8 @@ absl::Status check_everything(const FileState& state,
     return true;
   }));
   if (!status.ok() || total == state.meta.last_page + 1) return status;
-  return damage_error(fmt::format("{} pages were found, but the meta page counts {}", total, state.meta.last_page + 1));
+  return corruption_error(
+      fmt::format("{} pages were found, but the meta page counts {}", total, state.meta.last_page + 1));
 }
 
 absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed) {
@@ -356,11 +357,11 @@ absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, 
   if (metas->magic(0) == kBoltMagic)
     return failed_precondition(fmt::format("backend: {} is a bbolt file, as etcd writes it", path));
   if (metas->magic(0) != kLmdbMagic && metas->magic(1) != kLmdbMagic)
-    return as_damage(metas->unreadable.ok()
-                         ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
-                         : metas->unreadable);
+    return as_corruption(metas->unreadable.ok()
+                             ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
+                             : metas->unreadable);
   absl::StatusOr<FoundState> found = choose_state(file, *metas, Needed::small_parts);
-  if (is_damage(found.status()) && needed != Needed::small_parts) found = choose_state(file, *metas, needed);
+  if (is_corruption(found.status()) && needed != Needed::small_parts) found = choose_state(file, *metas, needed);
   if (absl::IsFailedPrecondition(found.status()))
     return failed_precondition(fmt::format("backend: {} {}", path, message(found.status())));
   if (!found.ok()) return in_file(found.status(), path);
@@ -381,8 +382,8 @@ absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes
 }
 
 absl::Status in_file(const absl::Status& status, std::string_view path) {
-  if (!is_damage(status)) return status;
-  return damage_error(fmt::format("backend: {} is cut off or damaged: {}", path, message(status)));
+  if (!is_corruption(status)) return status;
+  return corruption_error(fmt::format("backend: {} is cut off or damaged: {}", path, message(status)));
 }
 
 }  // namespace holdfast::backend::lmdb

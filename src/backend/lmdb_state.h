@@ -35,7 +35,7 @@ uint32_t record_checksum(size_t tree, std::string_view key, std::string_view val
 // Removes the checksum from the end of a stored value. Returns false if it is wrong.
 bool verify_record(size_t tree, std::string_view key, std::string_view& stored);
 // Returns the error for such a record.
-absl::Status damaged_record(size_t tree, std::string_view key, uint64_t page);
+absl::Status corrupt_record(size_t tree, std::string_view key, uint64_t page);
 // A damaged value can be replaced in these trees, whose values never change.
 inline bool has_repairable_values(size_t tree) { return tree == kKeyTree || tree == kIndexTree; }
 
@@ -94,9 +94,9 @@ absl::Status visit_free_pages(const FileState& state,
 absl::Status check_page_count(const FileState& state);
 
 // Reads all pages and records, and checks that each page has exactly one use. Passes the keys of damaged values in
-// Bucket::key to `on_damaged_value`, and stops if that returns an error. Damaged chunks of the index don't count.
+// Bucket::key to `on_corrupt_value`, and stops if that returns an error. Damaged chunks of the index don't count.
 absl::Status check_everything(const FileState& state,
-                              absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_damaged_value);
+                              absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value);
 
 struct FoundState {
   FileState state;  // without pages, for an empty file

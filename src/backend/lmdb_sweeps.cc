@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "backend/lmdb_writer.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 
 namespace holdfast::backend {
@@ -49,7 +49,7 @@ absl::StatusOr<bool> Scrub::check(const lmdb::FileState& state, size_t bytes, Fi
       found_ += lmdb::Digest::of(tree, cursor.key(), stored);
       if (lmdb::verify_record(tree, cursor.key(), stored)) return absl::OkStatus();
       if (RevisionKey id; !lmdb::has_repairable_values(tree) || !parse_revision_key(cursor.key(), id))
-        return lmdb::damaged_record(tree, cursor.key(), cursor.page());
+        return lmdb::corrupt_record(tree, cursor.key(), cursor.page());
       (tree == lmdb::kKeyTree ? findings.records : findings.chunks).emplace_back(cursor.key());
       return absl::OkStatus();
     });
@@ -71,14 +71,14 @@ void PackedCopy::on_change(size_t tree, std::string_view key, const lmdb::Digest
 
 absl::Status PackedCopy::copy(const lmdb::FileState& state, size_t bytes, LmdbWriter& writer) {
   const auto put = [&](size_t tree, const lmdb::TreeCursor& cursor, std::string_view stored) {
-    if (stored.size() < lmdb::kChecksumBytes) return lmdb::damaged_record(tree, cursor.key(), cursor.page());
+    if (stored.size() < lmdb::kChecksumBytes) return lmdb::corrupt_record(tree, cursor.key(), cursor.page());
     const size_t size = stored.size() - lmdb::kChecksumBytes;
     writer.put_in_tree(tree, cursor.key(), stored.substr(0, size), lmdb::load<uint32_t>(stored.data() + size));
     return absl::OkStatus();
   };
   std::array<std::optional<lmdb::TreeCursor>, lmdb::kTreeCount> cursors;
   for (const auto& [tree, key] : std::exchange(changed_, {})) {
-    mark<"backend.change_during_defragmentation">();
+    coverage_probe<"backend.change_during_defragmentation">();
     std::optional<lmdb::TreeCursor>& kept = cursors[tree];
     lmdb::TreeCursor& cursor = kept ? *kept : kept.emplace(state.pages, state.trees[tree]);
     const absl::StatusOr<bool> found = cursor.seek(key);

@@ -7,7 +7,7 @@
 #include <bit>
 #include <utility>
 
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
@@ -101,7 +101,7 @@ Tree Tree::parse(const char* bytes) {
 
 int Residency::system_page_shift() { return std::countr_zero(static_cast<unsigned>(getpagesize())); }
 
-bool Residency::ask(const char* map, uint64_t page) {
+bool Residency::query(const char* map, uint64_t page) {
   const uint64_t group = page / kGroupPages;
   unsigned char states[kGroupPages];
   if (mincore(const_cast<char*>(map) + (group * kGroupPages << page_shift_), kGroupPages << page_shift_, states) != 0)
@@ -121,19 +121,19 @@ void Residency::load_pages(std::string_view bytes) {
   madvise(const_cast<char*>(bytes.data()) - offset, bytes.size() + offset, MADV_WILLNEED);
 }
 
-absl::Status damaged_page(uint64_t page, std::string_view what) {
-  return damage_error(fmt::format("page {} {}", page, what));
+absl::Status corrupt_page(uint64_t page, std::string_view what) {
+  return corruption_error(fmt::format("page {} {}", page, what));
 }
 
 absl::StatusOr<std::string_view> Pages::read(uint64_t id, uint64_t bytes, std::string& buffer) const {
   bytes = std::max(bytes, page_bytes);
-  if (!lies_inside(*this, id, bytes)) return damaged_page(id, "lies outside of the file");
+  if (!lies_inside(*this, id, bytes)) return corrupt_page(id, "lies outside of the file");
   if (map != nullptr) return std::string_view(map + id * page_bytes, bytes);
   buffer.resize(bytes);
   const absl::StatusOr<size_t> got = file->read_at(id * page_bytes, buffer.data(), buffer.size());
-  if (absl::IsDataLoss(got.status())) return damaged_page(id, fmt::format("can't be read: {}", message(got.status())));
+  if (absl::IsDataLoss(got.status())) return corrupt_page(id, fmt::format("can't be read: {}", message(got.status())));
   if (!got.ok()) return got.status();
-  if (*got != bytes) return damaged_page(id, "is missing");
+  if (*got != bytes) return corrupt_page(id, "is missing");
   return std::string_view(buffer);
 }
 
@@ -141,27 +141,27 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
                   std::string_view& value) {
   uint64_t id = tree.root;
   for (size_t levels = tree.depth; levels > 0; --levels) {
-    if (id >= pages.count) return Found::damaged;
+    if (id >= pages.count) return Found::corrupted;
     const std::string_view page(pages.map + id * pages.page_bytes, pages.page_bytes);
     if (residency != nullptr && !residency->check(pages.map, page)) return Found::not_in_memory;
     const bool is_leaf = levels == 1;
     const ptrdiff_t count = node_count(page, id, is_leaf);
     const ptrdiff_t at = count < 0 ? -1 : search(page, count, is_leaf, key);
-    if (at < 0) return Found::damaged;
+    if (at < 0) return Found::corrupted;
     if (at == count) return Found::absent;
     Node node;
-    if (!read_node(page, at, node)) return Found::damaged;
+    if (!read_node(page, at, node)) return Found::corrupted;
     if (!is_leaf) {
       id = node.child();
       continue;
     }
     if (node.key != key) return Found::absent;
-    if (!has_data_inside(page, node)) return Found::damaged;
+    if (!has_data_inside(page, node)) return Found::corrupted;
     value = node.data();
     if (!node.is_big()) return Found::yes;
     id = load<uint64_t>(value);
     if (!lies_inside(pages, id, kPageHeaderBytes + node.value_bytes()) || node.value_bytes() == 0)
-      return Found::damaged;
+      return Found::corrupted;
     value = {pages.map + id * pages.page_bytes + kPageHeaderBytes, node.value_bytes()};
     return residency == nullptr || residency->check(pages.map, value) ? Found::yes : Found::not_in_memory;
   }
@@ -174,15 +174,15 @@ TreeCursor::TreeCursor(const Pages& pages, const Tree& tree, Keys keys) : pages_
 
 // Reads and checks the page that `frame` names.
 absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
-  const auto damaged = [&](std::string_view what) { return damaged_page(frame.page, what); };
-  if (tree_.depth == 0 || tree_.depth > kDepthMax) return damaged("is the root of a tree with an impossible depth");
+  const auto corrupted = [&](std::string_view what) { return corrupt_page(frame.page, what); };
+  if (tree_.depth == 0 || tree_.depth > kDepthMax) return corrupted("is the root of a tree with an impossible depth");
   const absl::StatusOr<std::string_view> page = pages_.read(frame.page, 0, frame.buffer);
   if (!page.ok()) return page.status();
   frame.bytes = *page;
   const bool leaf = is_leaf(level);
   frame.count = node_count(*page, frame.page, leaf);
   const size_t lower = load<uint16_t>(page->data() + kLowerOffset), upper = load<uint16_t>(page->data() + kUpperOffset);
-  if (frame.count < 0 || lower % 2 != 0 || upper < lower) return damaged("has a wrong header");
+  if (frame.count < 0 || lower % 2 != 0 || upper < lower) return corrupted("has a wrong header");
   const uint16_t flags_max = keys_ == Keys::names ? kDatabaseNode : kBigNode;
   const auto is_less = [this](std::string_view a, std::string_view b) {
     return keys_ == Keys::numbers ? load<uint64_t>(a) < load<uint64_t>(b) : is_before(a, b);
@@ -193,16 +193,16 @@ absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
     Node node;
     if (!read_node(*page, i, node) || node.header < page->data() + upper ||
         (leaf && (node.flags() > flags_max || !has_data_inside(*page, node))))
-      return damaged("has a malformed node");
+      return corrupted("has a malformed node");
     filled += (kNodeHeaderBytes + node.key.size() + (leaf ? node.data().size() : 0) + 1) & ~size_t{1};
     if (!leaf && i == 0) continue;
     if (node.key.empty() || (keys_ == Keys::numbers && node.key.size() != sizeof(uint64_t)) ||
         (before.empty() ? !frame.low.empty() && is_less(node.key, frame.low) : !is_less(before, node.key)))
-      return damaged("has keys out of order");
+      return corrupted("has keys out of order");
     before = node.key;
   }
-  if (!frame.high.empty() && !before.empty() && !is_less(before, frame.high)) return damaged("has keys out of order");
-  return upper + filled == page->size() ? absl::OkStatus() : damaged("has lost or overlapping nodes");
+  if (!frame.high.empty() && !before.empty() && !is_less(before, frame.high)) return corrupted("has keys out of order");
+  return upper + filled == page->size() ? absl::OkStatus() : corrupted("has lost or overlapping nodes");
 }
 
 TreeCursor::Frame TreeCursor::child_of(const Frame& parent, ptrdiff_t index) const {
@@ -216,7 +216,7 @@ absl::Status TreeCursor::enter(Frame frame) {
   // No walk visits more pages than the file has. This ends those on which many branches have the same child.
   if (++visited_ > pages_.count + kDepthMax) {
     frames_.clear();
-    return damaged_page(frame.page, "is part of a loop");
+    return corrupt_page(frame.page, "is part of a loop");
   }
   RETURN_IF_ERROR(read_frame(frames_.size(), frame));
   if (on_pages) on_pages(frame.page, 1);
@@ -315,7 +315,7 @@ absl::StatusOr<std::string_view> TreeCursor::value() {
   const uint64_t count = load<uint32_t>(run->data() + kLowerOffset);
   if (load<uint64_t>(*run) != overflow_page_ || load<uint16_t>(run->data() + kTypeOffset) != kOverflowPage ||
       count * pages_.page_bytes < bytes || count > pages_.count - overflow_page_)
-    return damaged_page(overflow_page_, "has a wrong header");
+    return corrupt_page(overflow_page_, "has a wrong header");
   has_spare_pages_ = (count - 1) * pages_.page_bytes >= bytes;
   if (on_pages) on_pages(overflow_page_, count);
   return run->substr(kPageHeaderBytes, value_bytes_);

@@ -1,5 +1,5 @@
 // TreeCursor and find_record() read the B+trees of an LMDB file without LMDB, which trusts its pages. They check each
-// size and position before they use it, so a damaged page gives an error (damage.h) and never a crash. Pages gives them
+// size and position before they use it, so a damaged page gives an error (corruption.h) and never a crash. Pages gives them
 // the file's bytes. The format is that of LMDB 0.9 on a little-endian 64-bit machine (mdb.c: MDB_page, MDB_node,
 // MDB_db). Private to backend/.
 #pragma once
@@ -60,7 +60,7 @@ class Residency {
     const auto offset = static_cast<uint64_t>(bytes.data() - map);
     for (uint64_t page = offset >> page_shift_; page <= (offset + bytes.size() - 1) >> page_shift_; ++page) {
       const uint64_t known = groups_[page / kGroupPages % groups_.size()].load(std::memory_order_relaxed);
-      if ((known >> kGroupPages != page / kGroupPages || (known >> page % kGroupPages & 1) == 0) && !ask(map, page))
+      if ((known >> kGroupPages != page / kGroupPages || (known >> page % kGroupPages & 1) == 0) && !query(map, page))
         return load_pages(bytes), false;
     }
     return true;
@@ -73,7 +73,7 @@ class Residency {
  private:
   static constexpr uint64_t kGroupPages = 32;
   static int system_page_shift();
-  bool ask(const char* map, uint64_t page);
+  bool query(const char* map, uint64_t page);
 
   const int page_shift_ = system_page_shift();
   std::array<std::atomic<uint64_t>, 8192> groups_{};  // a group's number, and a bit for each of its pages
@@ -91,11 +91,11 @@ struct Pages {
   absl::StatusOr<std::string_view> read(uint64_t id, uint64_t bytes, std::string& buffer) const;
 };
 
-absl::Status damaged_page(uint64_t page, std::string_view what);
+absl::Status corrupt_page(uint64_t page, std::string_view what);
 
 // Finds a key in the memory map, and checks only what it touches. If `residency` isn't null, it touches no page that
 // would have to be loaded. The caller must verify the value, and can't trust `absent`.
-enum class Found : uint8_t { yes, absent, damaged, not_in_memory };
+enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
                   std::string_view& value);
 

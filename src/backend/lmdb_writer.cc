@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <cstring>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 
@@ -33,7 +33,7 @@ absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, st
   if (!cursor.has_own_pages() || cursor.key() != key || is_sound(cursor.value_in_map()) ||
       std::ranges::none_of(cursor.values_at_similar_pages(), is_sound))
     return absl::OkStatus();
-  return lmdb::damaged_page(cursor.page(), "points to the pages of another value");
+  return lmdb::corrupt_page(cursor.page(), "points to the pages of another value");
 }
 
 // No checksum covers a large value's count of pages, and LMDB would free that many. A count is rightly too high if one
@@ -48,7 +48,7 @@ absl::Status check_count_of_pages(const lmdb::TreeCursor& cursor, const lmdb::Fi
   all.on_pages = [&](uint64_t, uint64_t count) { pages += count; };
   while (tree != lmdb::kKeyTree && all.next().value_or(false)) RETURN_IF_ERROR(all.value().status());
   if (pages == state.trees[tree].pages) return absl::OkStatus();
-  return lmdb::damaged_page(cursor.page(), "has a value that counts too many pages");
+  return lmdb::corrupt_page(cursor.page(), "has a value that counts too many pages");
 }
 
 }  // namespace
@@ -58,7 +58,7 @@ LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
   if (!failed() && !slot) {
     OpenTree& opened = slot.emplace(OpenTree{.committed = {env_.state().pages, env_.state().trees[tree]}});
     const absl::StatusOr<bool> has_last = opened.committed.previous();
-    damage_ = has_last.status();
+    corruption_ = has_last.status();
     if (has_last.value_or(false)) opened.last_key = opened.committed.key();
     error_ = mdb_cursor_open(txn_, env_.dbi(tree), &opened.cursor);
   }
@@ -69,9 +69,9 @@ LmdbWriter::OpenTree* LmdbWriter::open(size_t tree) {
 std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view key) {
   OpenTree* const opened = open(tree);
   if (opened == nullptr) return std::nullopt;
-  if (!mutant("backend.writer_trusts_its_pages")) damage_ = opened->committed.check_for_write(key);
-  if (!failed()) damage_ = check_pages_are_own(opened->committed, tree, key);
-  if (!failed()) damage_ = check_count_of_pages(opened->committed, env_.state(), tree, key);
+  if (!mutant("backend.writer_trusts_its_pages")) corruption_ = opened->committed.check_for_write(key);
+  if (!failed()) corruption_ = check_pages_are_own(opened->committed, tree, key);
+  if (!failed()) corruption_ = check_count_of_pages(opened->committed, env_.state(), tree, key);
   if (failed()) return std::nullopt;
   MDB_val at = to_val(key), stored;
   const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET);
@@ -96,14 +96,14 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
     if (const auto old = find(tree, key)) change -= lmdb::Digest::of(tree, key, *old);
     if (failed()) return;
   }
-  MDB_val at = to_val(key), room{value.size() + lmdb::kChecksumBytes, nullptr};
-  error_ = mdb_cursor_put(opened->cursor, &at, &room, MDB_RESERVE | (appends ? MDB_APPEND : 0));
+  MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};
+  error_ = mdb_cursor_put(opened->cursor, &at, &space, MDB_RESERVE | (appends ? MDB_APPEND : 0));
   if (error_ != 0) return;
-  char* const behind = std::ranges::copy(value, static_cast<char*>(room.mv_data)).out;
+  char* const behind = std::ranges::copy(value, static_cast<char*>(space.mv_data)).out;
   const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
   std::memcpy(behind, &sum, sizeof sum);
   if (appends) opened->last_key.assign(key);
-  count(tree, key, change += lmdb::Digest::of(tree, key, to_view(room)));
+  count(tree, key, change += lmdb::Digest::of(tree, key, to_view(space)));
 }
 
 void LmdbWriter::erase_in_tree(size_t tree, std::string_view key) {
@@ -120,7 +120,7 @@ std::optional<std::string> LmdbWriter::find_long(const std::string& place) {
   std::string_view key, value;
   if (lmdb::verify_record(lmdb::kLongKeysTree, place, *entry) && lmdb::split_long_entry(*entry, key, value))
     return std::string(*entry);
-  damage_ = lmdb::damaged_record(lmdb::kLongKeysTree, place, open(lmdb::kLongKeysTree)->committed.page());
+  corruption_ = lmdb::corrupt_record(lmdb::kLongKeysTree, place, open(lmdb::kLongKeysTree)->committed.page());
   return std::nullopt;
 }
 
@@ -158,7 +158,7 @@ void LmdbWriter::repair(Bucket bucket, std::string_view key, std::string_view va
   const auto tree = static_cast<size_t>(bucket);
   std::optional<std::string_view> stored = find(tree, key);
   if (!stored || lmdb::verify_record(tree, key, *stored)) return;
-  mark<"backend.record_repaired">();
+  coverage_probe<"backend.record_repaired">();
   put_in_tree(tree, key, value);
 }
 

@@ -29,7 +29,7 @@ class LmdbWriter final : public Engine::Writer {
   void erase_in_tree(size_t tree, std::string_view key);
 
   int error() const { return error_; }  // LMDB's
-  const absl::Status& damage() const { return damage_; }
+  const absl::Status& corruption() const { return corruption_; }
   const lmdb::Digests& digests() const { return digests_; }
 
  private:
@@ -39,7 +39,7 @@ class LmdbWriter final : public Engine::Writer {
     std::string last_key;  // at least the greatest key
     bool has_appended = false;
   };
-  bool failed() const { return error_ != 0 || !damage_.ok(); }
+  bool failed() const { return error_ != 0 || !corruption_.ok(); }
   OpenTree* open(size_t tree);
   std::optional<std::string_view> find(size_t tree, std::string_view key);
   std::optional<std::string> find_long(const std::string& place);
@@ -52,7 +52,7 @@ class LmdbWriter final : public Engine::Writer {
   std::array<std::optional<OpenTree>, lmdb::kTreeCount> trees_;
   lmdb::Digests digests_;
   int error_ = 0;
-  absl::Status damage_;
+  absl::Status corruption_;
 };
 
 }  // namespace holdfast::backend

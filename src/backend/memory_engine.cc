@@ -108,7 +108,7 @@ class MemoryEngine : public Engine {
     std::swap(image_->state, before.image_->state);
     std::swap(image_, before.image_);
     ++image_->commits;
-    ++image_->successions;
+    ++image_->engine_replacements;
     return absl::OkStatus();
   }
   const std::shared_ptr<MemoryImage>& image() const { return image_; }

@@ -25,7 +25,7 @@ class MemoryImage {
   std::shared_ptr<State> state = std::make_shared<State>();
   std::atomic<uint64_t> reads = 0;  // calls of the readers
   uint64_t commits = 0;
-  uint64_t successions = 0;  // how often another engine took over (installed snapshots)
+  uint64_t engine_replacements = 0;  // how often another engine took over (installed snapshots)
   // Called before each commit if set. An error makes the commit fail (to simulate a full or broken disk).
   std::function<absl::Status()> before_commit;
 };

@@ -13,15 +13,15 @@ namespace holdfast::backup {
 
 class ApplyRecorder final : private consensus::EntryListener {
  public:
-  // Marks are a millisecond apart. While more than `marks_max` wait for their upload, they are thinned out.
-  ApplyRecorder(const consensus::BackupSource& source, size_t marks_max);
+  // Marks are a millisecond apart. While more than `time_index_entries_max` wait for their upload, they are thinned out.
+  ApplyRecorder(const consensus::BackupSource& source, size_t time_index_entries_max);
 
   struct Capture {
     Index index;  // of the last applied request, which is in the log's files; 0: unknown
     Term term;
-    Moment moment;
-    std::vector<TimeMark> marks;  // the last one is at `index`
-    bool keeps_up = false;        // the member has a leader, and has applied `committed`
+    RestorePoint restore_point;
+    std::vector<TimeIndexEntry> time_index;  // the last one is at `index`
+    bool keeps_up = false;                   // the member has a leader, and has applied `committed`
   };
   using SnapshotDone = UniqueFunction<void(absl::StatusOr<consensus::BackendSnapshots::Opened>)>;
   // Any thread. Forgets the marks up to `uploaded`. Unless `snapshot` is empty, it gets the captured state. Both
@@ -32,19 +32,19 @@ class ApplyRecorder final : private consensus::EntryListener {
 
  private:
   void before_request(const raft::Entry& entry) override;
-  void on_applied(Index index, Term term) override { close_mark(); }
+  void on_applied(Index index, Term term) override { close_time_index_entry(); }
   void on_installed(Index index) override;
-  void close_mark();
-  void add_mark(const TimeMark& next);
+  void close_time_index_entry();
+  void add_time_index_entry(const TimeIndexEntry& next);
 
   const consensus::BackupSource source_;
-  const size_t marks_max_;
+  const size_t time_index_entries_max_;
   std::atomic<Index> last_index_;
 
   // Used on the apply executor.
-  std::deque<TimeMark> marks_;
-  int64_t spacing_;  // nanoseconds
-  TimeMark open_;    // the index is 0 if no request was applied since the last mark
+  std::deque<TimeIndexEntry> time_index_;
+  int64_t spacing_;      // nanoseconds
+  TimeIndexEntry open_;  // the index is 0 if no request was applied since the last mark
   Term term_;
 };
 

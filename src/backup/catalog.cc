@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "fmt/format.h"
 
 namespace holdfast::backup {
@@ -21,35 +21,35 @@ std::optional<uint64_t> parse_sequence(std::string_view name) {
 }
 
 // If the last object is damaged, the replay finds out whether it is needed.
-bool has_target(const StoredHistory& history, const RestoreTarget& target) {
-  return history.head && !history.snapshots.empty() && !target.is_before(history.snapshots.front().reached) &&
-         (target.is_latest() || target.is_reached_at(history.head->reached) ||
-          history.head->sequence != history.last_sequence);
+bool has_target(const StoredTimeline& timeline, const RestoreTarget& target) {
+  return timeline.head && !timeline.snapshots.empty() && !target.is_before(timeline.snapshots.front().reached) &&
+         (target.is_latest() || target.is_reached_at(timeline.head->reached) ||
+          timeline.head->sequence != timeline.last_sequence);
 }
 
 absl::Status refuse_choice(std::string text, const Catalog& catalog) {
-  for (const StoredHistory& history : catalog) {
-    text += fmt::format("\n  {}: ", history.id.text());
-    if (history.head && !history.snapshots.empty())
-      text += fmt::format("from {} to {}", history.snapshots.front().reached.text(), history.head->reached.text());
+  for (const StoredTimeline& timeline : catalog) {
+    text += fmt::format("\n  {}: ", timeline.id.text());
+    if (timeline.head && !timeline.snapshots.empty())
+      text += fmt::format("from {} to {}", timeline.snapshots.front().reached.text(), timeline.head->reached.text());
     else
-      text += "nothing, because a snapshot is missing in " + folder_of(history.id, ObjectKind::snapshot);
-    if (!history.faults.empty()) text += fmt::format("; {}", message(history.faults.front()));
+      text += "nothing, because a snapshot is missing in " + object_directory(timeline.id, ObjectKind::snapshot);
+    if (!timeline.faults.empty()) text += fmt::format("; {}", message(timeline.faults.front()));
   }
   return failed_precondition(text);
 }
 
 // The snapshots go first, so that an interrupted deletion leaves nothing that looks complete.
-absl::Status delete_before(ObjectStore& store, const HistoryId& id, uint64_t sequence, uint64_t partial_sequence) {
+absl::Status delete_before(ObjectStore& store, const TimelineId& id, uint64_t sequence, uint64_t partial_sequence) {
   for (const ObjectKind kind : {ObjectKind::snapshot, ObjectKind::log}) {
-    const auto names = store.list(folder_of(id, kind));
+    const auto names = store.list(object_directory(id, kind));
     RETURN_IF_ERROR(names.status());
     for (const std::string& name : *names) {
       const size_t suffix = name.find(kPartialSuffix);
       const uint64_t limit = suffix == std::string::npos ? sequence : partial_sequence;
       if (parse_sequence(name.substr(0, suffix)).value_or(limit) >= limit) continue;
-      mark<"backup.object_expired">();
-      RETURN_IF_ERROR(store.remove(folder_of(id, kind) + name));
+      coverage_probe<"backup.object_expired">();
+      RETURN_IF_ERROR(store.remove(object_directory(id, kind) + name));
     }
   }
   return absl::OkStatus();
@@ -57,35 +57,35 @@ absl::Status delete_before(ObjectStore& store, const HistoryId& id, uint64_t seq
 
 }  // namespace
 
-bool continues(const StoredHistory& later, const StoredHistory& earlier) {
+bool continues(const StoredTimeline& later, const StoredTimeline& earlier) {
   if (!later.head || !earlier.head) return false;
   const ObjectHeader &a = *earlier.head, &b = *later.head;
   // While the members get a new key one by one, they write two histories.
-  const bool has_new_key = a.history.cluster == b.history.cluster && a.key_id != b.key_id &&
+  const bool has_new_key = a.timeline.cluster == b.timeline.cluster && a.key_id != b.key_id &&
                            b.began.revision > Revision(1) && b.began.revision >= a.began.revision;
-  const Moment& limit = has_new_key ? b.reached : b.began;
+  const RestorePoint& limit = has_new_key ? b.reached : b.began;
   return a.began.time < b.began.time && a.reached.time <= limit.time + kClockSkewMax &&
          a.reached.revision <= limit.revision;
 }
 
-std::optional<uint64_t> StoredHistory::last_gap_after(uint64_t sequence) const {
+std::optional<uint64_t> StoredTimeline::last_gap_after(uint64_t sequence) const {
   uint64_t expected = last_sequence;
   for (auto log = logs.rbegin(); log != logs.rend() && *log == expected && expected > sequence; ++log) --expected;
   return expected > sequence ? std::optional(expected) : std::nullopt;
 }
 
-absl::StatusOr<std::vector<HistoryId>> list_histories(ObjectStore& store) {
+absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store) {
   const auto names = store.list("");
   RETURN_IF_ERROR(names.status());
-  std::vector<HistoryId> ids;
+  std::vector<TimelineId> ids;
   for (const std::string& name : *names)
-    if (const auto id = HistoryId::parse(name)) ids.push_back(*id);
+    if (const auto id = TimelineId::parse(name)) ids.push_back(*id);
   std::ranges::sort(ids);
   return ids;
 }
 
-absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const HistoryId& history, ObjectKind kind) {
-  const auto names = store.list(folder_of(history, kind));
+absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind) {
+  const auto names = store.list(object_directory(timeline, kind));
   RETURN_IF_ERROR(names.status());
   std::vector<uint64_t> sequences;
   for (const std::string& name : *names)
@@ -93,53 +93,53 @@ absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const H
   return sequences;
 }
 
-absl::StatusOr<StoredHistory> read_history(ObjectStore& store, const HistoryId& id) {
+absl::StatusOr<StoredTimeline> read_timeline(ObjectStore& store, const TimelineId& id) {
   const auto snapshots = list_sequences(store, id, ObjectKind::snapshot);
   RETURN_IF_ERROR(snapshots.status());
   auto logs = list_sequences(store, id, ObjectKind::log);
   RETURN_IF_ERROR(logs.status());
-  StoredHistory history{.id = id, .logs = *std::move(logs)};
+  StoredTimeline timeline{.id = id, .logs = *std::move(logs)};
   const auto take = [&](ObjectKind kind, uint64_t sequence) {
-    history.last_sequence = std::max(history.last_sequence, sequence);
+    timeline.last_sequence = std::max(timeline.last_sequence, sequence);
     const absl::StatusOr<ObjectHeader> header = read_header(store, name_of(id, kind, sequence));
     if (!header.ok()) {
       if (!is_lost(header.status()) && !absl::IsUnimplemented(header.status())) return header.status();
-      history.faults.push_back(header.status());
+      timeline.faults.push_back(header.status());
       return absl::OkStatus();
     }
-    if (kind == ObjectKind::snapshot) history.snapshots.push_back(*header);
-    if (!history.head || history.head->sequence < sequence) history.head = *header;
+    if (kind == ObjectKind::snapshot) timeline.snapshots.push_back(*header);
+    if (!timeline.head || timeline.head->sequence < sequence) timeline.head = *header;
     return absl::OkStatus();
   };
-  for (auto log = history.logs.rbegin(); log != history.logs.rend() && !history.head; ++log)
+  for (auto log = timeline.logs.rbegin(); log != timeline.logs.rend() && !timeline.head; ++log)
     RETURN_IF_ERROR(take(ObjectKind::log, *log));
   for (const uint64_t sequence : *snapshots) RETURN_IF_ERROR(take(ObjectKind::snapshot, sequence));
-  return history;
+  return timeline;
 }
 
 absl::StatusOr<Catalog> read_catalog(ObjectStore& store) {
-  const auto ids = list_histories(store);
+  const auto ids = list_timelines(store);
   RETURN_IF_ERROR(ids.status());
   Catalog catalog;
-  for (const HistoryId& id : *ids) {
-    auto history = read_history(store, id);
-    RETURN_IF_ERROR(history.status());
-    if (history->head || !history->faults.empty()) catalog.push_back(*std::move(history));
+  for (const TimelineId& id : *ids) {
+    auto timeline = read_timeline(store, id);
+    RETURN_IF_ERROR(timeline.status());
+    if (timeline->head || !timeline->faults.empty()) catalog.push_back(*std::move(timeline));
   }
   std::ranges::stable_sort(catalog, {},
-                           [](const StoredHistory& each) { return each.head ? each.head->began.time : 0; });
+                           [](const StoredTimeline& each) { return each.head ? each.head->began.time : 0; });
   return catalog;
 }
 
-absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, const std::string& name,
-                                                    const RestoreTarget& target) {
+absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
+                                                      const RestoreTarget& target) {
   if (catalog.empty()) return absl::NotFoundError("there is no backup at this URL");
-  std::vector<const StoredHistory*> found;
-  for (const StoredHistory& history : catalog)
-    if (name.empty() || history.id.text() == name) found.push_back(&history);
+  std::vector<const StoredTimeline*> found;
+  for (const StoredTimeline& timeline : catalog)
+    if (name.empty() || timeline.id.text() == name) found.push_back(&timeline);
   if (found.empty()) return refuse_choice(fmt::format("there is no history {}. The backup has:", name), catalog);
   // A newer history that can't be restored must not make an older one pass for the latest.
-  std::erase_if(found, [&, newest = found.back()](const StoredHistory* each) {
+  std::erase_if(found, [&, newest = found.back()](const StoredTimeline* each) {
     return target.is_latest() ? each != newest && continues(*newest, *each) : !has_target(*each, target);
   });
   if (found.size() > 1)
@@ -152,14 +152,14 @@ absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, cons
   return found.front();
 }
 
-absl::StatusOr<std::string> find_rival(ObjectStore& store, const StoredHistory& history) {
-  const auto ids = list_histories(store);
+absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline) {
+  const auto ids = list_timelines(store);
   RETURN_IF_ERROR(ids.status());
-  for (const HistoryId& id : *ids) {
-    if (id == history.id) continue;
-    const auto other = read_history(store, id);
+  for (const TimelineId& id : *ids) {
+    if (id == timeline.id) continue;
+    const auto other = read_timeline(store, id);
     RETURN_IF_ERROR(other.status());
-    if ((other->head || !other->faults.empty()) && !continues(history, *other)) return id.text();
+    if ((other->head || !other->faults.empty()) && !continues(timeline, *other)) return id.text();
   }
   return "";
 }
@@ -167,21 +167,21 @@ absl::StatusOr<std::string> find_rival(ObjectStore& store, const StoredHistory& 
 Revision revision_after(const Catalog& catalog) {
   constexpr int64_t kUnsavedRevisionsMax = 1'000'000'000;
   Revision highest;
-  for (const StoredHistory& history : catalog)
-    if (history.head && history.head->reached.revision.value < INT64_MAX / 2)
-      highest = std::max(highest, history.head->reached.revision);
+  for (const StoredTimeline& timeline : catalog)
+    if (timeline.head && timeline.head->reached.revision.value < INT64_MAX / 2)
+      highest = std::max(highest, timeline.head->reached.revision);
   // Rounded up, so that all members get the same one, even while the old cluster still writes.
   return Revision((highest.value / kUnsavedRevisionsMax + 2) * kUnsavedRevisionsMax);
 }
 
-absl::Status delete_expired(ObjectStore& store, const StoredHistory& history, int64_t cutoff) {
-  if (history.snapshots.empty()) return absl::OkStatus();
+absl::Status delete_expired(ObjectStore& store, const StoredTimeline& timeline, int64_t cutoff) {
+  if (timeline.snapshots.empty()) return absl::OkStatus();
   uint64_t first_needed = 0;
-  for (const ObjectHeader& snapshot : history.snapshots) {
+  for (const ObjectHeader& snapshot : timeline.snapshots) {
     if (snapshot.reached.time > cutoff) break;
     first_needed = snapshot.sequence;
   }
-  return delete_before(store, history.id, first_needed, history.snapshots.back().sequence);
+  return delete_before(store, timeline.id, first_needed, timeline.snapshots.back().sequence);
 }
 
 }  // namespace holdfast::backup

@@ -15,8 +15,8 @@ namespace holdfast::backup {
 // The members' clocks are taken to differ by at most this many nanoseconds.
 inline constexpr int64_t kClockSkewMax = env::Duration(std::chrono::seconds(2)).count();
 
-struct StoredHistory {
-  HistoryId id;
+struct StoredTimeline {
+  TimelineId id;
   std::vector<uint64_t> logs;           // sequence numbers, ascending
   std::vector<ObjectHeader> snapshots;  // the readable ones, ascending
   std::optional<ObjectHeader> head;     // the newest readable object
@@ -28,15 +28,15 @@ struct StoredHistory {
 };
 
 // True if `later` seems to have taken the place of `earlier`, judging by their times and revisions.
-bool continues(const StoredHistory& later, const StoredHistory& earlier);
+bool continues(const StoredTimeline& later, const StoredTimeline& earlier);
 
 // Both are ascending. Other names in the store are ignored.
-absl::StatusOr<std::vector<HistoryId>> list_histories(ObjectStore& store);
-absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const HistoryId& history, ObjectKind kind);
+absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store);
+absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind);
 
-absl::StatusOr<StoredHistory> read_history(ObjectStore& store, const HistoryId& id);
+absl::StatusOr<StoredTimeline> read_timeline(ObjectStore& store, const TimelineId& id);
 // Returns all histories that have objects, in the order of their beginnings.
-using Catalog = std::vector<StoredHistory>;
+using Catalog = std::vector<StoredTimeline>;
 absl::StatusOr<Catalog> read_catalog(ObjectStore& store);
 
 // The moment to restore. At most one field may be set; none means the latest.
@@ -45,28 +45,28 @@ struct RestoreTarget {
   std::optional<Revision> revision = {};
 
   bool is_latest() const { return !time && !revision; }
-  bool is_before(const Moment& moment) const {
-    return (time && *time < moment.time) || (revision && *revision < moment.revision);
+  bool is_before(const RestorePoint& restore_point) const {
+    return (time && *time < restore_point.time) || (revision && *revision < restore_point.revision);
   }
-  bool is_reached_at(const Moment& moment) const {
-    return (time && *time <= moment.time) || (revision && *revision <= moment.revision);
+  bool is_reached_at(const RestorePoint& restore_point) const {
+    return (time && *time <= restore_point.time) || (revision && *revision <= restore_point.revision);
   }
 };
 
 // Returns the history that has `target`. `name` may be empty, unless several have it. For the latest moment, it may be
 // empty if the newest history continues all others in time and revision. Errors: NotFound for an empty catalog,
 // otherwise FailedPrecondition with the moments that are there.
-absl::StatusOr<const StoredHistory*> choose_history(const Catalog& catalog, const std::string& name,
-                                                    const RestoreTarget& target);
+absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
+                                                      const RestoreTarget& target);
 
-// Returns the name of a history that keeps choose_history() from taking `history` as the latest, or an empty text.
-absl::StatusOr<std::string> find_rival(ObjectStore& store, const StoredHistory& history);
+// Returns the name of a history that keeps choose_timeline() from taking `history` as the latest, or an empty text.
+absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline);
 
 // Returns a revision above all that clients of these histories may have seen.
 Revision revision_after(const Catalog& catalog);
 
 // Deletes the objects that no restore to `cutoff` (Unix nanoseconds) or later needs, and what crashes have left of
 // uploads. Other histories stay, because nothing proves that they are of the same cluster.
-absl::Status delete_expired(ObjectStore& store, const StoredHistory& history, int64_t cutoff);
+absl::Status delete_expired(ObjectStore& store, const StoredTimeline& timeline, int64_t cutoff);
 
 }  // namespace holdfast::backup

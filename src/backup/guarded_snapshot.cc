@@ -37,11 +37,13 @@ void GuardedSnapshot::watch() {
 bool GuardedSnapshot::is_harmful() const {
   const int64_t file_bytes = source_.member.db_size();
   if (file_bytes <= file_bytes_at_start_) return false;
-  int64_t room = source_.timers.now() - last_read_.load() > kStallMax ? kStallBytesMax : INT64_MAX;
-  if (source_.file_bytes_max >= 0) room = std::min(room, source_.file_bytes_max - source_.member.quota_size());
+  int64_t free_bytes = source_.timers.now() - last_read_.load() > kStallMax ? kStallBytesMax : INT64_MAX;
+  if (source_.file_bytes_max >= 0)
+    free_bytes = std::min(free_bytes, source_.file_bytes_max - source_.member.quota_size());
   if (const auto space = files_.disk_space(source_.snap_dir); space.ok() && space->total_bytes != 0)
-    room = std::min(room, static_cast<int64_t>(space->available_bytes) - static_cast<int64_t>(space->low_bytes()));
-  return file_bytes - source_.member.db_size_in_use() > room;
+    free_bytes =
+        std::min(free_bytes, static_cast<int64_t>(space->available_bytes) - static_cast<int64_t>(space->low_bytes()));
+  return file_bytes - source_.member.db_size_in_use() > free_bytes;
 }
 
 absl::StatusOr<size_t> GuardedSnapshot::read(std::span<char> buffer) {

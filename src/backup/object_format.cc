@@ -34,7 +34,7 @@ constexpr int kCompressionLevel = 1;
 
 const unsigned char* raw(std::string_view text) { return reinterpret_cast<const unsigned char*>(&*text.begin()); }
 
-absl::Status damaged(const std::string& name, std::string_view why) {
+absl::Status corrupted(const std::string& name, std::string_view why) {
   return absl::DataLossError(fmt::format("the object {} is damaged: {}", name, why));
 }
 
@@ -47,7 +47,7 @@ absl::StatusOr<std::string> read_range(ObjectStore& store, const std::string& na
 template <class Header, class Visit>
 void visit_fields(Header& h, Visit visit) {
   const auto each = [&](auto&... field) { (visit(field), ...); };
-  each(h.history.cluster.value, h.history.number, h.sequence, h.key_id, h.salt[0], h.salt[1], h.began.time,
+  each(h.timeline.cluster.value, h.timeline.number, h.sequence, h.key_id, h.salt[0], h.salt[1], h.began.time,
        h.began.revision.value, h.previous.index.value, h.previous.digest, h.end.index.value, h.end.digest,
        h.reached.time, h.reached.revision.value, h.log_bytes);
 }
@@ -65,7 +65,7 @@ absl::StatusOr<ObjectHeader> decode_header(const std::string& bytes, const std::
   constexpr size_t kChecked = kHeaderBytes - kNumberBytes;
   if (bytes.size() != kHeaderBytes || !bytes.starts_with(kMagic) ||
       wire::read_le64(&bytes[kChecked]) != crc32c_extend(0, std::string_view(bytes).substr(0, kChecked)))
-    return damaged(name, "it has no valid header");
+    return corrupted(name, "it has no valid header");
   size_t at = kMagic.size();
   const uint64_t format = wire::read_le64(&bytes[at]);
   if ((format & ~uint64_t{1}) != kFormat << 8)
@@ -75,11 +75,11 @@ absl::StatusOr<ObjectHeader> decode_header(const std::string& bytes, const std::
     at += kNumberBytes;
     field = static_cast<Number>(wire::read_le64(&bytes[at]));
   });
-  if (header.name() != name) return damaged(name, "it is a copy of " + header.name());
+  if (header.name() != name) return corrupted(name, "it is a copy of " + header.name());
   // So that sums and differences of them can't overflow.
   for (const int64_t each :
        {header.began.time, header.began.revision.value, header.reached.time, header.reached.revision.value})
-    if (each < 0 || each > INT64_MAX / 4 * 3) return damaged(name, "a time or revision is out of range");
+    if (each < 0 || each > INT64_MAX / 4 * 3) return corrupted(name, "a time or revision is out of range");
   return header;
 }
 
@@ -126,21 +126,21 @@ std::string EncryptionKey::derive(std::string_view purpose) const {
   return key;
 }
 
-std::string HistoryId::text() const { return fmt::format("{:x}-{}", cluster.value, number); }
+std::string TimelineId::text() const { return fmt::format("{:x}-{}", cluster.value, number); }
 
-std::optional<HistoryId> HistoryId::parse(std::string_view text) {
-  HistoryId id;
+std::optional<TimelineId> TimelineId::parse(std::string_view text) {
+  TimelineId id;
   const char* const dash = std::from_chars(text.begin(), text.end(), id.cluster.value, 16).ptr;
   if (dash != text.end()) std::from_chars(dash + 1, text.end(), id.number);
   return id.text() == text && id.number <= UINT32_MAX ? std::optional(id) : std::nullopt;
 }
 
-std::string folder_of(const HistoryId& history, ObjectKind kind) {
-  return history.text() + (kind == ObjectKind::log ? "/log/" : "/snapshots/");
+std::string object_directory(const TimelineId& timeline, ObjectKind kind) {
+  return timeline.text() + (kind == ObjectKind::log ? "/log/" : "/snapshots/");
 }
 
-std::string name_of(const HistoryId& history, ObjectKind kind, uint64_t sequence) {
-  return fmt::format("{}{:012}", folder_of(history, kind), sequence);
+std::string name_of(const TimelineId& timeline, ObjectKind kind, uint64_t sequence) {
+  return fmt::format("{}{:012}", object_directory(timeline, kind), sequence);
 }
 
 LogPosition position_of(const raft::Entry& entry, const EncryptionKey& key) {
@@ -152,7 +152,7 @@ LogPosition position_of(const raft::Entry& entry, const EncryptionKey& key) {
   return {entry.index, wire::read_le64(digest.data())};
 }
 
-std::string Moment::text() const { return fmt::format("revision {} at {}", revision.value, utc_text(time)); }
+std::string RestorePoint::text() const { return fmt::format("revision {} at {}", revision.value, utc_text(time)); }
 
 absl::StatusOr<ObjectHeader> read_header(ObjectStore& store, const std::string& name) {
   const absl::StatusOr<std::string> bytes = read_range(store, name, 0, kHeaderBytes);
@@ -187,9 +187,9 @@ absl::StatusOr<ObjectWriter> ObjectWriter::create(ObjectStore& store, const Encr
 absl::Status ObjectWriter::write_frame(std::string_view bytes) {
   for (; bytes.size() > kFrameBytesMax; bytes.remove_prefix(kFrameBytesMax))
     RETURN_IF_ERROR(write_frame(bytes.substr(0, kFrameBytesMax)));
-  const size_t room = ZSTD_compressBound(bytes.size());
-  buffer_.resize(std::max(buffer_.size(), room + kTagBytes));
-  size_t size = ZSTD_compress(buffer_.data(), room, bytes.data(), bytes.size(), kCompressionLevel);
+  const size_t capacity = ZSTD_compressBound(bytes.size());
+  buffer_.resize(std::max(buffer_.size(), capacity + kTagBytes));
+  size_t size = ZSTD_compress(buffer_.data(), capacity, bytes.data(), bytes.size(), kCompressionLevel);
   if (ZSTD_isError(size) != 0) return absl::InternalError(ZSTD_getErrorName(size));
   if (!key_.empty()) {
     size += kTagBytes;
@@ -231,7 +231,7 @@ absl::StatusOr<std::string> ObjectReader::take(size_t size) {
     RETURN_IF_ERROR(range.status());
     offset_ += range->size();
     buffer_.erase(0, std::exchange(taken_, 0)).append(*range);
-    if (buffer_.size() < size) return damaged(name_, "its end is missing");
+    if (buffer_.size() < size) return corrupted(name_, "its end is missing");
   }
   return buffer_.substr(std::exchange(taken_, taken_ + size), size);
 }
@@ -241,31 +241,31 @@ absl::StatusOr<std::string> ObjectReader::next_frame() {
   RETURN_IF_ERROR(front.status());
   const uint64_t crc_and_size = wire::read_le64(front->data());
   size_t size = crc_and_size & UINT32_MAX;
-  if (size > ZSTD_compressBound(kFrameBytesMax) + kTagBytes) return damaged(name_, "a length is wrong");
+  if (size > ZSTD_compressBound(kFrameBytesMax) + kTagBytes) return corrupted(name_, "a length is wrong");
   absl::StatusOr<std::string> frame = take(size);
   RETURN_IF_ERROR(frame.status());
   crc_ = crc32c_extend(crc_, *frame);
-  if (crc_ != crc_and_size >> 32) return damaged(name_, "a checksum is wrong");
+  if (crc_ != crc_and_size >> 32) return corrupted(name_, "a checksum is wrong");
   if (!key_.empty()) {
-    if (!run_cipher(Direction::decrypt, key_, frames_++, *frame)) return damaged(name_, "somebody has changed it");
+    if (!run_cipher(Direction::decrypt, key_, frames_++, *frame)) return corrupted(name_, "somebody has changed it");
     size -= kTagBytes;
   }
   const uint64_t length = ZSTD_getFrameContentSize(frame->data(), size);
   std::string bytes(std::min<uint64_t>(length, kFrameBytesMax), '\0');
   if (length != bytes.size() || ZSTD_decompress(bytes.data(), bytes.size(), frame->data(), size) != length)
-    return damaged(name_, "it can't be decompressed");
+    return corrupted(name_, "it can't be decompressed");
   return bytes;
 }
 
 // The numbers are stored as differences, which compress better.
-void encode_marks(std::span<const TimeMark> marks, std::string& out) {
+void encode_time_index(std::span<const TimeIndexEntry> time_index, std::string& out) {
   wire::Writer writer(out);
-  writer.varint(marks.size());
-  TimeMark last;
-  for (const TimeMark& mark : marks) {
+  writer.varint(time_index.size());
+  TimeIndexEntry last;
+  for (const TimeIndexEntry& mark : time_index) {
     writer.varint(mark.index - last.index);
-    writer.varint(static_cast<uint64_t>(mark.moment.time - last.moment.time));
-    writer.varint(static_cast<uint64_t>(mark.moment.revision - last.moment.revision));
+    writer.varint(static_cast<uint64_t>(mark.restore_point.time - last.restore_point.time));
+    writer.varint(static_cast<uint64_t>(mark.restore_point.revision - last.restore_point.revision));
     writer.varint(mark.rules.release.minor);
     writer.varint(mark.rules.release.patch);
     writer.varint(mark.rules.last_alarm);
@@ -295,11 +295,11 @@ std::optional<LogBatch> decode_batch(std::string_view bytes, Index previous) {
     index += number(UINT64_MAX - index);
     time += number();
     revision += number();
-    batch.marks.push_back({Index(index),
-                           {static_cast<int64_t>(time), Revision(static_cast<int64_t>(revision))},
-                           {{static_cast<uint16_t>(number(UINT16_MAX)), static_cast<uint16_t>(number(UINT16_MAX))},
-                            static_cast<uint8_t>(number(UINT8_MAX))},
-                           number(1) == 1});
+    batch.time_index.push_back({Index(index),
+                                {static_cast<int64_t>(time), Revision(static_cast<int64_t>(revision))},
+                                {{static_cast<uint16_t>(number(UINT16_MAX)), static_cast<uint16_t>(number(UINT16_MAX))},
+                                 static_cast<uint8_t>(number(UINT8_MAX))},
+                                number(1) == 1});
   }
   while (is_valid && !bytes.empty()) {
     const Term term(number());
@@ -320,11 +320,11 @@ absl::StatusOr<LogBatch> read_batch(ObjectReader& reader, const EncryptionKey& k
     const absl::StatusOr<std::string> frame = reader.next_frame();
     RETURN_IF_ERROR(frame.status());
     if (frame->empty()) break;
-    if (bytes.append(*frame).size() > kBatchBytesMax) return damaged(header.name(), "it is too large");
+    if (bytes.append(*frame).size() > kBatchBytesMax) return corrupted(header.name(), "it is too large");
   }
   std::optional<LogBatch> batch = decode_batch(bytes, header.previous.index);
   if (!batch || header.end != (batch->entries.empty() ? header.previous : position_of(batch->entries.back(), key)))
-    return damaged(header.name(), "its entries are malformed");
+    return corrupted(header.name(), "its entries are malformed");
   return *std::move(batch);
 }
 

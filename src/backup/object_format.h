@@ -44,17 +44,17 @@ class EncryptionKey {
   std::string secret_;
 };
 
-struct HistoryId {
+struct TimelineId {
   ClusterId cluster;
   uint64_t number = 0;  // from 1
-  auto operator<=>(const HistoryId&) const = default;
+  auto operator<=>(const TimelineId&) const = default;
   std::string text() const;  // "cdf818194e3a8c32-1"
-  static std::optional<HistoryId> parse(std::string_view text);
+  static std::optional<TimelineId> parse(std::string_view text);
 };
 
 enum class ObjectKind : uint8_t { log, snapshot };
-std::string folder_of(const HistoryId& history, ObjectKind kind);
-std::string name_of(const HistoryId& history, ObjectKind kind, uint64_t sequence);
+std::string object_directory(const TimelineId& timeline, ObjectKind kind);
+std::string name_of(const TimelineId& timeline, ObjectKind kind, uint64_t sequence);
 
 // A place in a log. It is always at a request, because the ID in it tells this log from that of any other cluster.
 struct LogPosition {
@@ -67,27 +67,27 @@ inline bool is_request(const raft::Entry& entry) {
 }
 LogPosition position_of(const raft::Entry& entry, const EncryptionKey& key);
 
-struct Moment {
+struct RestorePoint {
   int64_t time = 0;  // Unix nanoseconds, by the clock of the member that has uploaded it
   Revision revision;
-  bool operator==(const Moment&) const = default;
+  bool operator==(const RestorePoint&) const = default;
   std::string text() const;  // "revision 7 at 2026-12-25T10:00:00.000123Z"
 };
 
 inline constexpr size_t kHeaderBytes = 144;
 struct ObjectHeader {
   ObjectKind kind = ObjectKind::log;
-  HistoryId history;
+  TimelineId timeline;
   uint64_t sequence = 0;
   uint64_t key_id = 0;
   std::array<uint64_t, 2> salt = {};  // must be random for each object
-  Moment began;                       // the history's first moment
+  RestorePoint began;                 // the history's first moment
   LogPosition previous, end;          // the log object has the entries after `previous`, up to `end`
-  Moment reached;                     // the latest moment that needs no later object
+  RestorePoint reached;               // the latest moment that needs no later object
   uint64_t log_bytes = 0;             // of the history's entries up to `end`
 
   bool operator==(const ObjectHeader&) const = default;
-  std::string name() const { return name_of(history, kind, sequence); }
+  std::string name() const { return name_of(timeline, kind, sequence); }
   bool follows(const ObjectHeader& other) const { return began == other.began && previous == other.end; }
 };
 // Only reading a frame shows that the header is authentic.
@@ -137,21 +137,21 @@ struct ApplyRules {
 
 // Describes the entries after the previous mark, up to `index`: they were committed by that time, were applied by these
 // rules, and led to that revision.
-struct TimeMark {
+struct TimeIndexEntry {
   Index index;
-  Moment moment;
+  RestorePoint restore_point;
   ApplyRules rules;
   bool is_late = false;  // the member has restarted since, so their real times are unknown
-  bool operator==(const TimeMark&) const = default;
+  bool operator==(const TimeIndexEntry&) const = default;
 };
 
 // The content of a log object. There is a mark at or after the last entry.
 struct LogBatch {
-  std::vector<TimeMark> marks;
+  std::vector<TimeIndexEntry> time_index;
   std::vector<raft::Entry> entries;
 };
 // A batch is encoded as its marks, and then each of its entries.
-void encode_marks(std::span<const TimeMark> marks, std::string& out);
+void encode_time_index(std::span<const TimeIndexEntry> time_index, std::string& out);
 void encode_entry(const raft::Entry& entry, std::string& out);
 // `previous` is the index before the first entry. Returns nothing if the bytes are malformed.
 std::optional<LogBatch> decode_batch(std::string_view bytes, Index previous);

@@ -17,7 +17,7 @@ class DirectoryStore final : public ObjectStore {
 
   absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override {
     const std::string path = root_ + name;
-    RETURN_IF_ERROR(make_folder(env::parent_of(path)));
+    RETURN_IF_ERROR(make_directory(env::parent_of(path)));
     const std::string partial = fmt::format("{}{}{}", path, kPartialSuffix, random_.next());
     auto file = files_.open(partial, env::OpenMode::create);
     RETURN_IF_ERROR(file.status());
@@ -37,8 +37,8 @@ class DirectoryStore final : public ObjectStore {
     return bytes;
   }
 
-  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override {
-    auto names = files_.list(root_ + folder);
+  absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override {
+    auto names = files_.list(root_ + directory);
     return absl::IsNotFound(names.status()) ? std::vector<std::string>() : names;
   }
 
@@ -46,8 +46,8 @@ class DirectoryStore final : public ObjectStore {
     RETURN_IF_ERROR(check_running());
     if (const absl::Status status = files_.remove(root_ + name); !absl::IsNotFound(status)) RETURN_IF_ERROR(status);
     // As in a bucket, folders disappear with their last object.
-    std::string folder = env::parent_of(name);
-    while (folder != "." && files_.remove(root_ + folder).ok()) folder = env::parent_of(folder);
+    std::string directory = env::parent_of(name);
+    while (directory != "." && files_.remove(root_ + directory).ok()) directory = env::parent_of(directory);
     return absl::OkStatus();
   }
 
@@ -90,11 +90,11 @@ class DirectoryStore final : public ObjectStore {
 
   absl::Status check_running() const { return cancelled_ ? absl::CancelledError("stopped") : absl::OkStatus(); }
 
-  absl::Status make_folder(const std::string& path) {
+  absl::Status make_directory(const std::string& path) {
     const absl::StatusOr<bool> exists = files_.exists(path);
     const std::string parent = env::parent_of(path);
     if (exists.value_or(true) || parent == path) return exists.status();
-    RETURN_IF_ERROR(make_folder(parent));
+    RETURN_IF_ERROR(make_directory(parent));
     RETURN_IF_ERROR(files_.create_directories(path));
     return files_.sync_directory(parent);
   }

@@ -34,7 +34,7 @@ class ObjectStore {
   virtual absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) = 0;
   // Returns the objects and folders directly in `folder`, sorted and without slashes. `folder` is empty or ends with a
   // slash. One that doesn't exist is empty.
-  virtual absl::StatusOr<std::vector<std::string>> list(const std::string& folder) = 0;
+  virtual absl::StatusOr<std::vector<std::string>> list(const std::string& directory) = 0;
   // OK if the object doesn't exist.
   virtual absl::Status remove(const std::string& name) = 0;
   // Any thread. Makes running and later calls fail soon.

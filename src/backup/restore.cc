@@ -38,15 +38,15 @@ absl::Status read_snapshot(const BackupReader& reader, const ObjectHeader& heade
 
 class Replayer {
  public:
-  Replayer(const BackupReader& reader, const RestorePlace& place, const RestoreTarget& target)
-      : reader_(reader), place_(place), target_(target), download_(place.folder + "/snapshot") {}
+  Replayer(const BackupReader& reader, const RestoreWorkspace& place, const RestoreTarget& target)
+      : reader_(reader), place_(place), target_(target), download_(place.directory + "/snapshot") {}
 
-  absl::StatusOr<Restored> run(const StoredHistory& history) {
-    RETURN_IF_ERROR(download_snapshot(history));
+  absl::StatusOr<Restored> run(const StoredTimeline& timeline) {
+    RETURN_IF_ERROR(download_snapshot(timeline));
     RETURN_IF_ERROR(import_snapshot());
-    while (!has_arrived() && last_.sequence < history.last_sequence) {
+    while (!has_arrived() && last_.sequence < timeline.last_sequence) {
       RETURN_IF_ERROR(reader_.progress(fmt::format("replaying object {} of {}: {}", last_.sequence + 1,
-                                                   history.last_sequence, result_.moment.text())));
+                                                   timeline.last_sequence, result_.restore_point.text())));
       const absl::Status status = replay_next();
       if (is_unusable(status))
         return make_status(status.code(), fmt::format("{}. The latest moment before it that can be restored is {}",
@@ -61,16 +61,16 @@ class Replayer {
   }
 
  private:
-  bool has_arrived() const { return has_passed_ || target_.is_reached_at(result_.moment); }
+  bool has_arrived() const { return has_passed_ || target_.is_reached_at(result_.restore_point); }
 
-  absl::Status download_snapshot(const StoredHistory& history) {
-    std::vector<ObjectHeader> usable(history.snapshots.rbegin(), history.snapshots.rend());
+  absl::Status download_snapshot(const StoredTimeline& timeline) {
+    std::vector<ObjectHeader> usable(timeline.snapshots.rbegin(), timeline.snapshots.rend());
     std::erase_if(usable, [&](const ObjectHeader& each) { return target_.is_before(each.reached); });
     // A snapshot at the wanted revision may have later compactions, leases and users.
     if (target_.revision) {
       const auto earlier =
           std::ranges::find_if(usable, [&](const ObjectHeader& each) { return !target_.is_reached_at(each.reached); });
-      if (earlier != usable.end() && !history.last_gap_after(earlier->sequence))
+      if (earlier != usable.end() && !timeline.last_gap_after(earlier->sequence))
         std::rotate(usable.begin(), earlier, earlier + 1);
       else
         std::reverse(usable.begin(), earlier);
@@ -106,7 +106,7 @@ class Replayer {
     file->reset();
     RETURN_IF_ERROR(place_.environment.files.remove(download_));
     auto machine =
-        recovery::OfflineMachine::open(place_.environment, place_.process, *std::move(engine), last_.history.cluster,
+        recovery::OfflineMachine::open(place_.environment, place_.process, *std::move(engine), last_.timeline.cluster,
                                        recovery::OfflineMachine::Compactions::at_once);
     RETURN_IF_ERROR(machine.status());
     result_ = {*std::move(machine), last_.reached};
@@ -122,36 +122,36 @@ class Replayer {
 
   absl::Status replay_next() {
     auto object =
-        ObjectReader::open(reader_.store, reader_.key, name_of(last_.history, ObjectKind::log, last_.sequence + 1));
+        ObjectReader::open(reader_.store, reader_.key, name_of(last_.timeline, ObjectKind::log, last_.sequence + 1));
     RETURN_IF_ERROR(object.status());
     const ObjectHeader& header = object->header();
     RETURN_IF_ERROR(check_follows(header, last_));
     const absl::StatusOr<LogBatch> batch = read_batch(*object, reader_.key);
     RETURN_IF_ERROR(batch.status());
     recovery::OfflineMachine& machine = *result_.machine;
-    auto mark = batch->marks.begin();
+    auto mark = batch->time_index.begin();
     for (size_t i = 0; i < batch->entries.size(); ++i) {
       const raft::Entry& entry = batch->entries[i];
       while (mark->index < entry.index) ++mark;
-      has_passed_ =
-          target_.time ? target_.is_before(mark->moment) && is_request(entry) : target_.is_reached_at(result_.moment);
+      has_passed_ = target_.time ? target_.is_before(mark->restore_point) && is_request(entry)
+                                 : target_.is_reached_at(result_.restore_point);
       if (has_passed_ && target_.time && mark->is_late)
         return failed_precondition(fmt::format("a restart has lost the times between {} and {}; use --to-revision",
-                                               result_.moment.text(), mark->moment.text()));
+                                               result_.restore_point.text(), mark->restore_point.text()));
       if (has_passed_) return absl::OkStatus();
       constexpr size_t kAhead = apply::StateMachine::kExpectedMax;
       if (i % kAhead == 0) machine.state().expect(&entry, std::min(kAhead, batch->entries.size() - i));
       follow_rules(mark->rules);
       RETURN_IF_ERROR(machine.apply(entry));
       ++result_.entries;
-      result_.moment.revision = machine.store().current_revision();
+      result_.restore_point.revision = machine.store().current_revision();
       // A mark's entries may continue in the next object.
-      if (!target_.time || (mark->index == entry.index && !target_.is_before(mark->moment)))
-        result_.moment.time = mark->moment.time;
-      if (mark->index == entry.index) RETURN_IF_ERROR(check_revision(header, mark->moment.revision));
+      if (!target_.time || (mark->index == entry.index && !target_.is_before(mark->restore_point)))
+        result_.restore_point.time = mark->restore_point.time;
+      if (mark->index == entry.index) RETURN_IF_ERROR(check_revision(header, mark->restore_point.revision));
     }
     last_ = header;
-    if (!target_.revision) result_.moment.time = std::min(header.reached.time, target_.time.value_or(INT64_MAX));
+    if (!target_.revision) result_.restore_point.time = std::min(header.reached.time, target_.time.value_or(INT64_MAX));
     return absl::OkStatus();
   }
 
@@ -165,7 +165,7 @@ class Replayer {
   }
 
   const BackupReader& reader_;
-  const RestorePlace& place_;
+  const RestoreWorkspace& place_;
   const RestoreTarget target_;
   const std::string download_;
   ObjectHeader last_;        // the last object that was applied as a whole
@@ -175,19 +175,19 @@ class Replayer {
 
 class Verifier {
  public:
-  Verifier(const BackupReader& reader, const StoredHistory& history) : reader_(reader), history_(history) {}
+  Verifier(const BackupReader& reader, const StoredTimeline& timeline) : reader_(reader), timeline_(timeline) {}
 
   absl::StatusOr<Verification> run() {
-    result_.faults = history_.faults;
-    if (history_.snapshots.empty()) {
+    result_.faults = timeline_.faults;
+    if (timeline_.snapshots.empty()) {
       result_.faults.push_back(
-          absl::NotFoundError("a snapshot is missing in " + folder_of(history_.id, ObjectKind::snapshot)));
+          absl::NotFoundError("a snapshot is missing in " + object_directory(timeline_.id, ObjectKind::snapshot)));
       return result_;
     }
-    if (absl::Status status = check_key(history_.snapshots.back(), reader_.key); !status.ok())
+    if (absl::Status status = check_key(timeline_.snapshots.back(), reader_.key); !status.ok())
       return Verification{.faults = {std::move(status)}};
-    sequence_ = history_.snapshots.front().sequence;
-    for (const ObjectHeader& snapshot : history_.snapshots) {
+    sequence_ = timeline_.snapshots.front().sequence;
+    for (const ObjectHeader& snapshot : timeline_.snapshots) {
       RETURN_IF_ERROR(check_logs_to(snapshot.sequence));
       const absl::Status status = read_snapshot(reader_, snapshot, nullptr);
       RETURN_IF_ERROR(note(status));
@@ -195,7 +195,7 @@ class Verifier {
       if (!last_ || last_->end != snapshot.end) result_.ranges.emplace_back(snapshot.reached, snapshot.reached);
       last_ = snapshot;
     }
-    RETURN_IF_ERROR(check_logs_to(history_.last_sequence));
+    RETURN_IF_ERROR(check_logs_to(timeline_.last_sequence));
     return result_;
   }
 
@@ -203,18 +203,18 @@ class Verifier {
   absl::Status note(const absl::Status& status) {
     if (status.ok()) ++result_.objects;
     if (!is_unusable(status)) return status;
-    if (std::ranges::count(history_.faults, status) == 0) result_.faults.push_back(status);
+    if (std::ranges::count(timeline_.faults, status) == 0) result_.faults.push_back(status);
     return absl::OkStatus();
   }
 
   absl::Status check_logs_to(uint64_t end) {
     while (sequence_ < end) {
-      RETURN_IF_ERROR(reader_.progress(fmt::format("reading object {} of {}", ++sequence_, history_.last_sequence)));
+      RETURN_IF_ERROR(reader_.progress(fmt::format("reading object {} of {}", ++sequence_, timeline_.last_sequence)));
       absl::Status status = check_log();
       if (!status.ok()) last_.reset();
       if (absl::IsNotFound(status)) {
-        const auto next = std::ranges::upper_bound(history_.logs, sequence_);
-        const uint64_t more = (next == history_.logs.end() ? end : std::min(end, *next - 1)) - sequence_;
+        const auto next = std::ranges::upper_bound(timeline_.logs, sequence_);
+        const uint64_t more = (next == timeline_.logs.end() ? end : std::min(end, *next - 1)) - sequence_;
         if (more > 0) status = absl::NotFoundError(fmt::format("{}, and {} after it", message(status), more));
         sequence_ += more;
       }
@@ -224,7 +224,7 @@ class Verifier {
   }
 
   absl::Status check_log() {
-    auto object = ObjectReader::open(reader_.store, reader_.key, name_of(history_.id, ObjectKind::log, sequence_));
+    auto object = ObjectReader::open(reader_.store, reader_.key, name_of(timeline_.id, ObjectKind::log, sequence_));
     RETURN_IF_ERROR(object.status());
     RETURN_IF_ERROR(read_batch(*object, reader_.key).status());
     if (!last_) return absl::OkStatus();
@@ -235,7 +235,7 @@ class Verifier {
   }
 
   const BackupReader& reader_;
-  const StoredHistory& history_;
+  const StoredTimeline& timeline_;
   uint64_t sequence_ = 0;
   std::optional<ObjectHeader> last_;  // at sequence_, if that can be restored
   Verification result_;
@@ -243,20 +243,20 @@ class Verifier {
 
 }  // namespace
 
-absl::StatusOr<Restored> restore(const BackupReader& reader, const RestorePlace& place, const StoredHistory& history,
-                                 const RestoreTarget& target) {
-  return Replayer(reader, place, target).run(history);
+absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
+                                 const StoredTimeline& timeline, const RestoreTarget& target) {
+  return Replayer(reader, place, target).run(timeline);
 }
 
-absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredHistory& history) {
-  for (StoredHistory listed = history;;) {
+absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredTimeline& timeline) {
+  for (StoredTimeline listed = timeline;;) {
     absl::StatusOr<Verification> found = Verifier(reader, listed).run();
     if (!found.ok() || std::ranges::none_of(found->faults, absl::IsNotFound) || listed.snapshots.empty()) return found;
     // The missing objects may have expired meanwhile.
-    absl::StatusOr<StoredHistory> again = read_history(reader.store, history.id);
+    absl::StatusOr<StoredTimeline> again = read_timeline(reader.store, timeline.id);
     RETURN_IF_ERROR(again.status());
     if (again->snapshots.empty() || again->snapshots.front().sequence <= listed.snapshots.front().sequence ||
-        listed.snapshots.front().sequence > history.last_sequence)
+        listed.snapshots.front().sequence > timeline.last_sequence)
       return found;
     listed = *std::move(again);
   }

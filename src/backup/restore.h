@@ -22,34 +22,34 @@ struct BackupReader {
   ShowProgress progress = [](const std::string&) { return absl::OkStatus(); };
 };
 
-struct RestorePlace {
+struct RestoreWorkspace {
   wal::WalEnvironment environment;
   env::Process& process;
   cluster::OpenEngine open_engine;
   // Must exist and be empty. It needs room for two copies of the database. The caller must remove it afterwards.
-  std::string folder;
+  std::string directory;
 
-  std::string database() const { return folder + "/db"; }
+  std::string database() const { return directory + "/db"; }
 };
 
 struct Restored {
-  std::unique_ptr<recovery::OfflineMachine> machine;  // closed; holds RestorePlace::database() open
-  Moment moment;
+  std::unique_ptr<recovery::OfflineMachine> machine;  // closed; holds RestoreWorkspace::database() open
+  RestorePoint restore_point;
   uint64_t entries = 0;  // that were replayed
 };
 
 // A revision is restored as it was right after the entry that made it. If a snapshot is damaged, an older one is used.
 // The error for a missing or damaged object names it, and the latest moment before it.
-absl::StatusOr<Restored> restore(const BackupReader& reader, const RestorePlace& place, const StoredHistory& history,
-                                 const RestoreTarget& target);
+absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
+                                 const StoredTimeline& timeline, const RestoreTarget& target);
 
 struct Verification {
   uint64_t objects = 0;  // that are sound
   std::vector<absl::Status> faults;
-  std::vector<std::pair<Moment, Moment>> ranges;  // that can be restored
+  std::vector<std::pair<RestorePoint, RestorePoint>> ranges;  // that can be restored
 };
 // Reads each object from the first snapshot on, and checks that it follows the one before. It applies no entries. Only
 // errors of the store and of `progress` are returned.
-absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredHistory& history);
+absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredTimeline& timeline);
 
 }  // namespace holdfast::backup

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "fmt/format.h"
 
 namespace holdfast::backup {
@@ -13,9 +13,9 @@ namespace holdfast::backup {
 namespace {
 
 // A follower leaves the work to the leader for this many rounds.
-constexpr uint64_t kFollowerPatience = 2;
+constexpr uint64_t kFollowerGraceRounds = 2;
 // A member whose log doesn't reach back to the head waits this much longer, because another one's may.
-constexpr uint64_t kGapPatience = 4;
+constexpr uint64_t kGapGraceRounds = 4;
 // An idle cluster writes an empty object after this many rounds. It shows that nothing has changed until then.
 constexpr int kHeartbeatRounds = 6;
 // Limits the number of objects that a restore has to fetch.
@@ -33,7 +33,7 @@ Uploader::Uploader(Parts parts, Options options)
       options_(std::move(options)),
       log_(parts_.environment.log),
       clock_offset_(parts_.environment.clock.unix_nanoseconds() - parts_.environment.clock.now().nanoseconds),
-      recorder_(parts_.source, options_.marks_max),
+      recorder_(parts_.source, options_.time_index_entries_max),
       age_(parts_.environment.metrics.gauge(
           "holdfast_backup_age_seconds",
           "Age of the newest moment that the backup can restore. Without one, the time since this member started.")),
@@ -109,7 +109,7 @@ void Uploader::begin_round() {
   if (const absl::Status status = read_store(); !status.ok()) return end_round(status, {});
   // New entries are worth saving even without a quorum. All else needs a member that is up to date.
   const bool has_entries = has_head_ && recorder_.last_index() > head_.end.index;
-  if ((has_entries && waited_rounds_ < kGapPatience) || !parts_.source.member.leader() || is_last_round_)
+  if ((has_entries && waited_rounds_ < kGapGraceRounds) || !parts_.source.member.leader() || is_last_round_)
     return capture(false);
   parts_.source.reader.wait_read({.reply_on = &parts_.log.executor},
                                  [this](const absl::Status& status) { capture(status.ok()); });
@@ -119,24 +119,24 @@ absl::Status Uploader::read_store() {
   if (has_head_) RETURN_IF_ERROR(follow_head());
   const bool looks_around = !has_head_ || has_failed_ || waited_rounds_ > 0 || rounds_ % options_.audit_rounds == 0;
   if (looks_around) {
-    auto ids = list_histories(parts_.log.store);
+    auto ids = list_timelines(parts_.log.store);
     RETURN_IF_ERROR(ids.status());
-    std::erase_if(*ids, [this](const HistoryId& id) { return id.cluster != parts_.source.member.cluster_id(); });
+    std::erase_if(*ids, [this](const TimelineId& id) { return id.cluster != parts_.source.member.cluster_id(); });
     // A directory has the folder of a history before its first object, and also if that has failed.
     for (; !ids->empty() && ids->back().number != newest_number_; ids->pop_back()) {
-      const auto history = read_history(parts_.log.store, ids->back());
-      RETURN_IF_ERROR(history.status());
-      if (history->head || !history->faults.empty()) break;
+      const auto timeline = read_timeline(parts_.log.store, ids->back());
+      RETURN_IF_ERROR(timeline.status());
+      if (timeline->head || !timeline->faults.empty()) break;
     }
     const uint64_t newest = ids->empty() ? 0 : ids->back().number;
-    if (std::exchange(newest_number_, newest) != newest) leave_history();
+    if (std::exchange(newest_number_, newest) != newest) leave_timeline();
     const std::vector<ObjectHeader> before = std::exchange(candidates_, {});
     for (size_t i = 0; !has_head_ && i < std::min(ids->size(), kCandidatesMax); ++i) {
-      const auto history = read_history(parts_.log.store, (*ids)[ids->size() - 1 - i]);
-      RETURN_IF_ERROR(history.status());
-      if (const std::optional<ObjectHeader>& head = history->head; head && head->kind == ObjectKind::log &&
-                                                                   head->sequence == history->last_sequence &&
-                                                                   head->key_id == options_.key.id())
+      const auto timeline = read_timeline(parts_.log.store, (*ids)[ids->size() - 1 - i]);
+      RETURN_IF_ERROR(timeline.status());
+      if (const std::optional<ObjectHeader>& head = timeline->head; head && head->kind == ObjectKind::log &&
+                                                                    head->sequence == timeline->last_sequence &&
+                                                                    head->key_id == options_.key.id())
         candidates_.push_back(*head);
     }
     if (candidates_ != before || has_failed_) candidates_moved_round_ = rounds_;
@@ -150,7 +150,7 @@ absl::Status Uploader::follow_head() {
   absl::StatusOr<ObjectHeader> found = read_header(parts_.log.store, head_.name());
   bool is_sound = found.ok() && *found == head_;
   while (is_sound) {
-    found = read_header(parts_.log.store, name_of(head_.history, ObjectKind::log, head_.sequence + 1));
+    found = read_header(parts_.log.store, name_of(head_.timeline, ObjectKind::log, head_.sequence + 1));
     if (absl::IsNotFound(found.status())) return absl::OkStatus();
     is_sound = found.ok() && found->follows(head_) && found->key_id == head_.key_id;
     if (!is_sound) break;
@@ -160,16 +160,16 @@ absl::Status Uploader::follow_head() {
   if (!is_lost(found.status()) && !absl::IsUnimplemented(found.status())) RETURN_IF_ERROR(found.status());
   log_.warn("the end of the backup was deleted, damaged or replaced", {{"object", head_.name()}});
   if (absl::IsNotFound(found.status())) lose_base();
-  leave_history();
+  leave_timeline();
   return absl::OkStatus();
 }
 
 absl::Status Uploader::find_base() {
-  const auto sequences = list_sequences(parts_.log.store, head_.history, ObjectKind::snapshot);
+  const auto sequences = list_sequences(parts_.log.store, head_.timeline, ObjectKind::snapshot);
   RETURN_IF_ERROR(sequences.status());
   absl::StatusOr<ObjectHeader> header = absl::NotFoundError("");
   if (!sequences->empty() && sequences->back() >= lost_sequence_)
-    header = read_header(parts_.log.store, name_of(head_.history, ObjectKind::snapshot, sequences->back()));
+    header = read_header(parts_.log.store, name_of(head_.timeline, ObjectKind::snapshot, sequences->back()));
   if (!is_lost(header.status())) RETURN_IF_ERROR(header.status());
   if (header.ok() && header->began == head_.began)
     base_ = *header;
@@ -179,7 +179,7 @@ absl::Status Uploader::find_base() {
 }
 
 void Uploader::set_head(const ObjectHeader& head) {
-  if (head.history != head_.history)
+  if (head.timeline != head_.timeline)
     clock_step_sequence_ = 0;
   else if (head.reached.time + kClockSkewMax < head_.reached.time)
     clock_step_sequence_ = head.sequence;
@@ -197,7 +197,7 @@ void Uploader::lose_base() {
   state_.is_restorable = false;
 }
 
-void Uploader::leave_history() {
+void Uploader::leave_timeline() {
   has_head_ = owns_head_ = false;
   waited_rounds_ = lost_sequence_ = next_audit_round_ = 0;
   reader_.reset();
@@ -240,23 +240,23 @@ void Uploader::capture(bool is_current) {
 
 absl::Status Uploader::write_store(const Capture& captured, bool is_current, bool has_snapshot) {
   if (!has_head_) {
-    RETURN_IF_ERROR(find_history(captured, is_current));
+    RETURN_IF_ERROR(find_timeline(captured, is_current));
     if (!has_head_ || owns_head_) return absl::OkStatus();
   }
   if (captured.index < head_.end.index) {
-    if (is_current) leave_history();
+    if (is_current) leave_timeline();
     return absl::OkStatus();
   }
   if (captured.index == head_.end.index && !has_snapshot && !(is_current && needs_heartbeat())) return absl::OkStatus();
   if (head_seen_ != round_began_) ++waited_rounds_;
-  const uint64_t patience = leads() || owns_head_ || is_last_round_ ? 0 : kFollowerPatience;
-  if (waited_rounds_ < patience) return absl::OkStatus();
-  if (patience > 0) mark<"backup.follower_takes_over">();
+  const uint64_t grace_rounds = leads() || owns_head_ || is_last_round_ ? 0 : kFollowerGraceRounds;
+  if (waited_rounds_ < grace_rounds) return absl::OkStatus();
+  if (grace_rounds > 0) coverage_probe<"backup.follower_takes_over">();
 
   const Match match = reader_ != nullptr ? Match::same : compare(head_, captured);
   if (match == Match::other) {
-    log_.warn("a copy of this cluster has continued its backup", {{"history", head_.history.text()}});
-    leave_history();
+    log_.warn("a copy of this cluster has continued its backup", {{"history", head_.timeline.text()}});
+    leave_timeline();
     return absl::OkStatus();
   }
   absl::Status status = absl::OutOfRangeError("this member's log doesn't reach back to the end of the backup");
@@ -265,48 +265,49 @@ absl::Status Uploader::write_store(const Capture& captured, bool is_current, boo
     while (status.ok() && head_.end.index < captured.index);
   }
   if (!status.ok()) reader_.reset();
-  if (!absl::IsOutOfRange(status) || !is_current || waited_rounds_ <= patience + kGapPatience) return status;
-  mark<"backup.gap">();
+  if (!absl::IsOutOfRange(status) || !is_current || waited_rounds_ <= grace_rounds + kGapGraceRounds) return status;
+  coverage_probe<"backup.gap">();
   log_.warn("the backup has a gap, because no member could continue it",
-            {{"history", head_.history.text()}, {"ends-with", head_.reached.text()}, {"error", message(status)}});
-  return begin_history(captured);
+            {{"history", head_.timeline.text()}, {"ends-with", head_.reached.text()}, {"error", message(status)}});
+  return begin_timeline(captured);
 }
 
-absl::Status Uploader::find_history(const Capture& captured, bool is_current) {
-  const uint64_t usual_patience = leads() ? 0 : kFollowerPatience;
-  uint64_t patience = usual_patience;
+absl::Status Uploader::find_timeline(const Capture& captured, bool is_current) {
+  const uint64_t default_grace_rounds = leads() ? 0 : kFollowerGraceRounds;
+  uint64_t grace_rounds = default_grace_rounds;
   for (const ObjectHeader& candidate : candidates_) {
     const bool is_ahead = candidate.end.index > captured.index;
     if (is_ahead && !is_current) return absl::OkStatus();
     const Match match = is_ahead ? Match::other : compare(candidate, captured);
     if (match == Match::same) {
-      log_.info("found this cluster's backup", {{"history", candidate.history.text()}});
+      log_.info("found this cluster's backup", {{"history", candidate.timeline.text()}});
       set_head(candidate);
       return find_base();
     }
     // While its head moves, another member may be uploading a backlog, which ends within this member's log.
-    const bool is_moving = rounds_ < candidates_moved_round_ + kFollowerPatience + kGapPatience;
-    if (match == Match::unknown) patience = usual_patience + kGapPatience + (is_moving ? options_.audit_rounds : 0);
+    const bool is_moving = rounds_ < candidates_moved_round_ + kFollowerGraceRounds + kGapGraceRounds;
+    if (match == Match::unknown)
+      grace_rounds = default_grace_rounds + kGapGraceRounds + (is_moving ? options_.audit_rounds : 0);
   }
-  return is_current && waited_rounds_++ >= patience ? begin_history(captured) : absl::OkStatus();
+  return is_current && waited_rounds_++ >= grace_rounds ? begin_timeline(captured) : absl::OkStatus();
 }
 
-absl::Status Uploader::begin_history(const Capture& captured) {
+absl::Status Uploader::begin_timeline(const Capture& captured) {
   waited_rounds_ = 0;  // if the store refuses this, it has also refused the others
   const absl::StatusOr<LogPosition> position = seek(captured.index, captured);
   reader_.reset();
   RETURN_IF_ERROR(position.status());
-  RETURN_IF_ERROR(write_log({.history = {parts_.source.member.cluster_id(), newest_number_ + 1},
+  RETURN_IF_ERROR(write_log({.timeline = {parts_.source.member.cluster_id(), newest_number_ + 1},
                              .key_id = options_.key.id(),
-                             .began = captured.moment,
+                             .began = captured.restore_point,
                              .previous = *position,
                              .end = *position,
-                             .reached = captured.moment},
+                             .reached = captured.restore_point},
                             {}, {}));
   ++newest_number_;
   base_.reset();
   lost_sequence_ = 0;
-  log_.info("began a new history of the backup", {{"history", head_.history.text()}});
+  log_.info("began a new history of the backup", {{"history", head_.timeline.text()}});
   return absl::OkStatus();
 }
 
@@ -347,25 +348,26 @@ absl::Status Uploader::append(const Capture& captured) {
     entries_.pop_front();
   }
   header.log_bytes += bytes.size();
-  const auto first = std::ranges::upper_bound(captured.marks, header.previous.index, {}, &TimeMark::index);
-  auto end = std::ranges::upper_bound(captured.marks, header.end.index, {}, &TimeMark::index);
-  if (end == captured.marks.end()) {
-    header.reached = {std::max(captured.moment.time, captured.keeps_up ? 0 : head_.reached.time),
-                      captured.moment.revision};
+  const auto first = std::ranges::upper_bound(captured.time_index, header.previous.index, {}, &TimeIndexEntry::index);
+  auto end = std::ranges::upper_bound(captured.time_index, header.end.index, {}, &TimeIndexEntry::index);
+  if (end == captured.time_index.end()) {
+    header.reached = {std::max(captured.restore_point.time, captured.keeps_up ? 0 : head_.reached.time),
+                      captured.restore_point.revision};
   } else {
-    mark<"backup.round_in_several_objects">();
-    if (end != first) header.reached = std::prev(end)->moment;
+    coverage_probe<"backup.round_in_several_objects">();
+    if (end != first) header.reached = std::prev(end)->restore_point;
     ++end;
   }
   return write_log(header, {first, end}, bytes);
 }
 
-absl::Status Uploader::write_log(ObjectHeader header, std::span<const TimeMark> marks, std::string_view entries) {
+absl::Status Uploader::write_log(ObjectHeader header, std::span<const TimeIndexEntry> time_index,
+                                 std::string_view entries) {
   parts_.environment.secrets.fill(header.salt.data(), sizeof header.salt);
   auto writer = ObjectWriter::create(parts_.log.store, options_.key, header);
   RETURN_IF_ERROR(writer.status());
   std::string bytes;
-  encode_marks(marks, bytes);
+  encode_time_index(time_index, bytes);
   RETURN_IF_ERROR(writer->write_frame(bytes));
   if (!entries.empty()) RETURN_IF_ERROR(writer->write_frame(entries));
   const absl::Status status = writer->finish();
@@ -381,15 +383,15 @@ void Uploader::end_round(const absl::Status& status, const Capture& captured) {
   env::Executor& lane = parts_.log.executor;
   // Another member was faster. That is no failure unless it happens again at once.
   const bool has_lost_race = absl::IsAlreadyExists(status) && !has_failed_;
-  if (has_lost_race) mark<"backup.race_lost">();
+  if (has_lost_race) coverage_probe<"backup.race_lost">();
   if (!has_lost_race) report(Work::log, status);
   has_failed_ = !status.ok();
   if (!owns_head_ && !is_bulk_busy_ && base_)  // these are another member's jobs now
     for (const Work work : {Work::snapshot, Work::audit}) report(work, absl::OkStatus());
   {
     const MutexLock lock(mutex_);
-    state_.history = has_head_ ? head_.history.text() : "";
-    if (!owns_head_) state_.rival.clear();
+    state_.timeline = has_head_ ? head_.timeline.text() : "";
+    if (!owns_head_) state_.diverged_timeline.clear();
     if (base_) {
       const env::Duration age(std::max<int64_t>(lane.clock().unix_nanoseconds() - head_.reached.time, 0));
       const bool has_all = captured.index == head_.end.index && captured.keeps_up;
@@ -462,9 +464,9 @@ void Uploader::on_snapshot_ended(const absl::Status& status) {
 }
 
 // The probe has the name of an incomplete upload, so that it expires if it can't be removed now.
-absl::Status Uploader::check_conditional_writes(const HistoryId& history) {
+absl::Status Uploader::check_conditional_writes(const TimelineId& timeline) {
   const std::string name =
-      fmt::format("{}{}{}", name_of(history, ObjectKind::log, 0), kPartialSuffix, parts_.environment.random.next());
+      fmt::format("{}{}{}", name_of(timeline, ObjectKind::log, 0), kPartialSuffix, parts_.environment.random.next());
   absl::Status status;
   for (int i = 0; i < 2 && status.ok(); ++i) {
     const auto upload = parts_.bulk.store.create(name);
@@ -477,13 +479,13 @@ absl::Status Uploader::check_conditional_writes(const HistoryId& history) {
   return has_conditional_writes_ ? absl::OkStatus() : status;
 }
 
-absl::Status Uploader::look_for_rival(const StoredHistory& history) {
-  const absl::StatusOr<std::string> rival = find_rival(parts_.bulk.store, history);
-  RETURN_IF_ERROR(rival.status());
+absl::Status Uploader::check_for_diverged_timeline(const StoredTimeline& timeline) {
+  const absl::StatusOr<std::string> diverged_timeline = find_diverged_timeline(parts_.bulk.store, timeline);
+  RETURN_IF_ERROR(diverged_timeline.status());
   const MutexLock lock(mutex_);
-  if (std::exchange(state_.rival, *rival) != *rival && !rival->empty())
+  if (std::exchange(state_.diverged_timeline, *diverged_timeline) != *diverged_timeline && !diverged_timeline->empty())
     log_.warn("the backup has another history that may be the latest, so a restore must name this cluster's",
-              {{"history", history.id.text()}, {"other-history", *rival}});
+              {{"history", timeline.id.text()}, {"other-history", *diverged_timeline}});
   return absl::OkStatus();
 }
 
@@ -495,17 +497,17 @@ void Uploader::start_audit() {
   const int64_t now =
       std::min(parts_.environment.clock.unix_nanoseconds(), clock_offset_ + parts_.log.executor.now().nanoseconds);
   const int64_t cutoff = options_.retention > env::Duration() ? now - options_.retention.count() : -1;
-  parts_.bulk.executor.post([this, id = head_.history, cutoff] {
-    const absl::StatusOr<StoredHistory> history = read_history(parts_.bulk.store, id);
-    absl::Status status = history.ok() ? delete_expired(parts_.bulk.store, *history, cutoff) : history.status();
+  parts_.bulk.executor.post([this, id = head_.timeline, cutoff] {
+    const absl::StatusOr<StoredTimeline> timeline = read_timeline(parts_.bulk.store, id);
+    absl::Status status = timeline.ok() ? delete_expired(parts_.bulk.store, *timeline, cutoff) : timeline.status();
     if (status.ok() && !has_conditional_writes_) status = check_conditional_writes(id);
-    if (status.ok()) status = look_for_rival(*history);
+    if (status.ok()) status = check_for_diverged_timeline(*timeline);
     report(Work::audit, status);
-    const uint64_t gap = history.ok() ? history->last_gap_after(0).value_or(0) : 0;
+    const uint64_t gap = timeline.ok() ? timeline->last_gap_after(0).value_or(0) : 0;
     parts_.log.executor.post([this, id, gap] {
       CHECK(is_bulk_busy_);
       is_bulk_busy_ = false;
-      if (!base_ || base_->history != id || gap <= base_->sequence) return;
+      if (!base_ || base_->timeline != id || gap <= base_->sequence) return;
       log_.warn("an object of the backup is missing; making a new snapshot",
                 {{"object", name_of(id, ObjectKind::log, gap)}});
       lost_sequence_ = gap;

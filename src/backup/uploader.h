@@ -41,7 +41,7 @@ class Uploader {
     size_t object_bytes = 8 << 20;
     // So much log is replayed in a moment, and needs no snapshot even if the database is smaller.
     uint64_t snapshot_log_bytes = 64 << 20;
-    size_t marks_max = 100'000;  // 3 MB
+    size_t time_index_entries_max = 100'000;  // 3 MB
     // Listing a store costs time and money, so a sound history is listed only once in so many rounds.
     uint64_t audit_rounds = 60;
   };
@@ -55,11 +55,11 @@ class Uploader {
   void finish(Task done);
 
   struct State {
-    std::string history;         // empty: none yet
-    bool is_restorable = false;  // this member has seen a complete history, and not its loss
-    env::Duration age{};         // of the newest restorable moment, or else the time since the start
-    std::string error;           // of the last attempts; empty after success
-    std::string rival;           // see find_rival(); only the member that uploads knows it
+    std::string timeline;           // empty: none yet
+    bool is_restorable = false;     // this member has seen a complete history, and not its loss
+    env::Duration age{};            // of the newest restorable moment, or else the time since the start
+    std::string error;              // of the last attempts; empty after success
+    std::string diverged_timeline;  // see find_diverged_timeline(); only the member that uploads knows it
   };
   // Also sets the gauges.
   State state();
@@ -82,15 +82,15 @@ class Uploader {
   absl::Status find_base();
   void capture(bool is_current);
   absl::Status write_store(const Capture& captured, bool is_current, bool has_snapshot);
-  absl::Status find_history(const Capture& captured, bool is_current);
-  absl::Status begin_history(const Capture& captured);
+  absl::Status find_timeline(const Capture& captured, bool is_current);
+  absl::Status begin_timeline(const Capture& captured);
   Match compare(const ObjectHeader& head, const Capture& captured);
   absl::StatusOr<LogPosition> seek(Index index, const Capture& captured);
   absl::Status append(const Capture& captured);
-  absl::Status write_log(ObjectHeader header, std::span<const TimeMark> marks, std::string_view entries);
+  absl::Status write_log(ObjectHeader header, std::span<const TimeIndexEntry> time_index, std::string_view entries);
   void end_round(const absl::Status& status, const Capture& captured);
   void set_head(const ObjectHeader& head);
-  void leave_history();
+  void leave_timeline();
   void lose_base();
   bool leads() const;
   bool needs_heartbeat() const;
@@ -99,9 +99,9 @@ class Uploader {
   void start_audit();
   void on_snapshot_ended(const absl::Status& status);
 
-  absl::Status check_conditional_writes(const HistoryId& history);              // on the bulk lane
+  absl::Status check_conditional_writes(const TimelineId& timeline);            // on the bulk lane
   absl::Status write_snapshot(ObjectHeader header, GuardedSnapshot& snapshot);  // on the bulk lane
-  absl::Status look_for_rival(const StoredHistory& history);                    // on the bulk lane
+  absl::Status check_for_diverged_timeline(const StoredTimeline& timeline);     // on the bulk lane
   void report(Work work, const absl::Status& status);                           // any thread
 
   const Parts parts_;

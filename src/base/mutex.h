@@ -1,6 +1,6 @@
 // Mutex, MutexLock and CondVar wrap the standard library's classes, so that clang can check that each field with
 // ABSL_GUARDED_BY is only used under its lock. tools/lint runs that check. absl::Mutex isn't used, because
-// ThreadSanitizer doesn't understand Debian's build of it. FairSharedMutex, ReadLock and WriteLock are for many readers.
+// ThreadSanitizer doesn't understand Debian's build of it. WriterPriorityMutex, ReadLock and WriteLock are for many readers.
 #pragma once
 
 #include <pthread.h>
@@ -61,18 +61,18 @@ class CondVar {
 
 // A reader-writer lock that prefers writers: a waiting writer goes before new readers. std::shared_mutex doesn't
 // guarantee this.
-class ABSL_LOCKABLE FairSharedMutex {
+class ABSL_LOCKABLE WriterPriorityMutex {
  public:
-  FairSharedMutex() {
+  WriterPriorityMutex() {
     pthread_rwlockattr_t attributes;
     CHECK(pthread_rwlockattr_init(&attributes) == 0);
     CHECK(pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP) == 0);
     CHECK(pthread_rwlock_init(&lock_, &attributes) == 0);
     pthread_rwlockattr_destroy(&attributes);
   }
-  ~FairSharedMutex() { pthread_rwlock_destroy(&lock_); }
-  FairSharedMutex(const FairSharedMutex&) = delete;
-  FairSharedMutex& operator=(const FairSharedMutex&) = delete;
+  ~WriterPriorityMutex() { pthread_rwlock_destroy(&lock_); }
+  WriterPriorityMutex(const WriterPriorityMutex&) = delete;
+  WriterPriorityMutex& operator=(const WriterPriorityMutex&) = delete;
 
  private:
   friend class ReadLock;
@@ -83,7 +83,7 @@ class ABSL_LOCKABLE FairSharedMutex {
 
 class ABSL_SCOPED_LOCKABLE ReadLock {
  public:
-  explicit ReadLock(FairSharedMutex& mutex) ABSL_SHARED_LOCK_FUNCTION(mutex) : lock_(&mutex.lock_) {
+  explicit ReadLock(WriterPriorityMutex& mutex) ABSL_SHARED_LOCK_FUNCTION(mutex) : lock_(&mutex.lock_) {
     pthread_rwlock_rdlock(lock_);
   }
   ReadLock(const ReadLock&) = delete;
@@ -96,7 +96,7 @@ class ABSL_SCOPED_LOCKABLE ReadLock {
 
 class ABSL_SCOPED_LOCKABLE WriteLock {
  public:
-  explicit WriteLock(FairSharedMutex& mutex) ABSL_EXCLUSIVE_LOCK_FUNCTION(mutex) : lock_(&mutex.lock_) {
+  explicit WriteLock(WriterPriorityMutex& mutex) ABSL_EXCLUSIVE_LOCK_FUNCTION(mutex) : lock_(&mutex.lock_) {
     pthread_rwlock_wrlock(lock_);
   }
   WriteLock(const WriteLock&) = delete;
@@ -110,7 +110,7 @@ class ABSL_SCOPED_LOCKABLE WriteLock {
 // Takes the lock for writing only if that needs no wait. The compiler doesn't check its use.
 class TryWriteLock {
  public:
-  explicit TryWriteLock(FairSharedMutex& mutex)
+  explicit TryWriteLock(WriterPriorityMutex& mutex)
       : lock_(pthread_rwlock_trywrlock(&mutex.lock_) == 0 ? &mutex.lock_ : nullptr) {}
   TryWriteLock(const TryWriteLock&) = delete;
   TryWriteLock& operator=(const TryWriteLock&) = delete;

@@ -6,12 +6,12 @@
 
 namespace holdfast {
 
-absl::Status answer_has_changed() { return absl::InternalError("the answer has changed while it was being sent"); }
+absl::Status response_has_changed() { return absl::InternalError("the answer has changed while it was being sent"); }
 
 absl::Status Pieces::read(std::string& out) {
   const size_t left = size(), before = out.size();
   absl::Status status = produce(out);
-  if (status.ok() && (size() > left || out.size() - before != left - size())) status = answer_has_changed();
+  if (status.ok() && (size() > left || out.size() - before != left - size())) status = response_has_changed();
   if (!status.ok()) out.resize(before);
   return status;
 }

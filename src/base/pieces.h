@@ -17,7 +17,7 @@
 namespace holdfast {
 
 // The usual size of a piece. One that ends with a large value is larger.
-inline constexpr size_t kPieceBytesUsual = Thresholds().piece_bytes;
+inline constexpr size_t kDefaultPieceBytes = Thresholds().piece_bytes;
 // What a reader should count for its current piece: more than a piece with the largest default value.
 inline constexpr size_t kPieceBytesCounted = 2 * 1024 * 1024;
 
@@ -39,7 +39,7 @@ class Pieces {
 };
 
 // Returns the error for an answer that differs from what was measured: INTERNAL, because that is a bug.
-absl::Status answer_has_changed();
+absl::Status response_has_changed();
 
 // Reads all that is left.
 absl::StatusOr<std::string> read_whole(Pieces& pieces);

@@ -13,7 +13,7 @@ struct SmallValue {
 
 // Some dozen keys with values of some hundred bytes exceed these values.
 constexpr SmallValue kSmallValues[] = {
-    {&Thresholds::answer_copied_bytes, 512},
+    {&Thresholds::response_copied_bytes, 512},
     {&Thresholds::piece_bytes, 256},
     {&Thresholds::piece_records, 4},
     {&Thresholds::compaction_grace_ms, 10},
@@ -50,7 +50,7 @@ constexpr SmallValue kSmallValues[] = {
     {&Thresholds::snapshot_log_bytes, 256 << 10},
     {&Thresholds::catchup_entry_bytes, 32},
     {&Thresholds::apply_gap_entries, 100},
-    {&Thresholds::answers_together, 2},
+    {&Thresholds::response_batch_size, 2},
     {&Thresholds::expired_leases, 4},
     {&Thresholds::lease_revokes, 2},
 };

@@ -20,7 +20,7 @@ struct Thresholds {
   // --- answers ---
 
   // Pairs are copied into an answer up to this size. Below it, reading them twice isn't worth the time.
-  size_t answer_copied_bytes = 512 << 10;
+  size_t response_copied_bytes = 512 << 10;
   // The usual size of a piece of a larger answer. One that ends with a large value is larger.
   size_t piece_bytes = 64 << 10;
   // Records that a piece of a watch response looks at. With their previous pairs, they take about a millisecond.
@@ -116,7 +116,7 @@ struct Thresholds {
   size_t apply_gap_entries = 5000;
   // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
   // first result from waiting for more than about 100 us of applying.
-  size_t answers_together = 128;
+  size_t response_batch_size = 128;
 
   // --- leases ---
 

@@ -143,8 +143,8 @@ bool was_closed(int descriptor) {
 void confirm(std::string_view question) {
   fmt::print("{} Type \"yes\": ", question);
   std::fflush(stdout);
-  std::string answer;
-  if (std::getline(std::cin, answer) && answer == "yes") return;
+  std::string response;
+  if (std::getline(std::cin, response) && response == "yes") return;
   if (std::cin.eof()) fmt::print("\n");
   std::fflush(stdout);
   throw Exit{kExitError, "not confirmed; nothing was changed", std::cin.eof() ? "A script confirms with --yes." : ""};

@@ -90,8 +90,8 @@ class Leasing::Read final : public Operation {
     request_ = std::move(request);
     const auto found = leasing_.entries_.find(key());
     if (found != leasing_.entries_.end() && found->second.value)
-      return steps_.pause({}, [this, value = *found->second.value]() mutable { answer(value); });
-    if (request_.serializable() || !leasing_.may_claim(key())) return ask_server();
+      return steps_.pause({}, [this, value = *found->second.value]() mutable { respond(value); });
+    if (request_.serializable() || !leasing_.may_claim(key())) return query_server();
     claim();
   }
 
@@ -118,7 +118,7 @@ class Leasing::Read final : public Operation {
       if (status.ok() && response.responses_size() == 2) return on_claimed(response);
       // Reads also work when writes don't, for example in a full database.
       leasing_.delay_claim(key());
-      ask_server();
+      query_server();
     });
   }
 
@@ -135,17 +135,17 @@ class Leasing::Read final : public Operation {
       entry->claim_revision = ours ? claims[0].mod_revision() : 0;
       leasing_.delay_claim(key());
     }
-    answer(value);
+    respond(value);
   }
 
-  void ask_server() {
+  void query_server() {
     steps_.call(request_, [this](const absl::Status& status, pb::RangeResponse& response) {
       if (!status.ok()) return finish(status);
-      answer(response);
+      respond(response);
     });
   }
 
-  void answer(pb::RangeResponse& response) {
+  void respond(pb::RangeResponse& response) {
     if (request_.count_only()) response.clear_kvs();
     if (request_.keys_only() && response.kvs_size() != 0) response.mutable_kvs(0)->clear_value();
     finish(absl::OkStatus(), serialize_small(response));
@@ -197,9 +197,9 @@ class Leasing::Write final : public Operation {
       if (response.responses().empty()) return finish(absl::InternalError("the response is incomplete"));
       if (!response.succeeded()) return on_conflict(response);
       pb::ResponseOp& result = *response.mutable_responses(0);
-      if (result.has_response_put()) return answer(*result.mutable_response_put(), response.header());
-      if (result.has_response_txn()) return answer(*result.mutable_response_txn(), response.header());
-      answer(*result.mutable_response_delete_range(), response.header());
+      if (result.has_response_put()) return respond(*result.mutable_response_put(), response.header());
+      if (result.has_response_txn()) return respond(*result.mutable_response_txn(), response.header());
+      respond(*result.mutable_response_delete_range(), response.header());
     });
   }
 
@@ -217,7 +217,7 @@ class Leasing::Write final : public Operation {
 
   void revoke_next() {
     const bool has_many_keys = written_.size() > 1 || !written_.begin()->second.empty();
-    if (has_many_keys && (conflicts_ > 1 || foreign_.size() > kClaimsPerRevocation)) leasing_.ask_readers_to_pause();
+    if (has_many_keys && (conflicts_ > 1 || foreign_.size() > kClaimsPerRevocation)) leasing_.request_reader_pause();
     if (foreign_.empty()) return attempt();
     Txn batch;
     revoked_.clear();
@@ -255,7 +255,7 @@ class Leasing::Write final : public Operation {
   }
 
   template <class Response>
-  void answer(Response& response, const pb::ResponseHeader& header) {
+  void respond(Response& response, const pb::ResponseHeader& header) {
     *response.mutable_header() = header;
     finish(absl::OkStatus(), serialize_small(response));
   }
@@ -356,7 +356,7 @@ void Leasing::on_claim(const mvccpb::Event& event) {
 
 // Otherwise a writer of many keys might never find all of them free. The signal is the claim of the empty key, which
 // can't exist. If it fails, the writer's next round repeats it.
-void Leasing::ask_readers_to_pause() {
+void Leasing::request_reader_pause() {
   const bool were_just_asked = client_.executor().now() + kClaimDelay / 2 < all_delayed_until_;
   if (were_just_asked || !session_.alive()) return;
   client_.unary({path_of<pb::PutRequest>, Retry::if_not_sent,

@@ -61,7 +61,7 @@ class Leasing {
   std::string key_of(const std::string& claim) const;
   void watch_claims(int64_t revision);
   void on_claim(const mvccpb::Event& event);
-  void ask_readers_to_pause();
+  void request_reader_pause();
   void expire_delays();
   bool may_claim(const std::string& key);
   void delay_claim(const std::string& key);

@@ -35,9 +35,9 @@ class ResponseQueue final : public MessageSource {
     if (ended_) return true;
     bytes_ += size;
     responses_.emplace_back(std::move(response), size);
-    const bool room = full_ || !(full_ = bytes_ > most_bytes_);
+    const bool has_capacity = full_ || !(full_ = bytes_ > most_bytes_);
     wake_reader(lock);
-    return room;
+    return has_capacity;
   }
   // Drops the oldest response if there are `most` already.
   void push_latest(Response response, size_t most) {

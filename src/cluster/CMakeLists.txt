@@ -1,4 +1,4 @@
 holdfast_library(cluster PROFILE cold
-  SOURCES member_status.cc membership_plan.cc remote_cluster.cc repair_messages.cc successor.cc wanted_members.cc
+  SOURCES desired_members.cc member_status.cc membership_plan.cc remote_cluster.cc repair_messages.cc successor.cc
   DEPENDS base env limits json raft auth membership wal backend mvcc api
   PACKAGES absl::strings)

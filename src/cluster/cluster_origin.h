@@ -10,8 +10,8 @@
 namespace holdfast::cluster {
 
 struct ClusterOrigin {
-  enum class Kind : uint8_t { founded, joined };
-  Kind kind = Kind::founded;
+  enum class Kind : uint8_t { bootstrapped, joined };
+  Kind kind = Kind::bootstrapped;
   MemberId self;
   ClusterId cluster;
   // Sorted by id. Founded: the first members of the cluster. Joined: the members from the flags, with the ids that the

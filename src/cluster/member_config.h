@@ -92,7 +92,7 @@ struct MemberConfig {
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
   bool quota_like_etcd = false;     // count free pages; never clear the alarm NOSPACE
   limits::Limits limits;
-  limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::answer_memory
+  limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::response_memory
   api::Auditor* auditor = nullptr;                // must outlive the member; null: none
   env::Duration space_check_interval{};           // of jobs::SpaceMonitor; 0: never
   bool maintains_database = false;                // scrub, defragment and repair it without being asked
@@ -131,7 +131,7 @@ struct MemberConfig {
   // The database, in Holdfast's format or in etcd's.
   std::string backend_path() const { return snap_dir() + "/db"; }
   // The last damaged database that another member's has replaced.
-  std::string damaged_backend_path() const { return backend_path() + ".damaged"; }
+  std::string corrupt_backend_path() const { return backend_path() + ".damaged"; }
   // Holdfast's database during a conversion from or to etcd's format. Early versions always kept it there.
   std::string interim_backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
 };

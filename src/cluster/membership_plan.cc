@@ -6,8 +6,8 @@
 
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "cluster/desired_members.h"
 #include "cluster/successor.h"
-#include "cluster/wanted_members.h"
 #include "fmt/format.h"
 
 namespace holdfast::cluster {
@@ -25,7 +25,7 @@ Participant unwanted(const MemberRecord& member) {
 
 class Planner {
  public:
-  explicit Planner(PlanInput input) : input_(std::move(input)), self_(input_.self) { match_by_answers(); }
+  explicit Planner(PlanInput input) : input_(std::move(input)), self_(input_.self) { match_by_responses(); }
 
   MembershipStep plan() {
     for (const auto find : {&Planner::relocation, &Planner::promotion, &Planner::replacement, &Planner::addition})
@@ -40,7 +40,7 @@ class Planner {
 
   // What answers at a listed URL counts more than the stored URLs. The list may spell them differently, or the member may
   // have moved, even to the former URL of another.
-  void match_by_answers() {
+  void match_by_responses() {
     auto& all = input_.participants;
     for (size_t i = 0; i < all.size() && all[i].is_wanted; ++i) {
       if (!all[i].status.ok() || all[i].status->name != all[i].name || all[i].status->id == all[i].member) continue;
@@ -84,7 +84,7 @@ class Planner {
   }
 
   // Returns why the machine can't be added, or an empty text.
-  std::string objection_to(const Participant& each) const {
+  std::string rejection_reason(const Participant& each) const {
     if (runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
     const MemberStatus& status = *each.status;
@@ -136,7 +136,7 @@ class Planner {
   Step replacement(const Participant& each) {
     if (!each.member || each.member == self_.id || !each.status.ok() || each.status->id == each.member)
       return std::nullopt;
-    if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (const std::string objection = rejection_reason(each); !objection.empty()) return blocked(each, objection);
     if (const std::string& name = record(each.member)->name; name != each.name && self_.wanted.contains(name))
       return blocked(each, fmt::format("is at a URL that is still stored for {}", name));  // which is moving
     if (self_.connected.contains(each.member))
@@ -148,7 +148,7 @@ class Planner {
 
   Step addition(const Participant& each) {
     if (each.member) return std::nullopt;
-    if (const std::string objection = objection_to(each); !objection.empty()) return blocked(each, objection);
+    if (const std::string objection = rejection_reason(each); !objection.empty()) return blocked(each, objection);
     if (const std::string objection = objection_to_urls(each); !objection.empty()) return blocked(each, objection);
     if (std::ranges::count(self_.members, true, &MemberRecord::is_learner) < input_.max_learners)
       return MembershipStep{Action::add_learner,
@@ -188,14 +188,14 @@ class Planner {
   }
 
   // A leader never removes itself: a voter that missed the commit might need its vote.
-  Step hand_over(const Participant& leader) {
+  Step transfer_leadership(const Participant& leader) {
     std::vector<SuccessorCandidate> candidates;
     for (const Participant& each : input_.participants)
       if (each.is_wanted && votes(each) && is_healthy(each)) candidates.push_back({each.member, each.status});
     const MemberId successor = choose_successor(StepDownReason::removal, self_.applied, candidates);
     if (!successor)
       return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");
-    return MembershipStep{Action::hand_over, *record(successor), fmt::format("{} isn't wanted", leader.name)};
+    return MembershipStep{Action::transfer_leadership, *record(successor), fmt::format("{} isn't wanted", leader.name)};
   }
 
   Step removal() {
@@ -218,7 +218,7 @@ class Planner {
         for (const Participant& other : input_.participants)
           if (votes(other) && !has_saved(other)) blocked(other, "hasn't saved the last entry");
       } else if (each->member == self_.id) {
-        return hand_over(*each);
+        return transfer_leadership(*each);
       } else if (votes(*each) && !input_.probe_acks && record(self_.id) != nullptr) {
         return MembershipStep{Action::probe,
                               {.id = self_.id, .peer_urls = record(self_.id)->peer_urls},

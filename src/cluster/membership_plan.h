@@ -42,7 +42,7 @@ struct PlanInput {
 
 struct MembershipStep {
   // `probe` updates a member without changing it. The acknowledgements show which disks of an idle cluster still work.
-  enum class Action : uint8_t { none, add_learner, promote, remove, hand_over, update, probe };
+  enum class Action : uint8_t { none, add_learner, promote, remove, transfer_leadership, update, probe };
   Action action = Action::none;
   membership::MemberRecord member = {};
   // For none: what is missing, or empty if the cluster is as wanted.

@@ -6,30 +6,30 @@
 
 namespace holdfast::cluster {
 
-void StatusSurvey::ask_members(std::vector<membership::MemberRecord> members,
-                               UniqueFunction<void(MemberStatuses)> done) const {
+void StatusSurvey::query_members(std::vector<membership::MemberRecord> members,
+                                 UniqueFunction<void(MemberStatuses)> done) const {
   const auto request_status = [remote = remote, own = own_urls](const RemoteCluster::Request& request,
                                                                 RemoteCluster::Done<MemberStatus> respond) {
     if (remote == nullptr) return respond(absl::UnavailableError("this member has no peer network"));
     remote->get_status(request, own, std::move(respond));
   };
-  MemberSurvey<MemberStatus>{executor, timeout, request_status, nullptr}.ask(std::move(members), std::move(done));
+  MemberSurvey<MemberStatus>{executor, timeout, request_status, nullptr}.query(std::move(members), std::move(done));
 }
 
-void StatusSurvey::ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const {
+void StatusSurvey::query(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Responses)> done) const {
   std::vector<membership::MemberRecord> numbered;
   numbered.reserve(machines.size());
   for (std::vector<std::string>& urls : machines)
     numbered.push_back({.id = MemberId(numbered.size()), .peer_urls = std::move(urls)});
-  ask_members(std::move(numbered), [done = std::move(done)](MemberStatuses statuses) mutable {
-    Answers ordered;
+  query_members(std::move(numbered), [done = std::move(done)](MemberStatuses statuses) mutable {
+    Responses ordered;
     for (auto& [number, status] : statuses) ordered.push_back(std::move(status));
     done(std::move(ordered));
   });
 }
 
-void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
-                        UniqueFunction<void(MemberVersions)> done) const {
+void VersionSurvey::query(const std::vector<membership::MemberRecord>& members,
+                          UniqueFunction<void(MemberVersions)> done) const {
   using Survey = MemberSurvey<RemoteCluster::Versions>;
   Survey survey{executor, timeout, nullptr, nullptr};
   survey.question = [remote = remote](const RemoteCluster::Request& request,
@@ -44,9 +44,9 @@ void VersionSurvey::ask(const std::vector<membership::MemberRecord>& members,
     report("failed to reach the peer URL",
            {{"address", url + "/version"}, {"remote-member-id", id}, {"error", message(status)}});
   };
-  std::move(survey).ask(members, [report, done = std::move(done)](Survey::Answers answers) mutable {
+  std::move(survey).query(members, [report, done = std::move(done)](Survey::Responses responses) mutable {
     MemberVersions versions;
-    for (auto& [id, answer] : answers) {
+    for (auto& [id, answer] : responses) {
       if (!answer.ok()) report("failed to get version", {{"remote-member-id", id}});
       versions[id] = answer.ok() ? std::optional(*std::move(answer)) : std::nullopt;
     }

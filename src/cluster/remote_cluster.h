@@ -67,8 +67,8 @@ class RemoteCluster {
   // compacted, future_rev, cluster_id_mismatch (PEERH-06).
   virtual void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) = 0;
 
-  // POST /holdfast/repair, with an encoded RepairRequest. Returns the encoded RepairAnswer (repair_messages.h).
-  virtual void ask_for_repair(const Request& request, std::string body, Done<std::string> done) = 0;
+  // POST /holdfast/repair, with an encoded RepairRequest. Returns the encoded RepairResponse (repair_messages.h).
+  virtual void request_repair(const Request& request, std::string body, Done<std::string> done) = 0;
 
   // POST /members/promote/{id}, to the leader. `token` is sent in the header Authorization, if it isn't empty. Returns
   // the members after the promotion. The answer's status code determines the error (etcd promoteMemberHTTP):
@@ -91,16 +91,16 @@ struct MemberSurvey {
   std::function<void(MemberId, const std::string& url, const absl::Status&)> failed;
 
   // For a member that answers at none of its URLs: the last error.
-  using Answers = std::map<MemberId, absl::StatusOr<T>>;
+  using Responses = std::map<MemberId, absl::StatusOr<T>>;
 
   // Any thread. `question` and `done` run on the executor, never inside the call.
-  void ask(std::vector<membership::MemberRecord> members, UniqueFunction<void(Answers)> done) && {
+  void query(std::vector<membership::MemberRecord> members, UniqueFunction<void(Responses)> done) && {
     auto pending = std::make_shared<Pending>(  // shared by the pending requests
         Pending{std::move(*this), members.size(), {}, std::move(done)});
     pending->survey.executor.post([pending, members = std::move(members)]() mutable {
       if (members.empty()) return pending->done({});
       for (membership::MemberRecord& member : members)
-        ask_next(pending, std::move(member), 0, absl::UnavailableError("no peer URL"));
+        query_next(pending, std::move(member), 0, absl::UnavailableError("no peer URL"));
     });
   }
 
@@ -108,16 +108,16 @@ struct MemberSurvey {
   struct Pending {
     MemberSurvey survey;
     size_t open = 0;
-    Answers answers;
-    UniqueFunction<void(Answers)> done;
+    Responses responses;
+    UniqueFunction<void(Responses)> done;
     void answer(MemberId id, absl::StatusOr<T> answer) {
-      answers.insert_or_assign(id, std::move(answer));
-      if (--open == 0) done(std::move(answers));
+      responses.insert_or_assign(id, std::move(answer));
+      if (--open == 0) done(std::move(responses));
     }
   };
 
-  static void ask_next(const std::shared_ptr<Pending>& pending, membership::MemberRecord member, size_t next,
-                       absl::Status last) {
+  static void query_next(const std::shared_ptr<Pending>& pending, membership::MemberRecord member, size_t next,
+                         absl::Status last) {
     if (next >= member.peer_urls.size()) return pending->answer(member.id, std::move(last));
     const MemberSurvey& survey = pending->survey;
     const RemoteCluster::Request request{member.peer_urls[next], survey.timeout, &survey.executor};
@@ -125,7 +125,7 @@ struct MemberSurvey {
       // Unimplemented is a response too, and another URL of the same member would give the same one.
       if (answer.ok() || absl::IsUnimplemented(answer.status())) return pending->answer(member.id, std::move(answer));
       if (pending->survey.failed) pending->survey.failed(member.id, member.peer_urls[next], answer.status());
-      ask_next(pending, std::move(member), next + 1, answer.status());
+      query_next(pending, std::move(member), next + 1, answer.status());
     });
   }
 };
@@ -142,10 +142,10 @@ struct StatusSurvey {
 
   // Takes the peer URLs of each machine, and gives the answers in the same order. Any thread. `done` runs on the
   // executor, never inside the call.
-  using Answers = std::vector<absl::StatusOr<MemberStatus>>;
-  void ask(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Answers)> done) const;
+  using Responses = std::vector<absl::StatusOr<MemberStatus>>;
+  void query(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Responses)> done) const;
   // The same for members of the cluster.
-  void ask_members(std::vector<membership::MemberRecord> members, UniqueFunction<void(MemberStatuses)> done) const;
+  void query_members(std::vector<membership::MemberRecord> members, UniqueFunction<void(MemberStatuses)> done) const;
 };
 
 // nullopt for a member that didn't answer.
@@ -164,7 +164,7 @@ struct VersionSurvey {
 
   // Asks all `members` in parallel; this member must not be among them. Any thread. `done` runs on the executor, never
   // inside the call.
-  void ask(const std::vector<membership::MemberRecord>& members, UniqueFunction<void(MemberVersions)> done) const;
+  void query(const std::vector<membership::MemberRecord>& members, UniqueFunction<void(MemberVersions)> done) const;
 };
 
 }  // namespace holdfast::cluster

@@ -8,7 +8,7 @@ namespace holdfast::cluster {
 namespace {
 
 enum RequestField : uint8_t { kCluster = 1, kMember, kKind, kKey, kIndex, kOffset };
-enum AnswerField : uint8_t { kRecordKey = 1, kRecordValue, kSnapshot, kBytes, kPiece };
+enum ResponseField : uint8_t { kRecordKey = 1, kRecordValue, kSnapshot, kBytes, kPiece };
 constexpr size_t kChecksumBytes = 8;
 
 std::string with_checksum(std::string bytes) {
@@ -36,16 +36,16 @@ std::string encode(const RepairRequest& request) {
   return with_checksum(std::move(bytes));
 }
 
-std::string encode(const RepairAnswer& answer) {
+std::string encode(const RepairResponse& response) {
   std::string bytes;
   wire::Writer writer(bytes);
-  for (const auto& [key, value] : answer.records) {
+  for (const auto& [key, value] : response.records) {
     writer.put_bytes(kRecordKey, key);
     writer.put_bytes(kRecordValue, value);
   }
-  writer.put_nonempty_bytes(kSnapshot, answer.snapshot);
-  writer.put_nonzero_uint64(kBytes, answer.bytes);
-  writer.put_nonempty_bytes(kPiece, answer.piece);
+  writer.put_nonempty_bytes(kSnapshot, response.snapshot);
+  writer.put_nonzero_uint64(kBytes, response.bytes);
+  writer.put_nonempty_bytes(kPiece, response.piece);
   return with_checksum(std::move(bytes));
 }
 
@@ -67,21 +67,21 @@ std::optional<RepairRequest> decode_repair_request(std::string_view bytes) {
   return request;
 }
 
-std::optional<RepairAnswer> decode_repair_answer(std::string_view bytes) {
+std::optional<RepairResponse> decode_repair_response(std::string_view bytes) {
   if (!remove_checksum(bytes)) return std::nullopt;
-  RepairAnswer answer;
+  RepairResponse response;
   std::string_view key;
   wire::Reader reader(bytes);
   for (wire::Field field; reader.next(field);) {
-    if (answer.records.size() > RepairRequest::kKeysMax) return std::nullopt;
+    if (response.records.size() > RepairRequest::kKeysMax) return std::nullopt;
     if (field.number == kRecordKey) key = field.bytes;
-    if (field.number == kRecordValue) answer.records.emplace_back(key, field.bytes);
-    if (field.number == kSnapshot) answer.snapshot = field.bytes;
-    if (field.number == kBytes) answer.bytes = field.varint;
-    if (field.number == kPiece) answer.piece = field.bytes;
+    if (field.number == kRecordValue) response.records.emplace_back(key, field.bytes);
+    if (field.number == kSnapshot) response.snapshot = field.bytes;
+    if (field.number == kBytes) response.bytes = field.varint;
+    if (field.number == kPiece) response.piece = field.bytes;
   }
   if (!reader.ok()) return std::nullopt;
-  return answer;
+  return response;
 }
 
 env::Counter& repairs_counter(env::Metrics& metrics, const char* kind) {

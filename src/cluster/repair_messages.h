@@ -1,4 +1,4 @@
-// RepairRequest and RepairAnswer are the messages with which a member of Holdfast gets sound records, or a whole
+// RepairRequest and RepairResponse are the messages with which a member of Holdfast gets sound records, or a whole
 // database, from another one (docs/decisions/0096). They are encoded in protobuf's wire format, followed by a CRC-32C.
 #pragma once
 
@@ -29,7 +29,7 @@ struct RepairRequest {
   uint64_t offset = 0;
 };
 
-struct RepairAnswer {
+struct RepairResponse {
   // Keys and values. Those that are compacted, damaged or too large together are left out.
   std::vector<std::pair<std::string, std::string>> records = {};
   std::string snapshot = {};  // an encoded raft::Snapshot
@@ -38,10 +38,10 @@ struct RepairAnswer {
 };
 
 std::string encode(const RepairRequest& request);
-std::string encode(const RepairAnswer& answer);
+std::string encode(const RepairResponse& response);
 // Both return nothing for a malformed message.
 std::optional<RepairRequest> decode_repair_request(std::string_view bytes);
-std::optional<RepairAnswer> decode_repair_answer(std::string_view bytes);
+std::optional<RepairResponse> decode_repair_response(std::string_view bytes);
 
 // Returns the counter of repairs of this kind: "record" or "database".
 env::Counter& repairs_counter(env::Metrics& metrics, const char* kind);

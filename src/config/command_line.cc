@@ -124,21 +124,23 @@ const RemovedFlag* removed_flag_of(const std::string& variable) {
   return nullptr;
 }
 
-std::string environment_value(const Surroundings& surroundings, std::string_view name) {
-  for (const auto& [key, value] : surroundings.environment)
+std::string environment_value(const ProcessEnvironment& process_environment, std::string_view name) {
+  for (const auto& [key, value] : process_environment.environment)
     if (key == name) return value;
   return "";
 }
 
 // Applies the ETCD_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
 // value.
-absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& config, std::vector<Notice>& notices) {
+absl::Status apply_environment(const ProcessEnvironment& process_environment, ServerConfig& config,
+                               std::vector<Notice>& notices) {
   std::map<std::string, const ServerFlag*> by_variable;
   for (const ServerFlag& flag : flag_table()) by_variable[environment_name(flag.name)] = &flag;
   std::set<std::string> ignored;
   for (std::string_view name : ignored_flags()) ignored.insert(environment_name(name));
 
-  std::map<std::string, std::string> variables(surroundings.environment.begin(), surroundings.environment.end());
+  std::map<std::string, std::string> variables(process_environment.environment.begin(),
+                                               process_environment.environment.end());
   if (auto found = variables.find("ETCD_VERSION"); found != variables.end()) {
     if (!found->second.empty())
       notices.push_back({LogLevel::warn,
@@ -192,13 +194,13 @@ absl::Status apply_environment(const Surroundings& surroundings, ServerConfig& c
 
 // FLG-08: on architectures where etcd isn't tested, ETCD_UNSUPPORTED_ARCH must name the architecture. Removes the
 // variable, so that it isn't reported as unrecognized.
-bool is_supported(Surroundings& surroundings, std::vector<Notice>& notices) {
+bool is_supported(ProcessEnvironment& process_environment, std::vector<Notice>& notices) {
   static constexpr std::string_view kVariable = "ETCD_UNSUPPORTED_ARCH";
-  const std::string& arch = surroundings.architecture;
+  const std::string& arch = process_environment.architecture;
   for (std::string_view supported : {"amd64", "arm64", "ppc64le", "s390x"})
     if (arch == supported) return true;
-  const bool wanted = environment_value(surroundings, kVariable) == arch;
-  std::erase_if(surroundings.environment, [](const auto& variable) { return variable.first == kVariable; });
+  const bool wanted = environment_value(process_environment, kVariable) == arch;
+  std::erase_if(process_environment.environment, [](const auto& variable) { return variable.first == kVariable; });
   if (wanted)
     notices.push_back({LogLevel::info,
                        "running etcd on unsupported architecture since ETCD_UNSUPPORTED_ARCH is set",
@@ -229,27 +231,28 @@ void settle_command_line(ServerConfig& config, std::vector<Notice>& notices) {
 }
 
 // The file replaces all other settings, which surprises those who add a flag to a unit.
-void note_ignored_settings(const Surroundings& surroundings, const ServerConfig& config, std::vector<Notice>& notices) {
+void note_ignored_settings(const ProcessEnvironment& process_environment, const ServerConfig& config,
+                           std::vector<Notice>& notices) {
   std::vector<std::string> ignored;
   for (const ServerFlag& flag : flag_table()) {
     if (flag.name == "config-file") continue;
     const std::string variable = environment_name(flag.name);
     if (config.explicitly_set.contains(std::string(flag.name))) ignored.push_back(fmt::format("--{}", flag.name));
-    if (!environment_value(surroundings, variable).empty()) ignored.push_back(variable);
+    if (!environment_value(process_environment, variable).empty()) ignored.push_back(variable);
   }
   if (!ignored.empty())
     notices.push_back(
         {LogLevel::warn, "these settings have no effect beside a configuration file", {{"settings", ignored}}});
 }
 
-absl::Status read_file_settings(Surroundings& surroundings, const std::string& path, ServerConfig& config,
+absl::Status read_file_settings(ProcessEnvironment& process_environment, const std::string& path, ServerConfig& config,
                                 std::vector<Notice>& notices) {
-  const auto text = surroundings.read_file(path);
+  const auto text = process_environment.read_file(path);
   if (!text.ok()) return text.status();
   if (text->size() > kConfigFileBytesMax)
     return absl::InvalidArgumentError(
         fmt::format("config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
-  note_ignored_settings(surroundings, config, notices);
+  note_ignored_settings(process_environment, config, notices);
   config = default_config();
   config.config_file = path;
   return apply_config_file(*text, config, notices);
@@ -277,14 +280,15 @@ bool is_single_default(const std::vector<Url>& urls, std::string_view flag_name)
 
 // FLG-07: sets defaults that depend on other settings. A member that listens on all addresses advertises the host's
 // address instead of localhost. If only the name is given, the initial cluster consists of this member.
-void settle_defaults(ServerConfig& config, const Surroundings& surroundings, std::vector<Notice>& notices) {
-  const bool has_host = surroundings.default_host.ok();
+void settle_defaults(ServerConfig& config, const ProcessEnvironment& process_environment,
+                     std::vector<Notice>& notices) {
+  const bool has_host = process_environment.default_host.ok();
   bool host_used = false;
   const auto advertise_host = [&](std::vector<Url>& advertised, std::string_view flag_name,
                                   const std::vector<Url>& listened) {
     if (!has_host || listened.empty() || listened[0].hostname() != "0.0.0.0") return;
     if (!is_single_default(advertised, flag_name)) return;
-    advertised[0].host = fmt::format("{}:{}", *surroundings.default_host, listened[0].port());
+    advertised[0].host = fmt::format("{}:{}", *process_environment.default_host, listened[0].port());
     host_used = true;
   };
   advertise_host(config.initial_advertise_peer_urls, "initial-advertise-peer-urls", config.listen_peer_urls);
@@ -296,11 +300,12 @@ void settle_defaults(ServerConfig& config, const Surroundings& surroundings, std
   }
   advertise_host(config.advertise_client_urls, "advertise-client-urls", config.listen_client_urls);
   if (host_used)
-    notices.push_back({LogLevel::info, "detected default host for advertise", {{"host", *surroundings.default_host}}});
+    notices.push_back(
+        {LogLevel::info, "detected default host for advertise", {{"host", *process_environment.default_host}}});
   if (!has_host)
     notices.push_back({LogLevel::info,
                        "failed to detect default host",
-                       {{"error", std::string(surroundings.default_host.status().message())}}});
+                       {{"error", std::string(process_environment.default_host.status().message())}}});
   if (config.data_dir.empty()) {
     config.data_dir = config.name + ".etcd";
     notices.push_back({LogLevel::warn, "'data-dir' was empty; using default", {{"data-dir", config.data_dir}}});
@@ -308,15 +313,15 @@ void settle_defaults(ServerConfig& config, const Surroundings& surroundings, std
 }
 
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
-absl::Status complete(Surroundings& surroundings, Outcome& outcome) {
+absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome) {
   ServerConfig& config = outcome.config;
-  if (config.config_file.empty()) config.config_file = environment_value(surroundings, "ETCD_CONFIG_FILE");
+  if (config.config_file.empty()) config.config_file = environment_value(process_environment, "ETCD_CONFIG_FILE");
   const bool from_file = !config.config_file.empty();
   absl::Status status;
   if (from_file) {
-    status = read_file_settings(surroundings, std::string(config.config_file), config, outcome.notices);
+    status = read_file_settings(process_environment, std::string(config.config_file), config, outcome.notices);
   } else {
-    status = apply_environment(surroundings, config, outcome.notices);
+    status = apply_environment(process_environment, config, outcome.notices);
     settle_command_line(config, outcome.notices);
   }
   if (!status.ok()) return status;
@@ -356,10 +361,10 @@ Notice deprecation_notice(std::string_view setting, const std::string& hint) {
   return {LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", hint}}};
 }
 
-Outcome read_configuration(const Arguments& arguments, Surroundings& surroundings) {
+Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& process_environment) {
   Outcome outcome;
   outcome.config = default_config();
-  if (!is_supported(surroundings, outcome.notices)) return leave(std::move(outcome), 1);
+  if (!is_supported(process_environment, outcome.notices)) return leave(std::move(outcome), 1);
   const auto scanned = FlagScanner(arguments, outcome.config, outcome.notices).run();
   if (const auto* error = std::get_if<FlagError>(&scanned)) {
     outcome.to_stderr = error->text + "\n" + usage_text();
@@ -379,14 +384,14 @@ Outcome read_configuration(const Arguments& arguments, Surroundings& surrounding
     outcome.to_stdout = version_text();
     return leave(std::move(outcome), 0);
   } else {
-    status = complete(surroundings, outcome);
+    status = complete(process_environment, outcome);
   }
   outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", command}}});
   if (!status.ok()) {
     outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", std::string(status.message())}}});
     return leave(std::move(outcome), 1);
   }
-  settle_defaults(outcome.config, surroundings, outcome.notices);
+  settle_defaults(outcome.config, process_environment, outcome.notices);
   return outcome;
 }
 

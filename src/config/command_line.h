@@ -19,7 +19,7 @@ namespace holdfast::config {
 // Larger configuration files are rejected. Real ones have a few thousand bytes.
 inline constexpr size_t kConfigFileBytesMax = 1 << 20;
 
-struct Surroundings {
+struct ProcessEnvironment {
   std::vector<std::pair<std::string, std::string>> environment;  // name, value
   // Returns the whole file, or an error whose message contains the operation, the path and the reason.
   UniqueFunction<absl::StatusOr<std::string>(const std::string& path)> read_file;
@@ -55,7 +55,7 @@ struct Outcome {
 std::string_view built_for();
 
 // Reads the configuration. `arguments` doesn't include the program's name.
-Outcome read_configuration(const std::vector<std::string>& arguments, Surroundings& surroundings);
+Outcome read_configuration(const std::vector<std::string>& arguments, ProcessEnvironment& process_environment);
 
 // Output of --version.
 std::string version_text();

@@ -322,7 +322,7 @@ class FileReader {
   absl::Status judge_unknown(const Entry& entry, const std::string& prefix) {
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
-    const ServerFlag* meant = flag_meant_by(entry.key);
+    const ServerFlag* meant = suggest_flag(entry.key);
     // A misspelling in a TLS section doesn't belong into the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
@@ -348,8 +348,7 @@ class FileReader {
   absl::StatusOr<bool> search_unknown(const YAML::Node& key, const YAML::Node& value, const std::string& path,
                                       int depth) {
     if (outline_.defines_template(key, value)) return true;
-    if (const ServerFlag* meant = flag_meant_by(key.Scalar());
-        depth > 0 && meant != nullptr && is_security_flag(*meant))
+    if (const ServerFlag* meant = suggest_flag(key.Scalar()); depth > 0 && meant != nullptr && is_security_flag(*meant))
       return misplaced(path, *meant);
     bool holds_template = false;
     for (const auto& inner : value) {

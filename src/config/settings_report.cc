@@ -38,7 +38,7 @@ env::Duration compaction_retention(const Resolved& resolved) {
 
 }  // namespace
 
-std::vector<LogField> settings_report(const ServerConfig& c, const StartFacts& facts) {
+std::vector<LogField> settings_report(const ServerConfig& c, const StartupInfo& facts) {
   const std::string retention = go_duration(compaction_retention(c.resolved));
   const DiscoveryConfig& discovery = c.discovery;
   return {

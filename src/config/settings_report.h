@@ -15,7 +15,7 @@ namespace holdfast::config {
 using membership::kEtcdVersion;
 
 // Settings that are only known during the start.
-struct StartFacts {
+struct StartupInfo {
   bool member_initialized = false;  // it has a log from an earlier run; the next two are empty then
   std::string initial_cluster;
   std::string initial_cluster_token;
@@ -28,6 +28,6 @@ struct StartFacts {
 
 // Returns the fields of "starting an etcd server". They contain Holdfast's version and the compiler instead of Go's
 // version.
-std::vector<LogField> settings_report(const ServerConfig& config, const StartFacts& facts);
+std::vector<LogField> settings_report(const ServerConfig& config, const StartupInfo& facts);
 
 }  // namespace holdfast::config

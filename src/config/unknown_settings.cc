@@ -30,7 +30,7 @@ std::string_view short_name(const ServerFlag& flag) {
 
 }  // namespace
 
-const ServerFlag* flag_meant_by(std::string_view name) {
+const ServerFlag* suggest_flag(std::string_view name) {
   const std::string wanted = letters_of(as_flag_name(name));
   const auto flags = flag_table();
   auto found = std::ranges::find(flags, wanted, [](const ServerFlag& flag) { return letters_of(flag.name); });

@@ -11,7 +11,7 @@ namespace holdfast::config {
 
 // Returns the flag that has this name, or this key in a TLS section. Only the letters count, and no prefix ETCD_. Null
 // if there is none.
-const ServerFlag* flag_meant_by(std::string_view name);
+const ServerFlag* suggest_flag(std::string_view name);
 // Returns the flag whose name is most like `name`; null if none comes close.
 const ServerFlag* nearest_flag(std::string_view name);
 // True for the flags that decide who may connect and log in.

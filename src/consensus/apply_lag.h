@@ -20,11 +20,11 @@ class ApplyLag {
       probe_ = committed;
       probed_at_ = now;
     }
-    return now - probed_at_ >= kPatience || committed > applied + kHugeFactor * entries_max;
+    return now - probed_at_ >= kLagGracePeriod || committed > applied + kHugeFactor * entries_max;
   }
 
  private:
-  static constexpr env::Duration kPatience = std::chrono::seconds(1);
+  static constexpr env::Duration kLagGracePeriod = std::chrono::seconds(1);
   static constexpr uint64_t kHugeFactor = 40;
 
   Mutex mutex_;

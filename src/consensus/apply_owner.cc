@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "raft/raftpb.h"
@@ -29,7 +29,7 @@ ApplyOwner::ApplyOwner(Parts parts, MemberId self, Index applied)
 void ApplyOwner::apply(raft::Message request) {
   // One put takes less time than a thread switch. Raft waits meanwhile, so only a member without peers does this.
   const bool here =
-      request.entries.size() == 1 && is_put(request.entries[0]) && parts_.raft_state.has_applied_all_answered();
+      request.entries.size() == 1 && is_put(request.entries[0]) && parts_.raft_state.has_applied_all_acknowledged();
   Task task = [this, request = std::move(request)]() mutable { enqueue(std::move(request)); };
   here ? parts_.executor.dispatch(std::move(task)) : parts_.executor.post(std::move(task));
 }
@@ -63,7 +63,7 @@ void ApplyOwner::run() {
     if (backend.congested()) {
       // The disk is behind with batches that are already applied. The next requests wait here, and clients wait for them
       // (PUT-02).
-      mark<"consensus.apply_waits_for_backend">();
+      coverage_probe<"consensus.apply_waits_for_backend">();
       running_ = true;
       backend.when_uncongested([this] { run(); });
       return;
@@ -75,7 +75,7 @@ void ApplyOwner::run() {
     if (execute(entries)) {
       finish(std::move(entries));
     } else {
-      mark<"consensus.order_applied_in_parts">();
+      coverage_probe<"consensus.order_applied_in_parts">();
       requests_.push_front(std::move(request));
     }
   }
@@ -123,17 +123,17 @@ bool ApplyOwner::execute(raft::Message& request) {
     parts_.machine.backend().entry_boundary();
     applied_ = entry.index;
     applied_term_ = entry.term;
-    if (answers_.size() >= parts_.thresholds.answers_together) answer();
+    if (responses_.size() >= parts_.thresholds.response_batch_size) respond();
   }
-  answer();
+  respond();
   parts_.raft_state.set_applied(applied_);
   applied_total_.set(static_cast<double>(applied_.value));
   return !congested;
 }
 
-void ApplyOwner::answer() {
-  for (ApplyListener* listener : listeners_) listener->before_answers();
-  if (!answers_.empty()) parts_.waits.trigger_all(answers_);
+void ApplyOwner::respond() {
+  for (ApplyListener* listener : listeners_) listener->before_responses();
+  if (!responses_.empty()) parts_.waits.trigger_all(responses_);
 }
 
 // Reports that the request is applied, in this sequence: first raft, then waiting reads, then the callers that proposed
@@ -178,10 +178,10 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
       parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = parts_.waits.contains(id)});
   if (result == nullptr) return;
   if (!is(result->status, EtcdError::no_space) || parts_.machine.no_space_alarm()) {
-    answers_.push_back({id, std::move(result)});
+    responses_.push_back({id, std::move(result)});
     return;
   }
-  mark<"consensus.quota_exceeded_in_apply">();
+  coverage_probe<"consensus.quota_exceeded_in_apply">();
   parts_.log.warn("message exceeded backend quota; raising alarm",
                   {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
   unanswered_.push_back(id);
@@ -200,10 +200,10 @@ void ApplyOwner::apply_conf_change(const raft::Entry& entry) {
   if (mutant("server.conf_change_applied_twice") && !should_apply)
     parts_.raft.executor().post(
         [raft = &parts_.raft, change = *change, at = entry.index] { raft->apply_conf_change(change, at); });
-  if (outcome.tell_raft)
+  if (outcome.notify_raft)
     parts_.raft.executor().post(
         [raft = &parts_.raft, change = outcome.for_raft, at = entry.index] { raft->apply_conf_change(change, at); });
-  tell_peers(outcome);
+  notify_peers(outcome);
   auto result = std::make_unique<apply::Result>();
   result->status = outcome.status;
   conf_results_.push_back({change->id, std::move(result)});
@@ -211,7 +211,7 @@ void ApplyOwner::apply_conf_change(const raft::Entry& entry) {
     for (ApplyListener* listener : listeners_) listener->on_removed_from_cluster();
 }
 
-void ApplyOwner::tell_peers(const apply::ConfChangeOutcome& outcome) {
+void ApplyOwner::notify_peers(const apply::ConfChangeOutcome& outcome) {
   using Effect = apply::ConfChangeOutcome::Effect;
   if (outcome.member == self_) return;
   switch (outcome.effect) {

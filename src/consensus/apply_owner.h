@@ -44,7 +44,7 @@ class ApplyOwner : public ApplySink {
 
   // `raise` is called on the executor when a write exceeds the quota and the NOSPACE alarm isn't active yet (PUT-14).
   // It must propose the alarm and then run `answer`, even if the proposal fails.
-  void on_no_space(std::function<void(Task answer)> raise) { raise_no_space_ = std::move(raise); }
+  void on_no_space(std::function<void(Task respond)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
   void set_entry_listener(EntryListener& listener) {
     entry_listener_ = &listener;
@@ -78,8 +78,8 @@ class ApplyOwner : public ApplySink {
   void apply_entry(const raft::Entry& entry);
   void apply_normal(const raft::Entry& entry);
   void apply_conf_change(const raft::Entry& entry);
-  void answer();
-  void tell_peers(const apply::ConfChangeOutcome& outcome);
+  void respond();
+  void notify_peers(const apply::ConfChangeOutcome& outcome);
   void finish(raft::Message request);
 
   Parts parts_;
@@ -96,9 +96,9 @@ class ApplyOwner : public ApplySink {
   bool stopped_ = false;
   Index applied_;
   Term applied_term_;
-  std::vector<WaitTable::Answer> answers_;  // results of applied entries, not sent yet
-  std::vector<ConfResult> conf_results_;    // of the current request
-  std::vector<uint64_t> unanswered_;        // applied requests whose answers wait for an alarm
+  std::vector<WaitTable::Completion> responses_;  // results of applied entries, not sent yet
+  std::vector<ConfResult> conf_results_;          // of the current request
+  std::vector<uint64_t> unanswered_;              // applied requests whose answers wait for an alarm
 };
 
 }  // namespace holdfast::consensus

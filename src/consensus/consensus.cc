@@ -81,7 +81,7 @@ absl::Status Consensus::open_raft() {
   const auto cluster = state_.machine->cluster();
   // Founders are voters before their entries are applied, so that the first election needn't wait for that.
   const raft::ConfState conf_state =
-      cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.founders};
+      cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.initial_members};
   const Index applied_before = state_.machine->consistent_index();
   if (config.force_new_cluster && log.reopened)
     RETURN_IF_ERROR(datadir::force_new_cluster(dependencies_.log, environment.log, conf_state, applied_before));
@@ -96,7 +96,7 @@ absl::Status Consensus::open_raft() {
   options.store_lacks_entries = [this](bool lacks) {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };
-  options.scarce_log_room = [this] { return writer_->scarce_room(); };
+  options.free_log_space_if_low = [this] { return writer_->free_space_if_low(); };
   raft = std::make_unique<RaftOwner>(
       RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, environment.log, environment.metrics,
                        shared_.raft_state, shared_.waits, shared_.ids, peers},
@@ -143,14 +143,14 @@ void Consensus::open_apply() {
   apply->add_listener(*applied);
   snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{
       executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log});
-  constexpr int kPatienceTimeouts = 5;
+  constexpr int kCatchUpElectionTimeouts = 5;
   catch_up = std::make_unique<LogCatchUp>(
       LogCatchUp::Parts{*raft, executors.bulk, *snapshot_sender, peers, environment.files, environment.metrics,
                         environment.log},
       LogCatchUp::Options{
           config.wal_path(), config.catches_up_from_files,
           std::clamp<size_t>(config.raft_max_size_per_message, 1, config.thresholds.catchup_window_bytes),
-          config.thresholds.catchup_window_bytes, kPatienceTimeouts * config.election_ticks});
+          config.thresholds.catchup_window_bytes, kCatchUpElectionTimeouts * config.election_ticks});
   repair_source = std::make_unique<RepairSource>(RepairSource::Parts{executors.apply, executors.bulk, *state_.machine,
                                                                      shared_.view, shared_.backend_snapshots,
                                                                      environment.log, config.thresholds});

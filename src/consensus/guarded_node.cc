@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/mutant.h"
 #include "raft/confchange.h"
 
@@ -40,7 +40,7 @@ bool has_conf_change(const raft::Message& message) {
 // request to the log writer. etcd's members also send messages only after saving, unless they lead. With asynchronous
 // storage writes, raft itself would send the requests at once and delay only its own vote. Then a candidate could be
 // elected, forget the term in a crash, and be elected in the same term again, with other entries.
-void ask_for_votes_when_saved(std::vector<raft::Message>& messages) {
+void request_votes_when_saved(std::vector<raft::Message>& messages) {
   const auto request = std::find_if(messages.begin(), messages.end(),
                                     [](const raft::Message& m) { return m.to == raft::kLocalAppendThread; });
   if (request == messages.end()) return;
@@ -83,7 +83,7 @@ void GuardedNode::tick() {
 }
 
 // Returns why raft must not process the message, or an empty text.
-std::string_view GuardedNode::objection_to(const raft::Message& m) const {
+std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   using enum raft::MessageType;
   if (m.to != id()) return "it is meant for another member";
   if (m.from == id() || m.from == raft::kNone || raft::is_local_target(m.from)) return "its sender is invalid";
@@ -103,7 +103,7 @@ std::string_view GuardedNode::objection_to(const raft::Message& m) const {
 
 void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
   if (heartbeat.commit > raft().log().last_index()) {
-    mark<"consensus.acknowledged_entries_lost">();
+    coverage_probe<"consensus.acknowledged_entries_lost">();
     missed_entries_ = true;
     // Entries get lost only between two processes. Later, it is the heartbeat that is wrong.
     if (log_state_ != LogState::confirmed) log_state_ = LogState::incomplete;
@@ -116,7 +116,7 @@ void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
 }
 
 bool GuardedNode::admit(const raft::Message& message) {
-  const std::string_view objection = objection_to(message);
+  const std::string_view objection = rejection_reason(message);
   if (state() == raft::StateType::leader) log_state_ = LogState::confirmed;
   const bool is_heartbeat = message.type == raft::MessageType::heartbeat && message.term >= term();
   if (is_heartbeat && (objection.empty() || objection == kEntriesLost)) compare_log_with(message);
@@ -147,7 +147,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
   if (message.type == raft::MessageType::prop && message.term != Term(0) && state() != raft::StateType::leader) return;
   // The sender may have applied the previous change, and answered its client, before this member has.
   if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
-    mark<"consensus.forwarded_conf_change_delayed">();
+    coverage_probe<"consensus.forwarded_conf_change_delayed">();
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
     return;
   }
@@ -174,7 +174,7 @@ bool GuardedNode::read_index(SharedBytes context) {
 
 raft::Ready GuardedNode::ready() {
   raft::Ready ready = RawNode::ready();
-  if (!mutant("server.asks_for_votes_before_saved")) ask_for_votes_when_saved(ready.messages);
+  if (!mutant("server.asks_for_votes_before_saved")) request_votes_when_saved(ready.messages);
   drop_superseded_commits(ready.messages);
   for (raft::Message& message : ready.messages)
     if (message.to == raft::kLocalAppendThread) drop_repeated_acknowledgements(message.responses);
@@ -255,7 +255,7 @@ void LogRetention::on_applied(const GuardedNode& node) {
   if (applied > storage_.last_index()) return;  // a received snapshot is being saved
   // Keep the whole log while it is short. A follower that needs it from the first entry then needs no snapshot.
   if (applied <= options_.catchup_entries && !too_large) return;
-  if (too_large) mark<"consensus.log_compacted_for_its_size">();
+  if (too_large) coverage_probe<"consensus.log_compacted_for_its_size">();
   compacted_at_ = applied;
   if (!storage_.create_snapshot(applied, &node.conf_state(), SharedBytes()).ok()) return;
   const Index compact_to = drop_appends(applied);

@@ -67,7 +67,7 @@ class GuardedNode : private raft::RawNode {
   enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
 
   bool is_only_voter_another() const;
-  std::string_view objection_to(const raft::Message& message) const;
+  std::string_view rejection_reason(const raft::Message& message) const;
   void compare_log_with(const raft::Message& heartbeat);
   bool admit(const raft::Message& message);
   void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);

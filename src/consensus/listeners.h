@@ -16,7 +16,7 @@ class ApplyListener {
   virtual ~ApplyListener() = default;
   // Called before the results of newly applied entries are posted to the callers' executors. Tasks that the listener
   // posts there in this call run before the results are delivered.
-  virtual void before_answers() {}
+  virtual void before_responses() {}
   // Called after each batch, when reads see everything up to `index`.
   virtual void on_applied(Index index, Term term) {}
   // Called when the first entry of a leader's term is applied. `leading` is true if this member is the leader.

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 
 namespace holdfast::consensus {
 
@@ -74,12 +74,12 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
   if (response.reject) {
     if (follower.in_flight.empty()) return false;
     // Only the rejection of the oldest append or of a reminder counts. The others follow from the first.
-    const bool answers_reminder =
+    const bool responds_to_reminder =
         follower.has_matched && follower.idle_ticks >= kReminderTicks && response.index == follower.position;
-    if (response.index != follower.in_flight.front().previous && !answers_reminder) return false;
+    if (response.index != follower.in_flight.front().previous && !responds_to_reminder) return false;
     Index after = response.reject_hint;
     if (after >= response.index) {
-      mark<"consensus.catch_up_steps_back">();
+      coverage_probe<"consensus.catch_up_steps_back">();
       after =
           response.index - std::min(response.index.value, std::exchange(follower.step_back, 4 * follower.step_back));
     }
@@ -92,7 +92,7 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
   // A follower answers entries that begin before its commit index with that index, and ignores them.
   if (!follower.has_matched && response.index > follower.in_flight.front().previous &&
       response.index < follower.position) {
-    mark<"consensus.catch_up_below_commit">();
+    coverage_probe<"consensus.catch_up_below_commit">();
     read_from(id, follower, response.index);
     return true;
   }
@@ -128,10 +128,10 @@ void LogCatchUp::read_more(MemberId id) {
   if (waiting_progress(id, follower) == nullptr) return void(followers_.erase(found));
   size_t unacknowledged = 0;
   for (const Sent& sent : follower.in_flight) unacknowledged += sent.bytes;
-  const bool has_room = follower.has_matched ? unacknowledged < options_.window_bytes : follower.in_flight.empty();
+  const bool has_capacity = follower.has_matched ? unacknowledged < options_.window_bytes : follower.in_flight.empty();
   const auto& log = parts_.raft.node().raft().log();
   const Index known = log.first_index() - 1;  // applied, and durable
-  if (follower.reader == nullptr || follower.is_reading || !has_room) return;
+  if (follower.reader == nullptr || follower.is_reading || !has_capacity) return;
   // The entries in memory may begin within what is on its way.
   if (follower.position >= known && !follower.in_flight.empty()) return;
   if (follower.position >= known) return send(id, follower, {known, log.term_or_zero(known), {}});
@@ -158,7 +158,7 @@ void LogCatchUp::on_read(MemberId id, const wal::CommittedEntries* reader,
   }
   if (!follower.has_matched)
     parts_.log.info("sending entries from the log's files", {{"to", id}, {"first-index", piece->previous_index + 1}});
-  mark<"consensus.entries_sent_from_files">();
+  coverage_probe<"consensus.entries_sent_from_files">();
   send(id, follower, *std::move(piece));
   read_more(id);
 }
@@ -178,7 +178,7 @@ void LogCatchUp::on_tick() {
   std::vector<MemberId> silent;
   for (auto& [id, follower] : followers_) {
     if (follower.is_reading) continue;
-    if (++follower.idle_ticks > options_.patience_ticks) {
+    if (++follower.idle_ticks > options_.timeout_ticks) {
       silent.push_back(id);
     } else if (follower.idle_ticks >= kReminderTicks && (follower.has_matched || follower.reader == nullptr) &&
                !follower.in_flight.empty()) {
@@ -188,7 +188,7 @@ void LogCatchUp::on_tick() {
     }
   }
   for (const MemberId id : silent) {
-    mark<"consensus.catch_up_given_up">();
+    coverage_probe<"consensus.catch_up_given_up">();
     followers_.erase(id);
     parts_.raft.report_snapshot(id, raft::SnapshotStatus::failed);
   }
@@ -197,7 +197,7 @@ void LogCatchUp::on_tick() {
 
 void LogCatchUp::publish_needs() {
   const raft::RawNode& node = parts_.raft.node();
-  std::vector<LogNeed> needs;
+  std::vector<RetentionRequest> needs;
   std::map<MemberId, Index> snapshots;
   if (node.state() == raft::StateType::leader)
     node.visit_progress([&](MemberId id, const raft::Progress& progress) {
@@ -215,7 +215,7 @@ void LogCatchUp::publish_needs() {
   needs_ = std::move(needs);
 }
 
-std::vector<LogNeed> LogCatchUp::needs() const {
+std::vector<RetentionRequest> LogCatchUp::needs() const {
   const MutexLock lock(mutex_);
   return needs_;
 }

@@ -27,7 +27,7 @@
 namespace holdfast::consensus {
 
 // A follower would need the log's files from `index` on.
-struct LogNeed {
+struct RetentionRequest {
   Index index;
   bool is_catching_up = false;  // otherwise it may be gone for good
 };
@@ -48,7 +48,7 @@ class LogCatchUp final : public SnapshotSink {
     bool replaces_snapshots;  // otherwise it only continues after one
     size_t message_bytes;
     size_t window_bytes;
-    int patience_ticks;  // without an answer, Raft probes the follower again
+    int timeout_ticks;  // without an answer, Raft probes the follower again
   };
   LogCatchUp(Parts parts, Options options);
 
@@ -56,7 +56,7 @@ class LogCatchUp final : public SnapshotSink {
   bool on_append_response(const raft::Message& response) override;
   void on_tick() override;
   // Returns what the followers needed at the last tick; nothing if this member doesn't lead. Any thread.
-  std::vector<LogNeed> needs() const;
+  std::vector<RetentionRequest> needs() const;
 
  private:
   struct Sent {
@@ -90,7 +90,7 @@ class LogCatchUp final : public SnapshotSink {
   std::map<MemberId, Index> snapshots_;  // the lowest index of the last snapshot, until its follower has caught up
 
   mutable Mutex mutex_;
-  std::vector<LogNeed> needs_ ABSL_GUARDED_BY(mutex_);
+  std::vector<RetentionRequest> needs_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::consensus

@@ -2,8 +2,8 @@
 
 #include <span>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 
 namespace holdfast::consensus {
 
@@ -45,10 +45,10 @@ void LogWriter::after_appends(Task done) {
   });
 }
 
-std::optional<uint64_t> LogWriter::scarce_room() {
-  if (!parts_.wal.scarce_room()) return std::nullopt;
+std::optional<uint64_t> LogWriter::free_space_if_low() {
+  if (!parts_.wal.free_space_if_low()) return std::nullopt;
   flush();
-  return parts_.wal.scarce_room();
+  return parts_.wal.free_space_if_low();
 }
 
 void LogWriter::stop() {
@@ -105,7 +105,7 @@ void LogWriter::write(std::span<const raft::Message> requests) {
       entries = {requests[0].entries.begin(), requests[0].entries.size()};
     } else {
       taken = consecutive(requests, joined);
-      if (taken < requests.size()) mark<"consensus.overwritten_entries_in_one_flush">();
+      if (taken < requests.size()) coverage_probe<"consensus.overwritten_entries_in_one_flush">();
       entries = joined;
     }
     raft::HardState state;
@@ -176,7 +176,7 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
     flush();
     bytes_since_snapshot_ = 0;
     if (metadata.index <= received_) {
-      mark<"consensus.own_snapshot_overtaken">();
+      coverage_probe<"consensus.own_snapshot_overtaken">();
       done();
       return;
     }

@@ -54,8 +54,8 @@ class LogWriter : public AppendSink {
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
   void release_databases(Index index);
 
-  // Must be called on the executor. Returns Wal::scarce_room() after the queued requests.
-  std::optional<uint64_t> scarce_room();
+  // Must be called on the executor. Returns Wal::free_space_if_low() after the queued requests.
+  std::optional<uint64_t> free_space_if_low();
   // Must be called on the executor. Writes the queued requests, closes the log and ignores later calls.
   void stop();
 

@@ -123,12 +123,12 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
     if (account->may_retry) enqueue(account->undecided.front(), account);
   std::erase_if(blocked_, [](const Account* account) { return account->may_retry; });
   for (Proposal& proposal : proposals) {
-    if ((is_contended || !has_room()) && visit_changes(proposal, [](const KeyChange&) {}))
+    if ((is_contended || !has_capacity()) && visit_changes(proposal, [](const KeyChange&) {}))
       enqueue(std::move(proposal));
     else
       admit(proposal, admitted);
   }
-  while (!queue_.empty() && has_room()) {
+  while (!queue_.empty() && has_capacity()) {
     Waiting next = queue_.pop_by_cost([this](const Waiting& each) {
       parts_.waits.drop_if_abandoned(each.proposal.id);
       return parts_.waits.contains(each.proposal.id) ? each.turns : 0;
@@ -147,9 +147,9 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
 // Entries are applied in their order, but a client may give up earlier. So both ends of a batch must be answered.
 void PrefixGate::finish_batches(env::Instant now) {
   for (Batch& batch : batches_) {
-    const bool is_answered = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
-    if (is_answered || now >= batch.expires) proposed_bytes_ -= std::exchange(batch.bytes, 0);
-    if (is_answered)
+    const bool has_response = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
+    if (has_response || now >= batch.expires) proposed_bytes_ -= std::exchange(batch.bytes, 0);
+    if (has_response)
       for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
         account->proposed -= bytes;
         CHECK(account->proposed >= 0);
@@ -219,15 +219,15 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 // Asks the index only if the prefix could be full with all that was written anywhere since the last time.
 PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
   Account& account = *claim.account;
-  const int64_t room = claim.rule->limit_bytes - claim.bytes, written = index_->written_bytes();
-  if (account.measured >= 0 && account.measured + (written - account.written) + account.proposed <= room)
+  const int64_t free_bytes = claim.rule->limit_bytes - claim.bytes, written = index_->written_bytes();
+  if (account.measured >= 0 && account.measured + (written - account.written) + account.proposed <= free_bytes)
     return Verdict::fits;
   if (std::exchange(account.measured_round, round_) != round_) {
     account.written = written;
     account.measured = index_->usage(claim.prefix, mvcc::prefix_end(claim.prefix)).bytes;
   }
-  if (account.measured > room) return Verdict::exceeds;
-  return account.measured + account.proposed > room ? Verdict::undecided : Verdict::fits;
+  if (account.measured > free_bytes) return Verdict::exceeds;
+  return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
 }
 
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {

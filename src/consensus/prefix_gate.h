@@ -83,7 +83,7 @@ class PrefixGate {
 
   void finish_batches(env::Instant now);
   void enqueue(Proposal proposal, Account* account = nullptr);
-  bool has_room() const { return proposed_bytes_ < options_.proposed_bytes.value; }
+  bool has_capacity() const { return proposed_bytes_ < options_.proposed_bytes.value; }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);

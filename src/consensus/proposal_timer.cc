@@ -68,7 +68,7 @@ void ProposalTimer::record(const raft::Entries& entries, env::Instant ProposalTi
   }
 }
 
-void ProposalTimer::before_answers() {
+void ProposalTimer::before_responses() {
   const MutexLock lock(mutex_);
   for (; !committed_.empty() && committed_.front().first <= machine_.consistent_index(); committed_.pop_front())
     if (const auto found = times_.find(committed_.front().second); found != times_.end())

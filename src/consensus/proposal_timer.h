@@ -47,7 +47,7 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   void write_commit_index() override { append_.write_commit_index(); }
   void apply(raft::Message request) override;
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override { apply_.install(std::move(snapshot)); }
-  void before_answers() override;
+  void before_responses() override;
 
  private:
   void record(const raft::Entries& entries, env::Instant ProposalTimes::* step);

@@ -18,7 +18,7 @@
 namespace holdfast::consensus {
 
 // A leader without peers ticks only once in this many heartbeat intervals.
-inline constexpr int kLoneTickIntervals = 5;
+inline constexpr int kSingleMemberTickIntervals = 5;
 
 class PublishedRaftState {
  public:
@@ -38,7 +38,7 @@ class PublishedRaftState {
   // True if this member has applied every write that was answered by any member. A member that leads and is alone
   // applies each write before it answers it. So it can serve linearizable reads at once, as soon as it has applied what
   // was committed before it was alone.
-  bool has_applied_all_answered() const {
+  bool has_applied_all_acknowledged() const {
     const uint64_t since = alone_since_.load(std::memory_order_acquire);
     return since != 0 && applied_.load(std::memory_order_acquire) >= since;
   }
@@ -80,7 +80,7 @@ class Leadership {
   bool is_leader() const { return raft_state_.is_leader(); }
   static constexpr int kLateTicks = 3;
   bool ticks_on_time(env::Instant now) const {
-    return raft_state_.has_applied_all_answered() || now - raft_state_.ticked() <= kLateTicks * heartbeat_;
+    return raft_state_.has_applied_all_acknowledged() || now - raft_state_.ticked() <= kLateTicks * heartbeat_;
   }
   // Calls `done` on `reply_on`, with true if this member is still the leader. Doesn't check is_leader(): while the
   // ticks run on time, it calls `done(true)` at once, inside the call.

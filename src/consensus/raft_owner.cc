@@ -4,8 +4,8 @@
 #include <iterator>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "raft/raftpb.h"
@@ -82,7 +82,8 @@ void RaftOwner::stop() {
 
 void RaftOwner::arm_tick() {
   // Ticks keep their schedule. Those missed while the executor was busy are dropped, as by Go's ticker.
-  const env::Duration interval = (alone_since_ != Index(0) ? kLoneTickIntervals : 1) * options_.heartbeat_interval;
+  const env::Duration interval =
+      (alone_since_ != Index(0) ? kSingleMemberTickIntervals : 1) * options_.heartbeat_interval;
   next_tick_ = executor_.aligned(std::max(next_tick_ + interval, executor_.now()), interval);
   tick_timer_ = executor_.post_at(next_tick_, [this] { tick(); });
 }
@@ -130,10 +131,11 @@ void RaftOwner::post(Proposal proposal, env::Executor* caller) {
   // A leader needs the log's thread next anyway.
   if (caller != nullptr && is_idle_follower_.load(std::memory_order_relaxed)) return caller->relay(executor_, take);
   log_executor_.post([this, take] {
-    executor_.dispatch([this, take, room = options_.scarce_log_room ? options_.scarce_log_room() : std::nullopt] {
-      log_room_ = room;
-      take();
-    });
+    executor_.dispatch(
+        [this, take, free_bytes = options_.free_log_space_if_low ? options_.free_log_space_if_low() : std::nullopt] {
+          log_space_ = free_bytes;
+          take();
+        });
   });
 }
 
@@ -172,7 +174,7 @@ void RaftOwner::step_committed_entries(raft::Message message) {
   const auto& log = node_.raw().raft().log();
   for (; !backlog_.empty() && backlog_.front().first <= log.applied(); backlog_.pop_front())
     backlog_bytes_ -= backlog_.front().second;
-  if (backlog_bytes_ > options_.backlog_bytes_max) return mark<"consensus.backlog_is_full">();
+  if (backlog_bytes_ > options_.backlog_bytes_max) return coverage_probe<"consensus.backlog_is_full">();
   const Index committed = log.committed();
   const size_t bytes = message.entries.size() * sizeof(raft::Entry) + raft::payload_size(message.entries);
   node_.step_from_peer(std::move(message));
@@ -232,7 +234,8 @@ absl::StatusOr<RaftControl::Match> RaftOwner::match_of(MemberId id) const {
   return match;
 }
 
-void RaftOwner::ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) {
+void RaftOwner::query_match_index(MemberId id, env::Executor& reply_on,
+                                  UniqueFunction<void(absl::StatusOr<Match>)> done) {
   executor_.post([this, id, &reply_on, done = std::move(done)]() mutable {
     reply_on.post([match = match_of(id), done = std::move(done)]() mutable { done(std::move(match)); });
   });
@@ -308,19 +311,19 @@ void RaftOwner::drop_proposals_of_a_leader() {
 
 // A burst could use up a small reserve before the alarm NOSPACE is raised. The rest is kept for the alarm, and for
 // deletes, which may be short transactions.
-void RaftOwner::refuse_writes_beyond_log_room() {
+void RaftOwner::refuse_writes_beyond_log_space() {
   constexpr uint64_t kKeptBytes = 2 << 20, kKeptFromShortTxnsBytes = 512 << 10, kShortTxnBytes = 1024;
-  if (!log_room_ || node_.state() != raft::StateType::leader) return;
-  uint64_t& room = *log_room_;
+  if (!log_space_ || node_.state() != raft::StateType::leader) return;
+  uint64_t& free_bytes = *log_space_;
   std::erase_if(proposals_, [&](const Proposal& p) {
     wire::Field first;
     if (p.type != raft::EntryType::normal || !wire::Reader(p.data.view()).next(first)) return false;
     const bool is_txn = first.number == static_cast<uint32_t>(api::Command::txn);
     if (!is_txn && first.number != static_cast<uint32_t>(api::Command::put)) return false;
     const uint64_t bytes = sizeof(raft::Entry) + p.data.size();
-    const bool fits = bytes + (is_txn && bytes <= kShortTxnBytes ? kKeptFromShortTxnsBytes : kKeptBytes) <= room;
+    const bool fits = bytes + (is_txn && bytes <= kShortTxnBytes ? kKeptFromShortTxnsBytes : kKeptBytes) <= free_bytes;
     if (fits)
-      room -= bytes;
+      free_bytes -= bytes;
     else
       waits_.fail(p.id, error(EtcdError::no_space));
     return !fits;
@@ -341,7 +344,7 @@ void RaftOwner::submit_proposals() {
   if (must_wait || were_waiting_) drop_abandoned(proposals_);
   were_waiting_ = must_wait;
   if (gate_ != nullptr) must_wait ? gate_->release(proposals_) : gate_->filter(proposals_, executor_.now());
-  refuse_writes_beyond_log_room();
+  refuse_writes_beyond_log_space();
   if (must_wait) return;
   std::vector<Proposal> early = take_early_changes();
   if (proposals_.empty()) {
@@ -370,7 +373,7 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
       if (p.only_as_leader) {
         waits_.fail(p.id, error(EtcdError::not_leader));
       } else if (waits_.contains(p.id)) {
-        mark<"consensus.lost_proposal_repeated">();
+        coverage_probe<"consensus.lost_proposal_repeated">();
         if (gate_ != nullptr) gate_->on_lost(p.id);
         proposals_.push_back(std::move(p));
         schedule_ready();

@@ -35,7 +35,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     size_t backlog_bytes_max = SIZE_MAX;                 // of entries that arrived committed and aren't applied yet
     bool lacks_entries = false;                          // see GuardedNode
     std::function<void(bool)> store_lacks_entries = {};  // gets each change of it; must not block
-    std::function<std::optional<uint64_t>()> scarce_log_room = {};  // wal::Wal::scarce_room(); runs on log_executor
+    std::function<std::optional<uint64_t>()> free_log_space_if_low =
+        {};  // wal::Wal::free_space_if_low(); runs on log_executor
   };
   struct Parts {
     env::Executor& executor;
@@ -59,7 +60,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void add_listener(LeadershipListener& listener) { listeners_.push_back(&listener); }
 
   // The methods below may be called before start(), but take effect only after it. Call them on the raft executor,
-  // except for post_*(), begin_transfer() and ask_match(), which are thread-safe.
+  // except for post_*(), begin_transfer() and query_match_index(), which are thread-safe.
   void start();
   // Advances the election timer by `ticks`, when the member needn't wait for a possible leader (OPS-09).
   void advance_ticks(int ticks);
@@ -73,7 +74,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void post_messages(std::vector<raft::Message> messages, Task taken);
   void post_conf_change(const raft::ConfChange& change, bool only_as_leader = false);
   void begin_transfer(MemberId to) override;
-  void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) override;
+  void query_match_index(MemberId id, env::Executor& reply_on,
+                         UniqueFunction<void(absl::StatusOr<Match>)> done) override;
   void on_append_done(raft::Message request);
   // Passes the responses to raft, and compacts the log in memory.
   void on_apply_done(std::vector<raft::Message> responses);
@@ -116,7 +118,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void drop_abandoned(std::vector<Proposal>& proposals);
   void submit_proposals();
   void drop_proposals_of_a_leader();
-  void refuse_writes_beyond_log_room();
+  void refuse_writes_beyond_log_space();
   void publish_alone_since();
   void publish(const raft::SoftState& state);
   void dispatch(std::vector<raft::Message> messages);
@@ -148,7 +150,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::unique_ptr<PrefixGate> gate_;
   std::deque<Submitted> submitted_;             // until a tick finds that no client waits for them
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
-  std::optional<uint64_t> log_room_;            // see Options::scarce_log_room
+  std::optional<uint64_t> log_space_;           // see Options::free_log_space_if_low
   bool were_waiting_ = false;                   // proposals_ had to wait for a leader
   bool ready_scheduled_ = false;
   bool started_ = false;

@@ -4,8 +4,8 @@
 #include <iterator>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "consensus/wait_table.h"
@@ -62,7 +62,7 @@ void ReadIndex::take_arrived() {
       arrived_.clear();
     }
   }
-  if (!closed_.ok()) return answer(next_, closed_);
+  if (!closed_.ok()) return respond(next_, closed_);
   begin_round();
 }
 
@@ -80,7 +80,7 @@ void ReadIndex::begin_round() {
       });
       return;
     }
-    mark<"consensus.read_rounds_overlap">();
+    coverage_probe<"consensus.read_rounds_overlap">();
   }
   if (round_timer_ != 0) executor_.cancel(std::exchange(round_timer_, 0));
   rounds_.push_back({.readers = std::exchange(next_, {}), .began = now});
@@ -103,7 +103,7 @@ void ReadIndex::restart_retry_timer() {
 
 void ReadIndex::on_retry_timer() {
   while (!rounds_.empty() && executor_.now() >= rounds_.front().began + options_.request_timeout) {
-    mark<"consensus.read_index_timed_out">();
+    coverage_probe<"consensus.read_index_timed_out">();
     log_.warn("timed out waiting for read index response (local node might have slow network)");
     slow_.increment();
     fail_oldest_round(error(EtcdError::timeout));
@@ -136,21 +136,21 @@ void ReadIndex::on_read_states(const std::vector<raft::ReadState>& states) {
 void ReadIndex::confirm_oldest_round(Index index) {
   std::vector<Reader> readers = std::move(rounds_.front().readers);
   rounds_.pop_front();
-  if (raft_state_.applied() >= index) return answer(readers, absl::OkStatus());
+  if (raft_state_.applied() >= index) return respond(readers, absl::OkStatus());
   if (!confirmed_.empty() && confirmed_.back().index > index) index = confirmed_.back().index;
   confirmed_.push_back({index, std::move(readers)});
 }
 
 void ReadIndex::fail_oldest_round(const absl::Status& status) {
   failed_.increment();
-  answer(rounds_.front().readers, status);
+  respond(rounds_.front().readers, status);
   rounds_.pop_front();
 }
 
 void ReadIndex::on_applied() {
   const Index applied = raft_state_.applied();
   while (!confirmed_.empty() && confirmed_.front().index <= applied) {
-    answer(confirmed_.front().readers, absl::OkStatus());
+    respond(confirmed_.front().readers, absl::OkStatus());
     confirmed_.pop_front();
   }
 }
@@ -167,8 +167,8 @@ void ReadIndex::drop_abandoned() {
   for (Round& round : rounds_) sweep(round.readers);
   for (Confirmed& confirmed : confirmed_) sweep(confirmed.readers);
   std::erase_if(confirmed_, [](const Confirmed& each) { return each.readers.empty(); });
-  if (!expired.empty()) answer(expired, error(EtcdError::timeout));
-  if (!cancelled.empty()) answer(cancelled, error(EtcdError::canceled));
+  if (!expired.empty()) respond(expired, error(EtcdError::timeout));
+  if (!cancelled.empty()) respond(cancelled, error(EtcdError::canceled));
 }
 
 void ReadIndex::on_leader_change() {
@@ -176,7 +176,7 @@ void ReadIndex::on_leader_change() {
   // Later rounds begin again: without overlap, their readers would still be waiting.
   for (; rounds_.size() > 1; rounds_.pop_back()) std::ranges::move(rounds_.back().readers, std::back_inserter(next_));
   if (!rounds_.empty()) {
-    mark<"consensus.read_fails_at_leader_change">();
+    coverage_probe<"consensus.read_fails_at_leader_change">();
     fail_oldest_round(error(EtcdError::leader_changed));
   }
   cancel_timers();
@@ -190,7 +190,7 @@ void ReadIndex::on_first_commit_in_term() {
   request();
 }
 
-void ReadIndex::answer(std::vector<Reader>& readers, const absl::Status& status) {
+void ReadIndex::respond(std::vector<Reader>& readers, const absl::Status& status) {
   Deliveries<ReadDone> deliveries(readers.size());
   for (Reader& reader : readers) deliveries.add(*reader.reply_on, std::move(reader.done));
   readers.clear();
@@ -200,9 +200,9 @@ void ReadIndex::answer(std::vector<Reader>& readers, const absl::Status& status)
 void ReadIndex::close(const absl::Status& status) {
   closed_ = status;
   cancel_timers();
-  for (Round& round : std::exchange(rounds_, {})) answer(round.readers, status);
-  answer(next_, status);
-  for (Confirmed& confirmed : confirmed_) answer(confirmed.readers, status);
+  for (Round& round : std::exchange(rounds_, {})) respond(round.readers, status);
+  respond(next_, status);
+  for (Confirmed& confirmed : confirmed_) respond(confirmed.readers, status);
   confirmed_.clear();
 }
 
@@ -215,8 +215,8 @@ AppliedWaits::~AppliedWaits() { timers_.cancel(timer_); }
 void AppliedWaits::wait(env::Executor& reply_on, Done done) {
   const MutexLock lock(mutex_);
   Waiter waiter{raft_state_.committed(), timers_.now() + kTimeout, &reply_on, std::move(done)};
-  if (stopped_) return answer(std::move(waiter), error(EtcdError::stopped));
-  if (waiter.index <= raft_state_.applied()) return answer(std::move(waiter), absl::OkStatus());
+  if (stopped_) return respond(std::move(waiter), error(EtcdError::stopped));
+  if (waiter.index <= raft_state_.applied()) return respond(std::move(waiter), absl::OkStatus());
   waiters_.push_back(std::move(waiter));
   if (timer_ == 0) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
 }
@@ -224,7 +224,7 @@ void AppliedWaits::wait(env::Executor& reply_on, Done done) {
 void AppliedWaits::on_applied(Index index, Term) {
   const MutexLock lock(mutex_);
   while (!waiters_.empty() && waiters_.front().index <= index) {
-    answer(std::move(waiters_.front()), absl::OkStatus());
+    respond(std::move(waiters_.front()), absl::OkStatus());
     waiters_.pop_front();
   }
 }
@@ -233,7 +233,7 @@ void AppliedWaits::expire() {
   const MutexLock lock(mutex_);
   timer_ = 0;
   while (!waiters_.empty() && waiters_.front().deadline <= timers_.now()) {
-    answer(std::move(waiters_.front()), error(EtcdError::timeout_wait_applied_index));
+    respond(std::move(waiters_.front()), error(EtcdError::timeout_wait_applied_index));
     waiters_.pop_front();
   }
   if (!waiters_.empty()) timer_ = timers_.post_at(waiters_.front().deadline, [this] { expire(); });
@@ -243,11 +243,11 @@ void AppliedWaits::stop() {
   const MutexLock lock(mutex_);
   stopped_ = true;
   timers_.cancel(std::exchange(timer_, 0));
-  for (Waiter& waiter : waiters_) answer(std::move(waiter), error(EtcdError::stopped));
+  for (Waiter& waiter : waiters_) respond(std::move(waiter), error(EtcdError::stopped));
   waiters_.clear();
 }
 
-void AppliedWaits::answer(Waiter waiter, absl::Status status) {
+void AppliedWaits::respond(Waiter waiter, absl::Status status) {
   env::Executor* executor = waiter.reply_on;
   executor->post([done = std::move(waiter.done), status = std::move(status)]() mutable { done(std::move(status)); });
 }

@@ -20,9 +20,9 @@
 #include "base/task.h"
 #include "consensus/listeners.h"
 #include "consensus/published_raft_state.h"
-#include "consensus/recent_minimum.h"
 #include "consensus/request_path.h"
 #include "consensus/wait_table.h"
+#include "consensus/windowed_minimum.h"
 #include "env/executor.h"
 #include "env/metrics.h"
 #include "raft/ready.h"
@@ -83,7 +83,7 @@ class ReadIndex {
   void confirm_oldest_round(Index index);
   void restart_retry_timer();
   void cancel_timers();
-  static void answer(std::vector<Reader>& readers, const absl::Status& status);
+  static void respond(std::vector<Reader>& readers, const absl::Status& status);
 
   env::Executor& executor_;
   RequestIdGenerator& ids_;
@@ -98,7 +98,7 @@ class ReadIndex {
   std::vector<Reader> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to next_
   std::vector<Reader> next_;                             // wait for the next round
   std::deque<Round> rounds_;                             // the oldest first
-  RecentMinimum round_time_;
+  WindowedMinimum round_time_;
   env::TimerId round_timer_ = 0;     // begins the next round
   std::deque<Confirmed> confirmed_;  // rising by index; wait for apply
   env::TimerId retry_timer_ = 0;
@@ -131,7 +131,7 @@ class AppliedWaits : public ApplyListener {
     Done done;
   };
   void expire();
-  static void answer(Waiter waiter, absl::Status status);
+  static void respond(Waiter waiter, absl::Status status);
 
   env::Executor& timers_;
   const PublishedRaftState& raft_state_;

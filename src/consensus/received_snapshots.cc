@@ -4,8 +4,8 @@
 
 #include "apply/database_check.h"
 #include "backend/bbolt_reader.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
 #include "datadir/snapshot_import.h"
@@ -60,7 +60,7 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
     if (!database.ok()) return database.status();
     uint64_t imported_bytes = 0;
     RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
-    RETURN_IF_ERROR(datadir::check_room_for_import(files, received_path, imported_bytes));
+    RETURN_IF_ERROR(datadir::check_space_for_import(files, received_path, imported_bytes));
   }
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);
@@ -108,7 +108,7 @@ void ReceivedSnapshots::end_reception(Index index, std::optional<bool> needed) {
   file.needed = needed.value_or(file.needed);
   if (--file.receptions != 0) return;
   if (!file.needed) {
-    mark<"consensus.ignored_snapshot_deleted">();
+    coverage_probe<"consensus.ignored_snapshot_deleted">();
     // If this fails, the installation of a later snapshot deletes the file.
     (void)parts_.files.remove(snap_dir_ + "/" + wal::database_file_name(index));
   }

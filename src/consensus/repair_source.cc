@@ -27,19 +27,20 @@ void RepairSource::end_request(MemberId member) {
   busy_.erase(member);
 }
 
-void RepairSource::answer(std::string_view bytes, Done answered) {
+void RepairSource::answer(std::string_view bytes, Done on_response) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
-  if (!request) return answered(invalid_argument("the request is malformed"));
-  if (request->cluster != parts_.member.cluster_id()) return answered(error(EtcdError::cluster_id_mismatch));
+  if (!request) return on_response(invalid_argument("the request is malformed"));
+  if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
-  if (cluster->is_removed(request->member)) return answered(error(EtcdError::member_not_found));
+  if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));
   if (cluster->find(request->member) == nullptr)
-    return answered(absl::UnavailableError("it doesn't know this member yet"));
-  if (!begin_request(request->member)) return answered(absl::UnavailableError("an earlier request isn't answered yet"));
+    return on_response(absl::UnavailableError("it doesn't know this member yet"));
+  if (!begin_request(request->member))
+    return on_response(absl::UnavailableError("an earlier request isn't answered yet"));
   Done done = [this, member = request->member,
-               answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {
+               on_response = std::move(on_response)](absl::StatusOr<std::string> answer) mutable {
     end_request(member);
-    answered(std::move(answer));
+    on_response(std::move(answer));
   };
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
     if (request.kind == cluster::RepairRequest::Kind::piece) return done(read_piece(request));
@@ -60,7 +61,7 @@ void RepairSource::answer(std::string_view bytes, Done answered) {
 }
 
 std::string RepairSource::read_records(backend::Backend& backend, const cluster::RepairRequest& request) const {
-  cluster::RepairAnswer answer;
+  cluster::RepairResponse answer;
   size_t bytes = 0;
   for (const std::string& key : request.keys) {
     backend::RevisionKey wanted;
@@ -79,7 +80,7 @@ void RepairSource::open(const cluster::RepairRequest& request, Done done) {
   raft::Snapshot snapshot = describe_state(parts_.machine);
   if (snapshot.metadata.index < request.index || !parts_.machine.cluster()->is_established())
     return done(absl::UnavailableError("this member is behind"));
-  if (!parts_.machine.backend().damage().empty()) return done(backend::damaged_read_error());
+  if (!parts_.machine.backend().corruption().empty()) return done(backend::corrupt_read_error());
   parts_.snapshots.open(parts_.machine.backend().shared_or_null(),
                         [this, member = request.member, snapshot = std::move(snapshot),
                          done = std::move(done)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
@@ -89,7 +90,7 @@ void RepairSource::open(const cluster::RepairRequest& request, Done done) {
                                           {{"to", member}, {"snapshot-index", index}});
                           const auto [session, is_new] = sessions_.insert_or_assign(
                               member, Session{.index = index,
-                                              .description = cluster::encode(cluster::RepairAnswer{
+                                              .description = cluster::encode(cluster::RepairResponse{
                                                   .snapshot = raft::encoded(snapshot), .bytes = opened->bytes}),
                                               .body = opened->read(),
                                               .used = parts_.bulk.now()});
@@ -112,7 +113,7 @@ absl::StatusOr<std::string> RepairSource::read_piece(const cluster::RepairReques
     if (!size.ok()) return size.status();
   }
   if (request.offset != session.offset || session.piece.empty()) return absl::NotFoundError("no such piece");
-  return cluster::encode(cluster::RepairAnswer{.piece = session.piece});
+  return cluster::encode(cluster::RepairResponse{.piece = session.piece});
 }
 
 void RepairSource::close_when_idle(MemberId member) {

@@ -26,7 +26,7 @@ apply::StateMachine::Options machine_options(const cluster::MemberConfig& config
   options.store = {.compaction_batch_limit = config.compaction_batch_limit,
                    .compaction_sleep_interval = config.compaction_sleep_interval,
                    .thresholds = config.thresholds,
-                   .answer_memory = config.client_memory,
+                   .response_memory = config.client_memory,
                    .compaction_delay_ms = config.limits.compaction_delay_ms,
                    .index_snapshot_interval = std::chrono::seconds(5),
                    .paces_compaction = config.paces_compaction};
@@ -76,7 +76,8 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
       machine_options(dependencies_.config, dependencies_.log.member),
       {dependencies_.executors.apply, dependencies_.executors.bulk, environment.process, environment.metrics,
        environment.log, auth, *tokens, dependencies_.config.auditor});
-  if (!opened.ok()) return absl::IsDataLoss(opened.status()) ? backend::as_damage(opened.status()) : opened.status();
+  if (!opened.ok())
+    return absl::IsDataLoss(opened.status()) ? backend::as_corruption(opened.status()) : opened.status();
   machine = *std::move(opened);
   // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
   if (const std::string head = head_of_tokens(auth); saved_tokens.starts_with(head))

@@ -122,7 +122,7 @@ class WatchPublisher : public apply::StateObserver, public ApplyListener {
     feed_->publish(revision, changes);
   }
   void on_store_installed(const std::shared_ptr<mvcc::Store>& store) override { feed_->restore(store); }
-  void before_answers() override { feed_->flush(); }
+  void before_responses() override { feed_->flush(); }
 
  private:
   const std::shared_ptr<watch::WatchFeed> feed_;  // shared with the hubs

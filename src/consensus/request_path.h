@@ -80,7 +80,8 @@ class RaftControl {
     Index leader;
   };
   // Errors: not_leader if this member isn't the leader, member_not_found if raft doesn't know `id`.
-  virtual void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) = 0;
+  virtual void query_match_index(MemberId id, env::Executor& reply_on,
+                                 UniqueFunction<void(absl::StatusOr<Match>)> done) = 0;
 };
 
 }  // namespace holdfast::consensus

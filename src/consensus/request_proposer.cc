@@ -2,8 +2,8 @@
 
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 
 namespace holdfast::consensus {
 
@@ -46,7 +46,7 @@ template <class Announce>
       context.reply_on, now,           waiter_deadline(context, now + options_.request_timeout), command,
       std::move(done),  context.client};
   if (too_far_behind(command, now)) {
-    mark<"consensus.apply_too_far_behind">();
+    coverage_probe<"consensus.apply_too_far_behind">();
     WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
     return;
   }
@@ -90,7 +90,7 @@ void RequestProposer::wait_read(const CallContext& context, ReadDone done) {
   reads_.add({context.reply_on, std::move(done), context.deadline, context.client});
 }
 
-bool RequestProposer::can_read_now() const { return raft_state_.has_applied_all_answered(); }
+bool RequestProposer::can_read_now() const { return raft_state_.has_applied_all_acknowledged(); }
 
 void RequestProposer::propose_conf_change(const CallContext& context, raft::ConfChange change, ProposalDone done) {
   const env::Instant now = clock_.now();

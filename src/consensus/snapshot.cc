@@ -9,8 +9,8 @@
 #include "backend/backend.h"
 #include "backend/bbolt_writer.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/mutex.h"
 #include "consensus/log_writer.h"
@@ -45,7 +45,7 @@ class BackendSnapshots::State {
     MutexLock lock(mutex_);
     if (!view_) return error(EtcdError::stopped);
     first_ = std::make_unique<backend::BboltWriter>(view_->reader());
-    if (!first_->status().ok()) return backend::damaged_read_error();
+    if (!first_->status().ok()) return backend::corrupt_read_error();
     return first_->size();
   }
   // `writer` belongs to one Body, which creates it with its first read.
@@ -54,7 +54,7 @@ class BackendSnapshots::State {
     if (!view_) return error(EtcdError::stopped);
     if (!writer) writer = std::make_unique<backend::BboltWriter>(view_->reader(), *first_);
     const absl::StatusOr<size_t> size = writer->read(buffer);
-    return size.ok() ? size : backend::damaged_read_error();
+    return size.ok() ? size : backend::corrupt_read_error();
   }
   void end() {
     MutexLock lock(mutex_);
@@ -307,7 +307,7 @@ bool SnapshotInstaller::failed(const absl::Status& status, const Job& job) {
   if (status.ok()) return false;
   const std::string text =
       fmt::format("failed to install the snapshot at index {}: {}", job.snapshot.metadata.index.value, message(status));
-  backend::is_damage(status) ? parts_.process.restart(text) : parts_.process.die(text);
+  backend::is_corruption(status) ? parts_.process.restart(text) : parts_.process.die(text);
   return true;
 }
 
@@ -323,7 +323,7 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   }
   if (imported.ok()) imported = job->successor->settle();
   if (absl::IsResourceExhausted(imported) && !stopped_.load(std::memory_order_acquire)) {
-    mark<"consensus.snapshot_waits_for_space">();
+    coverage_probe<"consensus.snapshot_waits_for_space">();
     parts_.log.error("no space left to install a snapshot; trying again", {{"error", message(imported)}});
     parts_.background.post_after(std::chrono::seconds(1),
                                  [this, job = std::move(job)]() mutable { build(std::move(job)); });
@@ -332,13 +332,13 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   if (failed(imported, *job)) return;
   job->current->release_pages();
   job->old_file = parts_.files.open(backend_path_, env::OpenMode::read_write).value_or(nullptr);
-  hand_over(std::move(job));
+  replace_engine(std::move(job));
 }
 
-void SnapshotInstaller::hand_over(std::shared_ptr<Job> job) {
+void SnapshotInstaller::replace_engine(std::shared_ptr<Job> job) {
   backend::Backend& current = *job->current;
   backend::Engine& successor = *job->successor;
-  current.hand_over(successor, [this, job = std::move(job)](const absl::Status& status) mutable {
+  current.replace_engine(successor, [this, job = std::move(job)](const absl::Status& status) mutable {
     if (failed(status, *job)) return;
     parts_.apply.post([this, job = std::move(job)]() mutable { switch_backend(std::move(job)); });
   });
@@ -349,7 +349,7 @@ void SnapshotInstaller::switch_backend(std::shared_ptr<Job> job) {
   std::shared_ptr<backend::Backend> backend = parts_.state.make_backend(std::move(job->successor));
   if (failed(parts_.state.machine->install(*backend), *job)) return;
   const std::weak_ptr<backend::Backend> old = std::exchange(job->current, nullptr);
-  mark<"consensus.snapshot_installed">();
+  coverage_probe<"consensus.snapshot_installed">();
   parts_.state.use_backend(std::move(backend));
   in_progress_.set(0);
   parts_.log.info("applied snapshot", {{"incoming-leader-snapshot-index", job->snapshot.metadata.index},

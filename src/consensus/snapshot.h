@@ -77,7 +77,7 @@ class BackendSnapshots {
   ~BackendSnapshots();
 
   // Commits everything written so far and opens a snapshot of exactly that state. Must be called on the executor of the
-  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`, damaged_read_error().
+  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`, corrupt_read_error().
   void open(std::shared_ptr<backend::Backend> backend, UniqueFunction<void(absl::StatusOr<Opened>)> done);
 
   // Ends all snapshots. Thread-safe; must be called before the backend is closed. After it returns, nothing reads the
@@ -217,7 +217,7 @@ class SnapshotInstaller {
  private:
   struct Job;
   void build(std::shared_ptr<Job> job);
-  void hand_over(std::shared_ptr<Job> job);
+  void replace_engine(std::shared_ptr<Job> job);
   void switch_backend(std::shared_ptr<Job> job);
   bool failed(const absl::Status& status, const Job& job);
 

@@ -38,7 +38,7 @@ RequestMetrics::RequestMetrics(env::Metrics& metrics)
   add(api::Command::conf_change);
 }
 
-void RequestMetrics::on_answered(api::Command command, env::Duration took, bool success, Outcome outcome) {
+void RequestMetrics::on_responded(api::Command command, env::Duration took, bool success, Outcome outcome) {
   pending_.add(-1);
   if (outcome == Outcome::gave_up) failed_.increment();
   const auto it = durations_.find(command);
@@ -61,7 +61,7 @@ void WaitTable::answer(Waiter waiter, absl::Status status) {
 }
 
 void WaitTable::count(const Waiter& waiter, bool success, RequestMetrics::Outcome outcome) {
-  metrics_.on_answered(waiter.command, clock_.now() - waiter.started, success, outcome);
+  metrics_.on_responded(waiter.command, clock_.now() - waiter.started, success, outcome);
 }
 
 void WaitTable::give_up(Waiter waiter, absl::Status status) {
@@ -121,23 +121,23 @@ bool WaitTable::trigger(uint64_t id, std::unique_ptr<apply::Result> result) {
   return true;
 }
 
-void WaitTable::trigger_all(std::vector<Answer>& answers) {
+void WaitTable::trigger_all(std::vector<Completion>& responses) {
   using One = std::pair<ProposalDone, std::unique_ptr<apply::Result>>;
-  Deliveries<One> deliveries(answers.size());
+  Deliveries<One> deliveries(responses.size());
   const env::Instant now = clock_.now();
   {
     MutexLock lock(mutex_);
-    for (Answer& answer : answers) {
+    for (Completion& answer : responses) {
       auto it = waiters_.find(answer.id);
       if (it == waiters_.end()) continue;
       Waiter& waiter = it->second;
-      metrics_.on_answered(waiter.command, now - waiter.started, answer.result->status.ok(),
-                           RequestMetrics::Outcome::result);
+      metrics_.on_responded(waiter.command, now - waiter.started, answer.result->status.ok(),
+                            RequestMetrics::Outcome::result);
       deliveries.add(*waiter.reply_on, {std::move(waiter.done), std::move(answer.result)});
       waiters_.erase(it);
     }
   }
-  answers.clear();
+  responses.clear();
   deliveries.post([](One& one) { one.first(std::move(one.second)); });
 }
 

@@ -50,7 +50,7 @@ class RequestMetrics {
   enum class Outcome : uint8_t { result, gave_up };
   // `gave_up` means that the client got an error before there was a result (timeout, stop). It counts as a failed
   // proposal.
-  void on_answered(api::Command command, env::Duration took, bool success, Outcome outcome);
+  void on_responded(api::Command command, env::Duration took, bool success, Outcome outcome);
 
  private:
   struct Durations {
@@ -64,19 +64,19 @@ class RequestMetrics {
 
 // Batches answers by executor, so that each executor gets one task for all its answers. Hundreds of answers are sent at
 // a time; a task and a wake-up for each would cost more than the answers themselves.
-template <class Answer>
+template <class Completion>
 class Deliveries {
  public:
   // `expected`: the number of answers; only used to reserve memory.
   explicit Deliveries(size_t expected) : expected_(expected) {}
 
-  void add(env::Executor& executor, Answer answer) { of(executor).push_back(std::move(answer)); }
+  void add(env::Executor& executor, Completion answer) { of(executor).push_back(std::move(answer)); }
   // Posts one task to each executor. It calls `give(answer)` for each answer, in the order of add().
   template <class Give>
   void post(Give give) {
-    for (auto& [executor, answers] : deliveries_)
-      executor->post([answers = std::move(answers), give]() mutable {
-        for (Answer& answer : answers) give(answer);
+    for (auto& [executor, responses] : deliveries_)
+      executor->post([responses = std::move(responses), give]() mutable {
+        for (Completion& answer : responses) give(answer);
       });
     deliveries_.clear();
   }
@@ -84,15 +84,15 @@ class Deliveries {
  private:
   struct Delivery {
     env::Executor* executor;
-    std::vector<Answer> answers;
+    std::vector<Completion> responses;
   };
 
-  std::vector<Answer>& of(env::Executor& executor) {
+  std::vector<Completion>& of(env::Executor& executor) {
     for (Delivery& delivery : deliveries_)
-      if (delivery.executor == &executor) return delivery.answers;
-    std::vector<Answer>& answers = deliveries_.emplace_back(Delivery{&executor, {}}).answers;
-    answers.reserve(expected_);
-    return answers;
+      if (delivery.executor == &executor) return delivery.responses;
+    std::vector<Completion>& responses = deliveries_.emplace_back(Delivery{&executor, {}}).responses;
+    responses.reserve(expected_);
+    return responses;
   }
 
   const size_t expected_;
@@ -116,7 +116,7 @@ class WaitTable {
     const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
   };
 
-  struct Answer {
+  struct Completion {
     uint64_t id;
     std::unique_ptr<apply::Result> result;
   };
@@ -133,7 +133,7 @@ class WaitTable {
   bool trigger(uint64_t id, std::unique_ptr<apply::Result> result);
   bool fail(uint64_t id, absl::Status status);
   // Passes several results to their waiters, with one task per executor. Empties `answers`.
-  void trigger_all(std::vector<Answer>& answers);
+  void trigger_all(std::vector<Completion>& responses);
 
   // Removes and returns the waiters whose deadline has passed. The caller must answer them with give_up(), because the
   // kind of timeout error depends on raft's state (PUT-10).

@@ -6,8 +6,8 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/cluster_identity.h"
 #include "datadir/data_check.h"
-#include "datadir/data_owner.h"
 #include "datadir/member_identity.h"
 #include "datadir/member_records.h"
 #include "datadir/snapshot_import.h"
@@ -96,7 +96,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
     return with_prefix("cannot access snapshot directory", s);
   if (absl::Status s = sync_names(files, config); !s.ok()) return with_prefix("cannot sync data directory", s);
 
-  auto found = look_at_data_directory(files, config);
+  auto found = inspect_data_directory(files, config);
   if (found.ok() && !found->has_log && !found->backend.empty())
     RETURN_IF_ERROR(refuse_database_without_log(files, config, found->backend));
   // Otherwise the takeover refuses it, but only after the member has given up its ID.
@@ -108,7 +108,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
 absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConfig& config) {
   if (config.initial_cluster_state != cluster::ClusterState::fresh)
     return failed_precondition("the members of an existing cluster must be asked before this one can join it");
-  auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
+  auto members = membership::bootstrap_members(config.initial_cluster, config.initial_cluster_token);
   if (!members.ok()) return members.status();
   const auto self =
       std::find_if(members->begin(), members->end(), [&](const auto& m) { return m.name == config.name; });
@@ -116,7 +116,7 @@ absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConf
     return failed_precondition(
         fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
   return cluster::ClusterOrigin{
-      .self = self->id, .cluster = membership::founded_cluster_id(*members), .members = *members};
+      .self = self->id, .cluster = membership::bootstrap_cluster_id(*members), .members = *members};
 }
 
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
@@ -126,9 +126,9 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   log.cluster = origin.cluster;
   log.known_members = origin.members;
   log.remotes = origin.remotes;
-  if (origin.kind == cluster::ClusterOrigin::Kind::founded) {
-    for (const membership::MemberRecord& member : origin.members) log.founders.push_back(member.id);
-    log.contents.entries = membership::founding_entries(origin.members);
+  if (origin.kind == cluster::ClusterOrigin::Kind::bootstrapped) {
+    for (const membership::MemberRecord& member : origin.members) log.initial_members.push_back(member.id);
+    log.contents.entries = membership::bootstrap_entries(origin.members);
     log.contents.hard_state = {.term = log.contents.entries.back().term, .commit = log.contents.entries.back().index};
   }
   // The cluster has seen this ID run, so its data was lost. A marker from an earlier attempt may be about another ID.
@@ -284,7 +284,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
   return storage;
 }
 
-absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, const cluster::Environment& environment,
+absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, const cluster::Environment& environment,
                                            const cluster::OpenEngine& open_engine,
                                            std::optional<cluster::ClusterOrigin> origin) {
   if (!origin && config.is_auto() && !config.force_new_cluster)
@@ -322,7 +322,7 @@ absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, 
   if (!corrected.ok()) return corrected.status();
   if (*corrected) environment.log.warn("corrected the records of members that were promoted under etcd 3.5");
   RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, environment.log));
-  return MemberOrigins{*std::move(log), *std::move(engine)};
+  return OpenedStorage{*std::move(log), *std::move(engine)};
 }
 
 absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_bytes, Logger& log) {

@@ -3,9 +3,9 @@
 // DIR-01..06, WAL-14). They run once, before any executor of the member runs. No data is lost if a step returns an
 // error.
 //
-// find_origins() opens the directory, the log and the backend. force_new_cluster() removes all other members for
+// open_storage() opens the directory, the log and the backend. force_new_cluster() removes all other members for
 // --force-new-cluster. defragment_at_start() rewrites a backend that has much free space.
-// If necessary, find_origins() first converts etcd's files, or finishes the installation of a received snapshot.
+// If necessary, open_storage() first converts etcd's files, or finishes the installation of a received snapshot.
 #pragma once
 
 #include <cstdint>
@@ -48,7 +48,7 @@ struct StoredLog {
   std::unique_ptr<wal::Wal> wal;
   raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from, without its configuration
   wal::Contents contents;
-  std::vector<MemberId> founders;                       // only at the first start of a new cluster
+  std::vector<MemberId> initial_members;                // only at the first start of a new cluster
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them
   std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
 };
@@ -78,17 +78,17 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
                                                                        Index consistent_index,
                                                                        const std::string& backend_path);
 
-// find_origins() opens a member's data directory, log and backend before the member runs (etcd
+// open_storage() opens a member's data directory, log and backend before the member runs (etcd
 // server/etcdserver/bootstrap.go). It creates them for a new member and reopens them for an existing one. If necessary,
 // it converts etcd's files, or finishes installing a snapshot that was received before a crash.
-struct MemberOrigins {
+struct OpenedStorage {
   StoredLog log;
   std::unique_ptr<backend::Engine> engine;
 };
 
 // Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If it
-// backend::is_damage(), DatabaseFetcher can help.
-absl::StatusOr<MemberOrigins> find_origins(const cluster::MemberConfig& config, const cluster::Environment& environment,
+// backend::is_corruption(), DatabaseFetcher can help.
+absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, const cluster::Environment& environment,
                                            const cluster::OpenEngine& open_engine,
                                            std::optional<cluster::ClusterOrigin> origin);
 

@@ -5,8 +5,8 @@
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "datadir/cluster_identity.h"
 #include "datadir/data_format.h"
-#include "datadir/data_owner.h"
 #include "datadir/snapshot_import.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
@@ -77,7 +77,7 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
   check.applied = *index;
   check.applied_term = Term(number_of(*term));
   check.backend_file = path;
-  check.other_state = database.damage_in_other_state();
+  check.other_state = database.corruption_in_other_state();
   return absl::OkStatus();
 }
 
@@ -115,12 +115,12 @@ absl::Status no_log(const cluster::MemberConfig& config) {
 }
 
 absl::Status no_database(const cluster::MemberConfig& config) {
-  return backend::damage_error(fmt::format("database file ({}) of the backend is missing", config.backend_path()));
+  return backend::corruption_error(fmt::format("database file ({}) of the backend is missing", config.backend_path()));
 }
 
 }  // namespace
 
-absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const cluster::MemberConfig& config) {
+absl::StatusOr<DataDirectory> find_databases(env::FileSystem& files, const cluster::MemberConfig& config) {
   using backend::FileFormat;
   RETURN_IF_ERROR(check_data_format(files, config));
   const auto has_interim = files.exists(config.interim_backend_path());
@@ -138,8 +138,8 @@ absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const c
   return found;
 }
 
-absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {
-  auto result = look_for_databases(files, config);
+absl::StatusOr<DataDirectory> inspect_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {
+  auto result = find_databases(files, config);
   if (!result.ok()) return result;
   const auto has_log = wal::exists(files, config.wal_path());
   if (!has_log.ok()) return has_log.status();
@@ -171,15 +171,15 @@ absl::Status check_log_reaches(Index last, Index consistent_index) {
 
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path) {
   if (consistent_index < log.snapshot.index)
-    return backend::damage_error(fmt::format("database file ({} index {}) does not match with snapshot (index {})",
-                                             backend_path, consistent_index.value, log.snapshot.index.value));
+    return backend::corruption_error(fmt::format("database file ({} index {}) does not match with snapshot (index {})",
+                                                 backend_path, consistent_index.value, log.snapshot.index.value));
   return log.reopened ? check_log_reaches(last_index(log), consistent_index) : absl::OkStatus();
 }
 
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
                                                const cluster::MemberConfig& config,
                                                const cluster::OpenBackendFile& open_backend) {
-  const auto directory = look_at_data_directory(environment.files, config);
+  const auto directory = inspect_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log) return no_log(config);
   return read_data_directory(environment, config, open_backend);
@@ -190,7 +190,7 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
                                               const cluster::OpenBackendFile& open_backend) {
   RETURN_IF_ERROR(check_same_cluster(environment, config));
   RETURN_IF_ERROR(check_data_format(environment.files, config));
-  auto directory = look_for_databases(environment.files, config);
+  auto directory = find_databases(environment.files, config);
   if (directory.ok() && directory->backend.empty() && !directory->has_etcd_database) {
     if (!wal::exists(environment.files, config.wal_path()).value_or(true)) return no_log(config);
     directory = no_database(config);
@@ -235,7 +235,7 @@ absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environ
   StoredPeers peers = *std::move(all);
   const MemberId self = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id;
   if (std::erase_if(peers.members, [self](const auto& member) { return member.id == self; }) > 0) return peers;
-  peers.members = membership::founding_members(config.initial_cluster, config.initial_cluster_token)
+  peers.members = membership::bootstrap_members(config.initial_cluster, config.initial_cluster_token)
                       .value_or(std::vector<membership::MemberRecord>());
   std::erase_if(peers.members, [&](const auto& member) { return member.name == config.name; });
   return peers;

@@ -18,9 +18,9 @@ namespace holdfast::datadir {
 
 // Returns which databases a data directory contains, but doesn't look for the log. FailedPrecondition if it has two of
 // Holdfast.
-absl::StatusOr<DataDirectory> look_for_databases(env::FileSystem& files, const cluster::MemberConfig& config);
+absl::StatusOr<DataDirectory> find_databases(env::FileSystem& files, const cluster::MemberConfig& config);
 // Also looks for the log. DataLoss if there is one, but no database.
-absl::StatusOr<DataDirectory> look_at_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
+absl::StatusOr<DataDirectory> inspect_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // Returns the index of the log's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
@@ -39,7 +39,7 @@ struct DataCheck {
   bool is_in_use = false;  // a member runs there
   // Why the log can't be read, why the database can't, and why they don't belong together.
   absl::Status log, database, both;
-  absl::Status other_state;  // see DatabaseFile::damage_in_other_state(); a start repairs it
+  absl::Status other_state;  // see DatabaseFile::corruption_in_other_state(); a start repairs it
 
   // For a log and a database that can be read.
   raft::HardState state;

@@ -3,9 +3,9 @@
 #include <algorithm>
 
 #include "absl/strings/cord.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
-#include "cluster/wanted_members.h"
+#include "cluster/desired_members.h"
 #include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
@@ -39,10 +39,10 @@ absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
 
 // Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.
 void delete_earlier(env::FileSystem& files, const std::string& parent, const std::string& current) {
-  for (const std::string& folder : files.list(parent).value_or(std::vector<std::string>())) {
-    if (!folder.starts_with(kSetAsidePrefix) || folder == current) continue;
+  for (const std::string& directory : files.list(parent).value_or(std::vector<std::string>())) {
+    if (!directory.starts_with(kSetAsidePrefix) || directory == current) continue;
     for (const char* part : {"/member/wal", "/member/snap", "/member", ""}) {
-      const std::string path = fmt::format("{}/{}{}", parent, folder, part);
+      const std::string path = fmt::format("{}/{}{}", parent, directory, part);
       if (remove_member_files(files, path).ok()) files.remove(path).IgnoreError();  // fails if other files remain
     }
   }
@@ -141,30 +141,30 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
     return failed_precondition(
         fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
                     marker_path(config, Marker::restoring)));
-  mark<"datadir.unfinished_restore_deleted">();
+  coverage_probe<"datadir.unfinished_restore_deleted">();
   environment.logger.warn("deleting what an interrupted restore has left");
-  for (const std::string& folder : {config.wal_path(), config.snap_dir()})
-    RETURN_IF_ERROR(remove_member_files(files, folder));
+  for (const std::string& directory : {config.wal_path(), config.snap_dir()})
+    RETURN_IF_ERROR(remove_member_files(files, directory));
   RETURN_IF_ERROR(set_marker(files, config, Marker::restored_alone, false));
   return set_marker(files, config, Marker::restoring, false);
 }
 
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next) {
   const std::string name = fmt::format("{}{:x}", kSetAsidePrefix, next.value);
-  std::string folder = config.data_dir + "/" + name;
-  const absl::StatusOr<bool> is_done = files.exists(folder + "/member");
+  std::string directory = config.data_dir + "/" + name;
+  const absl::StatusOr<bool> is_done = files.exists(directory + "/member");
   RETURN_IF_ERROR(is_done.status());
-  if (*is_done) return folder;
+  if (*is_done) return directory;
   if (!config.wal_dir.empty()) {
     RETURN_IF_ERROR(set_marker(files, config, Marker::retired, true));  // nobody must use what a crash leaves
     RETURN_IF_ERROR(move_log(files, config.wal_dir, config.wal_dir + "/" + name));
     delete_earlier(files, config.wal_dir, name);
   }
-  RETURN_IF_ERROR(files.create_directories(folder));
-  RETURN_IF_ERROR(env::rename_durably(files, config.member_dir(), folder + "/member"));
+  RETURN_IF_ERROR(files.create_directories(directory));
+  RETURN_IF_ERROR(env::rename_durably(files, config.member_dir(), directory + "/member"));
   RETURN_IF_ERROR(files.sync_directory(config.data_dir));
   delete_earlier(files, config.data_dir, name);
-  return folder;
+  return directory;
 }
 
 absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config) {

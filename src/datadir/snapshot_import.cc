@@ -6,8 +6,8 @@
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
 #include "backend/lmdb_engine.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/text.h"
 #include "base/wire.h"
@@ -76,7 +76,7 @@ uint64_t consumable_bytes(env::FileSystem& files, const std::string& path) {
 
 Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
 
-absl::Status check_room_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes) {
+absl::Status check_space_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes) {
   const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
   if (!space.ok()) return absl::OkStatus();
   // A few commits are written before their part of the received file is freed.
@@ -114,7 +114,7 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
   const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
   const auto spare = consumable_bytes(files, path);
   const bool is_short = space.ok() && spare > 0 && space->available_bytes < 2 * spare + 2 * space->low_bytes();
-  if (is_short) mark<"startup.received_snapshot_consumed">();
+  if (is_short) coverage_probe<"datadir.received_snapshot_consumed">();
   RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
                                   is_short ? backend::Source::consumed : backend::Source::kept));
   // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it
@@ -141,7 +141,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   auto present = files.exists(path);
   if (!present.ok()) return present.status();
   if (!*present) return engine;
-  mark<"startup.snapshot_installed_at_start">();
+  coverage_probe<"datadir.snapshot_installed_at_start">();
   log.info("recovering the backend from a received snapshot",
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
   auto successor = engine->resume_successor(snapshot.index.value);

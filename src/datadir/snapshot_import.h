@@ -28,7 +28,7 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
 
 // Returns ResourceExhausted if the disk has no room to import the received file `path`, whose records need
 // `imported_bytes`.
-absl::Status check_room_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes);
+absl::Status check_space_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes);
 
 // Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
 // come from Engine::resume_successor(), with the snapshot's index. If the disk has no room for both files, the received

@@ -147,7 +147,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   return check_members(database, config, data);
 }
 
-absl::Status check_room(env::FileSystem& files, const std::string& directory, uint64_t bytes) {
+absl::Status check_space(env::FileSystem& files, const std::string& directory, uint64_t bytes) {
   const auto space = files.disk_space(directory);
   if (!space.ok()) return absl::IsUnimplemented(space.status()) ? absl::OkStatus() : space.status();
   // With less, the member would raise the alarm NOSPACE, which stops the writes of the whole cluster.
@@ -174,7 +174,7 @@ absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environmen
   const absl::StatusOr<bool> corrected = correct_members(config, data, **successor);
   if (!corrected.ok()) return corrected.status();
   if (*corrected) environment.logger.warn(kMembersCorrected, {{"path", data.source}});
-  RETURN_IF_ERROR(check_room_for_takeover(environment.files, config, 0));
+  RETURN_IF_ERROR(check_space_for_takeover(environment.files, config, 0));
   return (*successor)->take_place_of(engine);
 }
 
@@ -241,10 +241,10 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environmen
   return data;
 }
 
-absl::Status check_room_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes) {
+absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes) {
   const uint64_t segment = config.wal_segment_bytes;
-  RETURN_IF_ERROR(check_room(files, config.snap_dir(), bytes + (config.wal_dir.empty() ? segment : 0)));
-  return config.wal_dir.empty() ? absl::OkStatus() : check_room(files, config.wal_dir, segment);
+  RETURN_IF_ERROR(check_space(files, config.snap_dir(), bytes + (config.wal_dir.empty() ? segment : 0)));
+  return config.wal_dir.empty() ? absl::OkStatus() : check_space(files, config.wal_dir, segment);
 }
 
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
@@ -274,7 +274,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
     backend::remove_helper_files(files, interim);
   };
   remove_copy();
-  RETURN_IF_ERROR(check_room_for_takeover(files, config, data->converted_bytes));
+  RETURN_IF_ERROR(check_space_for_takeover(files, config, data->converted_bytes));
   const std::string aside = fmt::format("{}.etcd-{:016x}", database, data->consistent.value);
   {
     absl::Cleanup undo = remove_copy;

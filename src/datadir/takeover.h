@@ -44,7 +44,7 @@ absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environmen
 absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 bool is_foreign_log(const absl::Status& status);
 // Returns ResourceExhausted unless the disk has room for `bytes` more, and for a member to run afterwards.
-absl::Status check_room_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes);
+absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes);
 
 // Makes the three steps. It calls `open_log`, unless holdfast.lmdb turns out to be the valid database; then it only
 // sets etcd's aside. After an error before step 3, etcd can still start there. Errors: those above, Unavailable (etcd

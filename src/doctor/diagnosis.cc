@@ -28,9 +28,9 @@ constexpr double kDescriptorsInUse = 0.8;
 constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 
 // The findings about one cluster. Each check adds its own.
-class Examination {
+class ClusterChecks {
  public:
-  Examination(const ClusterReport& cluster, const AdviceCommand& command, uint64_t flood_rate)
+  ClusterChecks(const ClusterReport& cluster, const AdviceCommand& command, uint64_t flood_rate)
       : cluster_(cluster), command_(command), flood_rate_(static_cast<double>(flood_rate)) {}
 
   std::vector<Finding> run() {
@@ -47,9 +47,9 @@ class Examination {
     for (const MemberReport& member : cluster_.members) {
       check_certificates(member);  // may be why it doesn't answer
       check_hanging_disk(member);
-      if (!member.answers() || !cluster_.error.ok()) continue;
+      if (!member.responds() || !cluster_.error.ok()) continue;
       check_database(member);
-      check_damage(member);
+      check_corruption(member);
       check_disk(member);
       check_backup(member);
       check_progress(member);
@@ -78,10 +78,10 @@ class Examination {
     findings_.push_back({severity, std::move(id), std::move(problem), std::move(meaning), std::move(advice)});
   }
 
-  std::string advice_to_make_room() const {
+  std::string advice_to_make_space() const {
     int64_t revision = INT64_MAX;
     for (const MemberReport& member : cluster_.members)
-      if (member.answers()) revision = std::min(revision, member.status.header().revision());
+      if (member.responds()) revision = std::min(revision, member.status.header().revision());
     return fmt::format("Raise the members' --quota-backend-bytes. Or, if no client needs the history, run {} and {}.",
                        command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
@@ -105,7 +105,7 @@ class Examination {
     std::map<std::string, std::vector<std::string>> by_digest;
     std::map<std::string, const holdfastpb::InspectResponse::Rule*> full;
     for (const MemberReport* member :
-         members([](const MemberReport& m) { return m.answers() && m.inspection_error.ok(); })) {
+         members([](const MemberReport& m) { return m.responds() && m.inspection_error.ok(); })) {
       const holdfastpb::InspectResponse& told = member->inspection;
       by_digest[told.rules_digest()].push_back(member->name() + (told.version().empty() ? " (etcd)" : ""));
       if (!told.rules_error().empty())
@@ -157,7 +157,7 @@ class Examination {
         add(Severity::critical, "no-space",
             fmt::format("The database or the disk of member {:x} is full.", alarm.memberid()),
             "The cluster rejects all writes that need space." + largest_prefixes(),
-            "If its disk is full, free some of it. Otherwise: " + advice_to_make_room() + disarm);
+            "If its disk is full, free some of it. Otherwise: " + advice_to_make_space() + disarm);
       if (alarm.alarm() == pb::CORRUPT)
         add(Severity::critical, "corrupt", fmt::format("Member {:x} has other data than the others.", alarm.memberid()),
             "The cluster rejects all writes.",
@@ -187,7 +187,7 @@ class Examination {
   void check_data() {
     const auto add_difference = [this](const std::string& problem) {
       std::vector<std::string> saves;
-      for (const MemberReport* member : members([](const MemberReport& m) { return m.answers(); }))
+      for (const MemberReport* member : members([](const MemberReport& m) { return m.responds(); }))
         saves.push_back(command_(fmt::format("snapshot save {:x}.db", member->member.id()), member->endpoint));
       const MemberReport* wrong = outvoted();
       add(Severity::critical, "different-data", problem, "Clients get different answers from different members.",
@@ -207,13 +207,13 @@ class Examination {
         groups.push_back(fmt::format("{} ({})", absl::StrJoin(names, ", "), hash));
       add_difference(fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")));
     }
-    const auto answering = members([](const MemberReport& m) { return m.answers(); });
-    for (const MemberReport* member : answering.size() > 1 ? answering : std::vector<const MemberReport*>()) {
+    const auto responding = members([](const MemberReport& m) { return m.responds(); });
+    for (const MemberReport* member : responding.size() > 1 ? responding : std::vector<const MemberReport*>()) {
       const auto comparable = members([&](const MemberReport& m) {
         return m.hash && member->hash && m.hash->compact_revision() == member->hash->compact_revision();
       });
-      const bool was_asked = member->hash || !member->hash_error.ok();  // not by the console
-      if (was_asked && comparable.size() < 2)
+      const bool was_queried = member->hash || !member->hash_error.ok();  // not by the console
+      if (was_queried && comparable.size() < 2)
         add(Severity::note, "not-examined",
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
                         member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
@@ -253,7 +253,7 @@ class Examination {
   void check_versions() {
     std::map<std::string, std::vector<std::string>> versions;
     for (const MemberReport& member : cluster_.members)
-      if (member.answers()) versions[member.status.version()].push_back(member.name());
+      if (member.responds()) versions[member.status.version()].push_back(member.name());
     if (versions.size() < 2) {  // releases of Holdfast may follow the same version of etcd
       versions.clear();
       for (const MemberReport& member : cluster_.members)
@@ -305,7 +305,7 @@ class Examination {
       add(used >= kQuotaCritical ? Severity::critical : Severity::warning, "nearly-full",
           fmt::format("The database of {} fills {:.0f} % of its quota ({}).", member.name(), used * 100,
                       human_bytes(static_cast<int64_t>(quota))),
-          "At 100 %, the cluster rejects writes." + largest_prefixes(), advice_to_make_room());
+          "At 100 %, the cluster rejects writes." + largest_prefixes(), advice_to_make_space());
     const int64_t unused = status.dbsize() - status.dbsizeinuse();
     const int64_t tolerated = quota > 0 ? std::min(kUnusedBytes, static_cast<int64_t>(quota / 4)) : kUnusedBytes;
     if (unused > tolerated && unused > status.dbsizeinuse())
@@ -326,7 +326,7 @@ class Examination {
                       command_(fmt::format("compaction {:.0f}", revision))));
   }
 
-  void check_damage(const MemberReport& member) {
+  void check_corruption(const MemberReport& member) {
     const double records = metric(member, "holdfast_backend_damaged_records");
     const bool is_broken = metric(member, "holdfast_backend_damaged_structure") > 0;
     if (records > 0 || is_broken)
@@ -520,7 +520,7 @@ class Examination {
 }  // namespace
 
 std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command, uint64_t flood_rate) {
-  return Examination(report, command, flood_rate).run();
+  return ClusterChecks(report, command, flood_rate).run();
 }
 
 }  // namespace holdfast::doctor

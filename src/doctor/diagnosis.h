@@ -51,6 +51,6 @@ bool is_refusal(const absl::Status& status);
 
 // Returns an empty text if a quorum is known to remain without `old`, and otherwise why not. `successor` is the learner
 // that is promoted first, or 0. `old` may have been removed already.
-std::string objection_to_removal(const ClusterReport& report, MemberId old, MemberId successor = {});
+std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor = {});
 
 }  // namespace holdfast::doctor

@@ -99,7 +99,7 @@ bool lacks_entries(const MemberReport& m) { return tells(m) && view_of(m).lacks_
 // Returns nothing if the member doesn't say.
 std::optional<uint64_t> leader_of(const MemberReport& m) {
   if (tells(m)) return view_of(m).leader.value;
-  if (m.answers()) return m.status.leader();
+  if (m.responds()) return m.status.leader();
   return m.has_own_metrics() && m.metrics_show_leader() == false ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
@@ -111,7 +111,7 @@ std::optional<bool> reaches(const MemberReport& from, const MemberReport& to) {
 
 // A connection outlives a machine without power for some seconds, so a failed call counts more.
 bool runs(const ClusterReport& cluster, const MemberReport& m) {
-  if (m.answers() || tells(m) || (!m.view && m.has_own_metrics())) return true;
+  if (m.responds() || tells(m) || (!m.view && m.has_own_metrics())) return true;
   return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
     const bool follows = other.serves() && other.is_etcd() && other.status.leader() == m.member.id();
     return follows || (reaches(other, m) == true && !other.dial_errors.contains(m.id()));
@@ -120,14 +120,13 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
 
 // True if a leader can count on the member. One that knows no leader may be cut off, and one that serves only its metrics may lack the entry of the login.
 bool takes_part(const ClusterReport& cluster, const MemberReport& m) {
-  if (!m.answers() && m.has_own_metrics()) return false;
+  if (!m.responds() && m.has_own_metrics()) return false;
   return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0 && m.stall.empty();
 }
 
-class MemberExamination {
+class MemberChecks {
  public:
-  MemberExamination(const ClusterReport& cluster, const AdviceCommand& command)
-      : cluster_(cluster), command_(command) {}
+  MemberChecks(const ClusterReport& cluster, const AdviceCommand& command) : cluster_(cluster), command_(command) {}
 
   std::vector<Finding> run() {
     if (!cluster_.error.ok()) {
@@ -140,7 +139,7 @@ class MemberExamination {
       ++voters_;
       voters_up_ += (has_leader_ ? takes_part(cluster_, member) : runs(member) && !lacks_entries(member)) ? 1 : 0;
     }
-    check_strangers();
+    check_non_members();
     for (const MemberReport& member : cluster_.members) check_member(member);
     check_majority();
     check_links();
@@ -198,7 +197,7 @@ class MemberExamination {
           "Its clients wait. Nothing else was examined.", std::string(kAdviceForStall));
     if (!findings_.empty()) {
       for (const MemberReport* each :
-           having([](const MemberReport& m) { return !m.answers() && m.starting.empty() && m.metrics.empty(); }))
+           having([](const MemberReport& m) { return !m.responds() && m.starting.empty() && m.metrics.empty(); }))
         add(Severity::warning, "endpoint-down",
             fmt::format("The endpoint {} doesn't answer: {}.", each->endpoint, cause_of(each->error)),
             "Its member may be down, or only out of this machine's reach.",
@@ -208,7 +207,7 @@ class MemberExamination {
     std::vector<std::string> causes;
     causes.reserve(cluster_.members.size());
     for (const MemberReport& each : cluster_.members)
-      causes.push_back(fmt::format("{} ({})", each.endpoint, cause_of(each.answers() ? cluster_.error : each.error)));
+      causes.push_back(fmt::format("{} ({})", each.endpoint, cause_of(each.responds() ? cluster_.error : each.error)));
     add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", absl::StrJoin(causes, ", ")),
         "Nothing was examined. The members may be down, or only out of this machine's reach.",
         advice_to_connect(cluster_.error));
@@ -219,11 +218,11 @@ class MemberExamination {
         "Clients see different data at different endpoints.", std::string(kAdviceForTwoClusters));
   }
 
-  void check_strangers() {
-    for (const MemberReport& each : cluster_.strangers) {
+  void check_non_members() {
+    for (const MemberReport& each : cluster_.non_members) {
       const pb::ResponseHeader& header = each.status.header();
       const Reports twins = having([&](const MemberReport& m) {
-        return m.answers() && m.member.id() == header.member_id() &&
+        return m.responds() && m.member.id() == header.member_id() &&
                m.status.header().cluster_id() == header.cluster_id();
       });
       if (!twins.empty())
@@ -233,7 +232,7 @@ class MemberExamination {
             "A data directory was copied, or both were started alone with the same flags. Acknowledged writes may be "
             "lost.",
             "Save a snapshot of each. Then stop the copy, and add its machine with an empty data directory.");
-      else if (each.answers())
+      else if (each.responds())
         add_other_cluster(fmt::format("{} isn't in the same cluster as {}: it answers as member {:x} of cluster {:x}.",
                                       each.endpoint, names_of(having([](const MemberReport&) { return true; })),
                                       header.member_id(), header.cluster_id()));
@@ -276,17 +275,17 @@ class MemberExamination {
       return add(member.member.islearner() ? Severity::warning : Severity::critical, "member-stalled",
                  fmt::format("{} knows a leader, but {}.", member.name(), member.stall),
                  "Its clients wait, or see old data. " + consequence(member), std::string(kAdviceForStall));
-    if (runs(member) && !member.answers() && member.has_own_metrics())
+    if (runs(member) && !member.responds() && member.has_own_metrics())
       return add(severity, "member-unreachable",
                  fmt::format("{}{} runs, but doesn't answer calls: {}.", member.name(), at, cause_of(member.error)),
                  "Its data, disk and clients weren't checked. A member that is cut off or behind can't check a login.",
                  "Check its network to the other members, including the MTU, and its disk, and read its log.");
-    if (runs(member) && !member.answers() && member.starting.empty())
+    if (runs(member) && !member.responds() && member.starting.empty())
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
                  "It runs, and other members reach it. Its data, disk and clients weren't checked.",
                  advice_to_connect(member.error));
-    if (member.answers()) return;
+    if (member.responds()) return;
     const auto is_in_same_cluster = [&](const MemberReport& m) {
       return tells(m) && m.view->cluster == member.view->cluster;
     };
@@ -449,7 +448,7 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
               other != report.members.end() ? other->endpoint : ""));
 }
 
-std::string objection_to_removal(const ClusterReport& report, MemberId old, MemberId successor) {
+std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor) {
   if (!report.error.ok()) return fmt::format("the members can't be examined: {}", cause_of(report.error));
   Reports present, absent;
   for (const MemberReport& each : report.members)
@@ -473,7 +472,7 @@ std::string objection_to_removal(const ClusterReport& report, MemberId old, Memb
 }
 
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command) {
-  return MemberExamination(report, command).run();
+  return MemberChecks(report, command).run();
 }
 
 }  // namespace holdfast::doctor

@@ -73,7 +73,7 @@ struct MemberReport {
 
   MemberId id() const { return MemberId(member.id()); }
   std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
-  bool answers() const { return error.ok(); }
+  bool responds() const { return error.ok(); }
   bool serves() const { return status.leader() != 0 && stall.empty() && !member.islearner(); }
   bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }
   // The metrics need no login, so they also tell about a member that can't check one.
@@ -85,9 +85,9 @@ struct MemberReport {
 };
 
 struct ClusterReport {
-  absl::Status error;                   // why no member could list the others
-  std::vector<MemberReport> members;    // after `error`: the given endpoints, with what they tell without gRPC
-  std::vector<MemberReport> strangers;  // given endpoints that are silent or in another cluster, and no member's
+  absl::Status error;                     // why no member could list the others
+  std::vector<MemberReport> members;      // after `error`: the given endpoints, with what they tell without gRPC
+  std::vector<MemberReport> non_members;  // given endpoints that are silent or in another cluster, and no member's
   std::map<std::string, cluster::MemberStatus> outsiders;  // wanted machines that are no members, by name
   CommonRevision common;
   StateComparison state;

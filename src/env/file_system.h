@@ -73,7 +73,7 @@ struct DiskSpace {
   // A disk with less available space than this counts as full: 64 MiB, or 5 % of a small one.
   uint64_t low_bytes() const { return std::min<uint64_t>(64 << 20, total_bytes / 20); }
   // On such a disk, a nearly empty member reserves little space (docs/decisions/0105).
-  bool is_roomy() const { return available_bytes >= uint64_t{1} << 30; }
+  bool has_ample_space() const { return available_bytes >= uint64_t{1} << 30; }
 };
 
 class FileSystem {

@@ -79,7 +79,7 @@ absl::StatusOr<grpc::LocalCall::Request> local_request(const Gateway::Route& rou
   return call;
 }
 
-http::HttpFields answer_fields(const grpc::LocalCall& call) {
+http::HttpFields response_fields(const grpc::LocalCall& call) {
   http::HttpFields fields = {{"Content-Type", "application/json"}, {"Grpc-Metadata-Content-Type", "application/grpc"}};
   for (const auto& [name, value] : call.headers()) fields.emplace_back("Grpc-Metadata-" + name, value);
   return fields;
@@ -154,7 +154,7 @@ class UnaryExchange : public grpc::LocalClient {
     });
   }
 
-  void on_message(std::string_view, std::string_view) override {}  // see on_answer()
+  void on_message(std::string_view, std::string_view) override {}  // see on_response()
   bool takes_pieces() const override { return true; }
   void on_pieces(std::unique_ptr<Pieces> message) override {
     if (exchange_->cancelled()) return;
@@ -163,7 +163,7 @@ class UnaryExchange : public grpc::LocalClient {
     exchange_->on_drained([body] { body->write_soon(); });
     body->write_soon();
   }
-  void on_answer(grpc::OutMessage message) override {
+  void on_response(grpc::OutMessage message) override {
     const size_t bytes = message.size();
     convert(
         readers_, *exchange_, bytes,
@@ -182,7 +182,7 @@ class UnaryExchange : public grpc::LocalClient {
 
  private:
   http::HttpFields all_fields() const {
-    http::HttpFields fields = answer_fields(*call_);
+    http::HttpFields fields = response_fields(*call_);
     fields.insert(fields.end(), common_.begin(), common_.end());
     return fields;
   }
@@ -317,7 +317,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
 
   void on_message(std::string_view head, std::string_view tail) override {
     const size_t size = head.size() + tail.size();
-    largest_answer_ = std::max(largest_answer_, size);
+    largest_response_ = std::max(largest_response_, size);
     if (!converting_ && (readers_ == nullptr || size <= kLargeBytes))
       return write(to_json(route_, head, tail, Html::escaped));
     std::string message;
@@ -339,12 +339,12 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   void on_accepting() override {
     if (!is_full() && std::exchange(input_paused_, false)) out_->resume_input();
   }
-  grpc::OutboxRoom outbox_room() const override {
+  grpc::OutboxCapacity outbox_capacity() const override {
     const limits::MemoryShare* memory = out_->exchange().memory();
-    if (memory == nullptr) return grpc::OutboxRoom::usual;
-    if (memory->scarce()) return grpc::OutboxRoom::none;
-    const bool has_few = out_->outbox_bytes() + unconverted_bytes_ < grpc::kSpareResponses * largest_answer_;
-    return has_few && memory->plentiful() ? grpc::OutboxRoom::spare : grpc::OutboxRoom::usual;
+    if (memory == nullptr) return grpc::OutboxCapacity::usual;
+    if (memory->scarce()) return grpc::OutboxCapacity::none;
+    const bool has_few = out_->outbox_bytes() + unconverted_bytes_ < grpc::kSpareResponses * largest_response_;
+    return has_few && memory->plentiful() ? grpc::OutboxCapacity::spare : grpc::OutboxCapacity::usual;
   }
 
  private:
@@ -407,7 +407,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     converting_bytes_ = message.size();
     if (message.pieces != nullptr) {
       large_.emplace(*route_.method->output_type(), std::move(message.pieces));
-      start_answer();
+      start_response();
       out_->write_part("{\"result\":");
       return write_piece_soon();
     }
@@ -454,7 +454,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   void write(absl::StatusOr<std::string> json) {
     if (over_) return;
     if (!json.ok()) return end_with(json.status());
-    start_answer();
+    start_response();
     out_->write(fmt::format("{{\"result\":{}}}", *json));
     report_held();
     report_outbox();
@@ -474,8 +474,8 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     out_->report_held(json + queued_copies_bytes_ + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }
-  void start_answer() {
-    if (!std::exchange(started_, true)) out_->start(answer_fields(*call_));
+  void start_response() {
+    if (!std::exchange(started_, true)) out_->start(response_fields(*call_));
   }
   void release() {
     input_over_ = over_ = true;
@@ -503,7 +503,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
   size_t converting_bytes_ = 0;
   size_t queued_copies_bytes_ = 0;  // of those in unconverted_ that aren't in pieces
-  size_t largest_answer_ = 0;
+  size_t largest_response_ = 0;
   bool converting_ = false;
   std::optional<JsonPieces> large_;  // the one that is being converted, if it is in pieces
   bool piece_posted_ = false;

@@ -121,7 +121,7 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
            });
 }
 
-std::string answer_health(const http::HttpReply& reply, std::string_view reason) {
+std::string respond_with_health(const http::HttpReply& reply, std::string_view reason) {
   std::string body = fmt::format(R"({{"health":"{}","reason":)", reason.empty());
   json::append_string(body, reason);
   body += '}';
@@ -134,7 +134,7 @@ std::string answer_health(const http::HttpReply& reply, std::string_view reason)
 }
 
 void HealthEndpoints::finish_health(const http::HttpReply& reply, std::string_view reason) {
-  const std::string body = answer_health(reply, reason);
+  const std::string body = respond_with_health(reply, reason);
   if (reason.empty()) return health_success_.increment();
   health_failures_.increment();
   log_.warn("/health error", {{"output", body}, {"status-code", 503}});

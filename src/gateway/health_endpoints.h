@@ -19,7 +19,7 @@
 namespace holdfast::gateway {
 
 // Answers in the format of /health, and returns the body. An empty `reason` means healthy.
-std::string answer_health(const http::HttpReply& reply, std::string_view reason);
+std::string respond_with_health(const http::HttpReply& reply, std::string_view reason);
 
 // Answers /livez and /readyz while a member starts: it is alive but not ready, and both answers name the current step.
 // Thread-safe.

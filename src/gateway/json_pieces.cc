@@ -28,7 +28,7 @@ absl::Status JsonPieces::read(std::string& out) {
     RETURN_IF_ERROR(message_->read(buffer_));
     input_ = buffer_;
   }
-  const size_t full = out.size() + kPieceBytesUsual;
+  const size_t full = out.size() + kDefaultPieceBytes;
   while (!is_done() && !needs_input() && out.size() < full) {
     if (bytes_left_ != 0) {
       convert_bytes(out);
@@ -90,7 +90,7 @@ void JsonPieces::begin_value(std::string& out, const FieldDescriptor& field) {
 }
 
 void JsonPieces::convert_bytes(std::string& out) {
-  size_t size = std::min({bytes_left_, input_.size(), kPieceBytesUsual});
+  size_t size = std::min({bytes_left_, input_.size(), kDefaultPieceBytes});
   if (size != bytes_left_) size -= size % 3;  // base64 has padding only at its end
   out += absl::Base64Escape({input_.data(), size});
   input_.remove_prefix(size);

@@ -39,9 +39,9 @@ void* BlockCache::take(size_t size) {
     --kept_[size_class];
     return header + 1;
   }
-  size_t room = size_class < kClasses ? (size_class + 1) * kStep : size;
-  if (room > SIZE_MAX - sizeof(Header)) return nullptr;
-  auto* header = static_cast<Header*>(std::malloc(sizeof(Header) + room));
+  size_t block_capacity = size_class < kClasses ? (size_class + 1) * kStep : size;
+  if (block_capacity > SIZE_MAX - sizeof(Header)) return nullptr;
+  auto* header = static_cast<Header*>(std::malloc(sizeof(Header) + block_capacity));
   if (header == nullptr) return nullptr;
   header->size_class = size_class < kClasses ? size_class : kClasses;
   header->size = size;
@@ -76,8 +76,8 @@ void* BlockCache::resize(void* block, size_t size) {
   void* other = take(size);
   if (other == nullptr) return nullptr;
   // A block without a size class only gets here to shrink, so `size` bytes may be copied.
-  size_t old_room = header->size_class < kClasses ? (header->size_class + 1) * kStep : size;
-  memcpy(other, block, old_room < size ? old_room : size);
+  size_t old_capacity = header->size_class < kClasses ? (header->size_class + 1) * kStep : size;
+  memcpy(other, block, old_capacity < size ? old_capacity : size);
   give_back(block);
   return other;
 }

@@ -1,5 +1,5 @@
 // Represents one gRPC call on the server, as the method's handler sees it. Call is the base class of UnaryCall and
-// StreamCall. A service implements StreamSession to handle a streaming call. A CallCarrier transports the messages,
+// StreamCall. A service implements StreamSession to handle a streaming call. A CallTransport transports the messages,
 // over HTTP/2 or inside the process. HeaderFields stores a request's headers, and OutMessage is an outgoing message
 // whose tail several streams may share.
 //
@@ -50,7 +50,7 @@ struct MethodInfo {
   const ErrorHook* on_error = nullptr;  // the server's; may be empty
 };
 
-class CallLife;
+class CallLifecycle;
 class GrpcStream;
 class LocalCall;
 struct OutMessage;
@@ -65,7 +65,7 @@ inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
 inline constexpr size_t kSpareResponses = 256;
 
 // Says how much a stream may queue, depending on the memory of the process.
-enum class OutboxRoom : uint8_t {
+enum class OutboxCapacity : uint8_t {
   none,   // memory is short: nothing more until on_drained()
   usual,  // up to kOutboxFullBytes, or the producer's own limit
   spare,  // more than that, if the client could lose a message that had to be made again later
@@ -73,7 +73,7 @@ enum class OutboxRoom : uint8_t {
 
 // Transports a call's messages: over an HTTP/2 stream (GrpcStream), or inside this process (LocalCall). The call's
 // methods call it.
-class CallCarrier {
+class CallTransport {
  public:
   virtual void finish_unary(OutMessage&& message) = 0;
   virtual void finish_call(const absl::Status& status) = 0;
@@ -84,10 +84,10 @@ class CallCarrier {
   // See UnaryCall::repeat_if_held_back(). Only carriers that hold calls back need it.
   virtual void repeat_later() {}
   virtual void produce_in_turn(Task produce) { produce(); }
-  virtual OutboxRoom outbox_room() const { return OutboxRoom::usual; }
+  virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
 
  protected:
-  ~CallCarrier() = default;
+  ~CallTransport() = default;
 };
 
 // Position of a header field in HeaderFields::text.
@@ -149,7 +149,7 @@ class Call : public limits::Requester {
   void add_trailer(std::string_view key, std::string_view value);
 
  protected:
-  friend class CallLife;
+  friend class CallLifecycle;
   friend class GrpcStream;
   friend class LocalCall;
   template <class T>
@@ -188,7 +188,7 @@ class Call : public limits::Requester {
   HeaderFields fields_;
   std::vector<ExtraField> headers_;
   std::vector<ExtraField> trailers_;
-  CallCarrier* stream_ = nullptr;  // null once the carrier has detached the call
+  CallTransport* stream_ = nullptr;  // null once the carrier has detached the call
 };
 
 // An outgoing message: `head` followed by `tail` form one protobuf message. `tail` holds bytes that many streams share
@@ -221,7 +221,7 @@ class UnaryCall final : public Call {
   bool repeat_if_held_back();
 
  private:
-  friend class CallLife;
+  friend class CallLifecycle;
   template <class T>
   friend class CallPool;
   void last_reference_gone() override;
@@ -263,13 +263,14 @@ class StreamCall final : public Call {
   void write(OutMessage message);
   // Queued bytes that aren't written to the connection yet.
   size_t outbox_bytes() const { return outbox_bytes_; }
-  OutboxRoom outbox_room() const {
-    return outbox_bytes_ > kOutboxLowWaterBytes && stream_ != nullptr ? stream_->outbox_room() : OutboxRoom::usual;
+  OutboxCapacity outbox_capacity() const {
+    return outbox_bytes_ > kOutboxLowWaterBytes && stream_ != nullptr ? stream_->outbox_capacity()
+                                                                      : OutboxCapacity::usual;
   }
   // True if the client must read before more is written. If that is so after a request, the stream delivers no further
   // one until it has drained.
   bool is_full(size_t bytes_max = kOutboxFullBytes) const {
-    return outbox_bytes_ > bytes_max || outbox_room() == OutboxRoom::none;
+    return outbox_bytes_ > bytes_max || outbox_capacity() == OutboxCapacity::none;
   }
   // Runs `produce`, which must soon lead to write() or finish(), when the connection has room for another large
   // message. That may be inside this call, or never if the call ends first.
@@ -287,7 +288,7 @@ class StreamCall final : public Call {
   void resume();
 
  private:
-  friend class CallLife;
+  friend class CallLifecycle;
   friend class GrpcStream;
   friend class LocalCall;
   template <class T>

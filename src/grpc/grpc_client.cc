@@ -41,7 +41,7 @@ struct GrpcClient::Session::Callbacks {
     nghttp2_session_consume_connection(session, size);
     if (Stream* s = stream(session, id)) s->on_data(bytes_view(data, size));
     Stream* remaining = stream(session, id);  // the call may have ended
-    const size_t window = remaining ? remaining->window_to_give(size) : size;
+    const size_t window = remaining ? remaining->window_increment(size) : size;
     if (window != 0) nghttp2_session_consume_stream(session, id, window);
     return 0;
   }
@@ -187,18 +187,18 @@ void GrpcClient::Core::connect(UniqueFunction<void(const absl::Status&)> done) {
     greeting_timer_ = 0;
     if (connecting_.empty() || connected()) return;
     if (session_) link_.connection().close_now();
-    tell_connecting(make_status(StatusCode::kUnavailable, "connection error: the server sends no HTTP/2 settings"));
+    notify_connecting(make_status(StatusCode::kUnavailable, "connection error: the server sends no HTTP/2 settings"));
   });
 }
 
 // Posted, because callers may start calls, which HTTP/2 callbacks mustn't do.
 void GrpcClient::Core::on_greeting() {
   thread_.post([self = shared_from_this()] {
-    if (self->connected()) self->tell_connecting(absl::OkStatus());
+    if (self->connected()) self->notify_connecting(absl::OkStatus());
   });
 }
 
-void GrpcClient::Core::tell_connecting(const absl::Status& status) {
+void GrpcClient::Core::notify_connecting(const absl::Status& status) {
   const auto keep = shared_from_this();
   thread_.cancel(std::exchange(greeting_timer_, 0));
   for (auto& done : std::exchange(connecting_, {})) done(status);
@@ -214,7 +214,7 @@ void GrpcClient::Core::remove(Stream& stream) {
 void GrpcClient::Core::on_connected(const absl::Status& status) {
   if (!status.ok()) {
     fail_all(unsent(status), nullptr);
-    return tell_connecting(status);
+    return notify_connecting(status);
   }
   auto session = std::make_unique<Session>(*this, link_.connection());
   session_ = session.get();
@@ -235,7 +235,7 @@ void GrpcClient::Core::session_lost(Session& session, const absl::Status& why) {
     stream->session_ = nullptr;
     stream->finish(why);
   }
-  if (!session_ && !link_.opening()) tell_connecting(why);
+  if (!session_ && !link_.opening()) notify_connecting(why);
 }
 
 void GrpcClient::Core::fail_all(const absl::Status& why, Session* of) {
@@ -275,12 +275,12 @@ std::shared_ptr<ClientCall> GrpcClient::unary(std::string_view path, std::string
                                               const GrpcCallOptions& options, UnaryDone done) {
   struct Single final : ClientCallEvents {
     explicit Single(UnaryDone d) : done(std::move(d)) {}
-    void on_message(std::string_view message) override { answer = message; }
+    void on_message(std::string_view message) override { response = message; }
     void on_finished(const absl::Status& status) override {
-      done(status, status.ok() ? std::string_view(answer) : std::string_view());
+      done(status, status.ok() ? std::string_view(response) : std::string_view());
     }
     UnaryDone done;
-    std::string answer;
+    std::string response;
   };
   auto call = start(path, options, std::make_unique<Single>(std::move(done)));
   call->write(std::move(request));

@@ -49,7 +49,7 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
   void on_header(std::string_view name, std::string_view value);
   void on_data(std::string_view bytes);
   // Returns how much of the last input the server may replace by new data.
-  size_t window_to_give(size_t size);
+  size_t window_increment(size_t size);
   void on_closed(uint32_t error);
   ssize_t produce(size_t max, uint32_t* flags);
   void write_frame(const uint8_t* header, size_t size, std::string& out);
@@ -146,7 +146,7 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
 
  private:
   void open_link();
-  void tell_connecting(const absl::Status& status);
+  void notify_connecting(const absl::Status& status);
   void on_connected(const absl::Status& status);
   void fail_all(const absl::Status& why, Session* of);
 

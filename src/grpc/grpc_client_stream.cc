@@ -14,8 +14,8 @@ using absl::StatusCode;
 
 // Maximum number of header fields of a call without its metadata, and the size of a successful answer's fields.
 constexpr size_t kFieldsOfCall = 8;
-constexpr size_t kFieldsOfAnswer = 3;
-constexpr size_t kFieldBytesOfAnswer = 64;
+constexpr size_t kResponseFields = 3;
+constexpr size_t kResponseFieldBytes = 64;
 
 // Status code of an answer without grpc-status (grpc/doc/http-grpc-status-mapping.md).
 StatusCode code_for_http(std::string_view status) {
@@ -54,8 +54,8 @@ bool GrpcClient::Stream::submit(Session& session) {
                               nghttp2_data_source* source,
                               void*) -> ssize_t { return static_cast<Stream*>(source->ptr)->produce(max, flags); };
   reader_.reset(core_->options().max_receive_message_bytes, "");
-  fields_.fields.reserve(kFieldsOfAnswer);
-  fields_.text.reserve(kFieldBytesOfAnswer);
+  fields_.fields.reserve(kResponseFields);
+  fields_.text.reserve(kResponseFieldBytes);
   id = nghttp2_submit_request(session.get(), nullptr, list.data(), list.size(), &provider, this);
   if (id < 0) return false;
   session_ = &session;
@@ -89,7 +89,7 @@ void GrpcClient::Stream::resume() {
   session_->flush_soon();
 }
 
-size_t GrpcClient::Stream::window_to_give(size_t size) {
+size_t GrpcClient::Stream::window_increment(size_t size) {
   if (!paused_) return size;
   withheld_window_ += size;
   return 0;

@@ -21,7 +21,7 @@ void GrpcOutbox::push(OutMessage&& message, limits::SharedCharge charge) {
   const size_t size = message.size();
   if (message.pieces != nullptr) {
     CHECK(size != 0);
-    unread_ += size;
+    unencoded_bytes_ += size;
     pieces_memory_ += message.pieces->memory_bytes();
   }
   Outgoing& last = messages_.emplace_back();
@@ -35,7 +35,7 @@ void GrpcOutbox::push(OutMessage&& message, limits::SharedCharge charge) {
 
 void GrpcOutbox::push_to_compress(OutMessage&& message, limits::SharedCharge charge) {
   if (message.pieces == nullptr) {
-    unread_ += message.size();
+    unencoded_bytes_ += message.size();
     pieces_memory_ += message.size();
   }
   push(std::move(message), std::move(charge));
@@ -47,7 +47,7 @@ void GrpcOutbox::avoid_costly_compression() {
   if (!first.to_compress || compression_ != nullptr || (first.message.pieces == nullptr && !first.charge)) return;
   first.to_compress = false;
   if (first.message.pieces != nullptr) return;
-  unread_ -= first.message.size();
+  unencoded_bytes_ -= first.message.size();
   pieces_memory_ -= first.message.size();
 }
 
@@ -70,13 +70,13 @@ absl::Status GrpcOutbox::compress_piece() {
   const size_t at = done - part_begin;
   const std::string_view rest =
       at < part.size() ? std::string_view(part).substr(at) : message.tail.view().substr(at - part.size());
-  const std::string_view piece = rest.substr(0, kPieceBytesUsual);
+  const std::string_view piece = rest.substr(0, kDefaultPieceBytes);
   encoder.add(piece);
   done += piece.size();
   if (done < size) return absl::OkStatus();
 
-  CHECK(done == size && size <= unread_ && size <= pieces_memory_);
-  unread_ -= size;
+  CHECK(done == size && size <= unencoded_bytes_ && size <= pieces_memory_);
+  unencoded_bytes_ -= size;
   pieces_memory_ -= size;
   bytes_ -= size;
   if (std::exchange(first.charge, {})) charged_ -= message.tail.size();
@@ -94,8 +94,8 @@ absl::Status GrpcOutbox::read_piece() {
   OutMessage& message = messages_[first_].message;
   pieces_memory_ -= message.pieces->memory_bytes();
   RETURN_IF_ERROR(message.pieces->read(message.head));
-  CHECK(message.head.size() <= unread_);
-  unread_ -= message.head.size();
+  CHECK(message.head.size() <= unencoded_bytes_);
+  unencoded_bytes_ -= message.head.size();
   if (message.pieces->size() == 0) {
     message.pieces = nullptr;
   } else {
@@ -118,7 +118,7 @@ size_t GrpcOutbox::overhead_of_first() const {
 }
 
 void GrpcOutbox::take(size_t size, std::string& out) {
-  CHECK(size + unread_ <= bytes_);
+  CHECK(size + unencoded_bytes_ <= bytes_);
   size_t left = size;
   while (left != 0) {
     Outgoing& first = messages_[first_];
@@ -161,7 +161,7 @@ void GrpcOutbox::take(size_t size, std::string& out) {
 }
 
 void GrpcOutbox::drop() {
-  unread_ = pieces_memory_ = charged_ = 0;
+  unencoded_bytes_ = pieces_memory_ = charged_ = 0;
   compression_ = nullptr;
   if (announced_ != 0) {
     for (Outgoing& outgoing : messages_) outgoing.charge = {};

@@ -26,7 +26,7 @@ class GrpcOutbox {
   // `piece_bytes` is counted for the current piece.
   size_t memory_bytes(size_t piece_bytes = kPieceBytesCounted) const {
     size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
-    if (unread_ != 0) own = std::min(own, own - unread_ + pieces_memory_ + piece_bytes);
+    if (unencoded_bytes_ != 0) own = std::min(own, own - unencoded_bytes_ + pieces_memory_ + piece_bytes);
     return messages() == 0 ? own : own + overhead_of_first();
   }
   // The memory of the queue itself, which stays when it is empty.
@@ -34,7 +34,7 @@ class GrpcOutbox {
 
   // True if read_piece() must be called before anything can be sent.
   bool needs_piece() const {
-    if (unread_ == 0) return false;
+    if (unencoded_bytes_ == 0) return false;
     const Outgoing& first = messages_[first_];
     return first.to_compress || (first.message.pieces != nullptr && first.message.head.empty());
   }
@@ -43,7 +43,9 @@ class GrpcOutbox {
   // Sends the first message as it is, if it is in pieces or has a charge, and its compression hasn't begun.
   void avoid_costly_compression();
   // Returns how many bytes can be sent without another piece, at most `max`.
-  size_t ready_bytes(size_t max) const { return std::min(max, unread_ == 0 ? bytes_ : bytes_before_piece(max)); }
+  size_t ready_bytes(size_t max) const {
+    return std::min(max, unencoded_bytes_ == 0 ? bytes_ : bytes_before_piece(max));
+  }
 
   // `charge` is empty, or stands for the message's tail.
   void push(OutMessage&& message, limits::SharedCharge charge = {});
@@ -85,7 +87,7 @@ class GrpcOutbox {
   size_t first_ = 0;         // the first message that isn't sent completely
   size_t first_offset_ = 0;  // sent bytes of it
   size_t bytes_ = 0;
-  size_t unread_ = 0;                         // the part of bytes_ that is still in Pieces, or must be compressed
+  size_t unencoded_bytes_ = 0;                // the part of bytes_ that is still in Pieces, or must be compressed
   size_t pieces_memory_ = 0;                  // of that part
   size_t charged_ = 0;                        // the part of bytes_ that is in tails with a SharedCharge
   std::unique_ptr<Compression> compression_;  // of the first message, once it has begun

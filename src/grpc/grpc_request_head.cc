@@ -16,7 +16,7 @@ using absl::StatusCode;
 
 namespace {
 
-GrpcRequestHead::Judgement refuse_content_type(std::string_view content_type) {
+GrpcRequestHead::ValidationResult refuse_content_type(std::string_view content_type) {
   return {.status = make_status(StatusCode::kInvalidArgument,
                                 fmt::format("invalid gRPC request content-type {}", go_quote(content_type))),
           .http_status = 415};
@@ -77,8 +77,8 @@ void GrpcRequestHead::add_pseudo(std::string_view name, std::string_view value) 
 
 bool GrpcRequestHead::grpc() const { return is_grpc_content_type(content_type_); }
 
-GrpcRequestHead::Judgement GrpcRequestHead::judge_fields(env::Instant arrived) {
-  Judgement judgement;
+GrpcRequestHead::ValidationResult GrpcRequestHead::validate_fields(env::Instant arrived) {
+  ValidationResult judgement;
   if (!grpc()) return refuse_content_type(content_type_);
   if (!timeout_.empty()) {
     auto timeout = parse_grpc_timeout(timeout_);
@@ -107,10 +107,11 @@ absl::Status GrpcRequestHead::check_host() const {
 }
 
 // Checks in grpc-go's order: content type, malformed headers, host, method, deadline, path, encoding.
-GrpcRequestHead::Judgement GrpcRequestHead::judge(const GrpcServer* server, HostCheck host, env::Instant arrived) {
-  Judgement judgement;
+GrpcRequestHead::ValidationResult GrpcRequestHead::judge(const GrpcServer* server, HostCheck host,
+                                                         env::Instant arrived) {
+  ValidationResult judgement;
   if (server == nullptr) return refuse_content_type(content_type_);
-  judgement = judge_fields(arrived);
+  judgement = validate_fields(arrived);
   if (!judgement.status.ok()) return judgement;
   if (host == HostCheck::yes)
     if (absl::Status checked = check_host(); !checked.ok()) return {.status = std::move(checked), .http_status = 400};
@@ -162,7 +163,7 @@ std::optional<GrpcHttpRefusal> refuse_malformed_grpc(const http::HttpRequest& re
   GrpcRequestHead head;
   head.begin(std::numeric_limits<size_t>::max());  // the fields have passed the limit already
   for (const auto& [name, value] : request.fields) head.add(name, value);
-  const GrpcRequestHead::Judgement judgement = head.judge_fields({});
+  const GrpcRequestHead::ValidationResult judgement = head.validate_fields({});
   if (judgement.status.ok()) return std::nullopt;
   return GrpcHttpRefusal{judgement.http_status, std::string(message(judgement.status))};
 }

@@ -38,7 +38,7 @@ class GrpcRequestHead {
 
   // The result of the checks: the method to call, or an error with its HTTP status. If there are several errors, it is
   // the one that grpc-go reports.
-  struct Judgement {
+  struct ValidationResult {
     absl::Status status;
     int http_status = 200;
     const GrpcServer::Method* method = nullptr;
@@ -47,10 +47,10 @@ class GrpcRequestHead {
   // HostCheck::yes: the request must have exactly one host (GEN-17).
   enum class HostCheck : uint8_t { no, yes };
   // Checks a request that arrived at `arrived`. `server` is null if there is no gRPC server.
-  Judgement judge(const GrpcServer* server, HostCheck host, env::Instant arrived);
+  ValidationResult judge(const GrpcServer* server, HostCheck host, env::Instant arrived);
 
   // Checks the content type, the timeout and the binary fields only, and decodes the latter.
-  Judgement judge_fields(env::Instant arrived);
+  ValidationResult validate_fields(env::Instant arrived);
 
  private:
   void add_pseudo(std::string_view name, std::string_view value);

@@ -88,7 +88,7 @@ struct GrpcOptions {
   limits::Limit unfinished_requests = limits::Limits().unfinished_requests;
   limits::Limit cancelled_calls = limits::Limits().cancelled_calls;  // CVE-2023-44487
   // A message must be compressed completely before it is sent, which takes about 10 ms a megabyte.
-  limits::Limit compressed_answer = limits::Limits().compressed_answer;
+  limits::Limit compressed_response = limits::Limits().compressed_response;
 };
 
 // Maximum of open streams on one connection, at about 1 KiB each. Further streams are refused; clients can retry them.

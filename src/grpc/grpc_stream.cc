@@ -20,7 +20,7 @@ void GrpcStream::begin(int32_t id) {
   waiting_.clear();
   single_request_.clear();
   has_single_request_ = input_done_ = half_closed_ = end_delivered_ = paused_ = false;
-  answer_ = Answer::none;
+  response_state_ = ResponseState::none;
   output_deferred_ = finishing_ = above_low_water_ = message_dropped_ = false;
   large_message_bytes_ = 0;
   attempt_ = Attempt::first;
@@ -31,7 +31,7 @@ void GrpcStream::begin(int32_t id) {
   request_bytes_ = 0;
 }
 
-void GrpcStream::start(const GrpcRequestHead::Judgement& accepted, env::Instant arrived) {
+void GrpcStream::start(const GrpcRequestHead::ValidationResult& accepted, env::Instant arrived) {
   method_ = accepted.method;
   deadline_ = accepted.deadline;
   arrived_ = arrived;
@@ -63,11 +63,11 @@ void GrpcStream::give_up(const absl::Status& reason) {
   if (life_.call()) {
     cancel_call(reason, Notify::client);
   } else if (!finishing_) {
-    end_answer(reason);
+    end_response(reason);
   }
 }
 
-CallLife::Start GrpcStream::call_start() {
+CallLifecycle::Start GrpcStream::call_start() {
   return {*this,    *method_,      session_.grpc()->observer(), session_.thread(), session_.peer(), deadline_,
           arrived_, head_.fields()};
 }
@@ -172,7 +172,7 @@ void GrpcStream::deliver_end() {
   bool cut = reader_.inside_message();
   if (method_->info.kind == MethodKind::unary) {
     input_done_ = true;
-    end_answer(status(StatusCode::kUnknown, cut ? "unexpected EOF" : "EOF"));
+    end_response(status(StatusCode::kUnknown, cut ? "unexpected EOF" : "EOF"));
     return;
   }
   bool missing = method_->info.kind == MethodKind::server_stream && !has_single_request_;
@@ -214,7 +214,7 @@ void GrpcStream::deliver_waiting() {
   } while (!rest.empty() && !paused_ && !turn.has_passed());
   if (!input_done_) waiting_.append(rest);
   if (!input_done_ && !paused_ && !waiting_.empty()) deliver_waiting_soon();
-  session_.give_window(id_, bytes.size() - waiting_.size());
+  session_.replenish_window(id_, bytes.size() - waiting_.size());
   if (missing_bytes() == 0) session_.on_message_completed(id_);
   if (half_closed_ && !input_done_ && !holds_window()) deliver_end();
   account();
@@ -236,7 +236,7 @@ void GrpcStream::on_closed() {
 
 void GrpcStream::cancel_call(const absl::Status& reason, Notify notify) {
   life_.cancel(reason, [&] { end_call(reason.code()); });
-  if (notify == Notify::client) end_answer(reason);
+  if (notify == Notify::client) end_response(reason);
 }
 
 void GrpcStream::end_call(absl::StatusCode code) {

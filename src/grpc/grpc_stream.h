@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "grpc/call_life.h"
+#include "grpc/call_lifecycle.h"
 #include "grpc/grpc_call.h"
 #include "grpc/grpc_outbox.h"
 #include "grpc/grpc_request_head.h"
@@ -22,21 +22,21 @@
 
 namespace holdfast::grpc {
 
-class GrpcStream final : public CallCarrier {
+class GrpcStream final : public CallTransport {
  public:
   // `head` has the headers of the current request, and must outlive this object.
   GrpcStream(Http2Session& session, GrpcRequestHead& head) : session_(session), head_(head) {}
 
   // Called by Http2Stream, in this order. begin() is followed by either start() or refuse().
   void begin(int32_t id);
-  void start(const GrpcRequestHead::Judgement& accepted, env::Instant arrived);
+  void start(const GrpcRequestHead::ValidationResult& accepted, env::Instant arrived);
   // Sends an answer that consists of one HEADERS frame ("trailers-only").
   void refuse(int http_status, const absl::Status& status);
   // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
   size_t on_data(std::string_view bytes);
   // Bytes that the current request message still lacks.
   size_t missing_bytes() const { return input_done_ ? 0 : reader_.missing_bytes(); }
-  bool has_answered() const { return answer_ != Answer::none; }
+  bool has_responded() const { return response_state_ != ResponseState::none; }
   void on_end_of_input();
   // The server is stopping, and the client knows it. Ends the call if it may wait for ever.
   void on_server_stop();
@@ -56,11 +56,11 @@ class GrpcStream final : public CallCarrier {
   void resume() override;
   void repeat_later() override;
   void produce_in_turn(Task produce) override;
-  OutboxRoom outbox_room() const override;
+  OutboxCapacity outbox_capacity() const override;
 
   // Called by Http2DelayedCalls.
   // The first run of a unary method may be held back. A repeated one may give a small answer, the last one any.
-  enum class Attempt : uint8_t { first, small_answer, any_answer };
+  enum class Attempt : uint8_t { first, small_response, any_response };
   void start_delayed();
   void repeat(const UnaryCallRef& call, Attempt attempt);
   void hold_back();
@@ -71,9 +71,9 @@ class GrpcStream final : public CallCarrier {
   void drop_input(const absl::Status& reason);
 
  private:
-  enum class Answer : uint8_t { none, headers_sent, ended };
+  enum class ResponseState : uint8_t { none, headers_sent, ended };
   bool holds_window() const { return paused_ || !waiting_.empty(); }
-  CallLife::Start call_start();
+  CallLifecycle::Start call_start();
   void start_unary_call();
   void start_deadline();
   // Ends the request from the server's side, whether or not a call has started.
@@ -88,7 +88,7 @@ class GrpcStream final : public CallCarrier {
   enum class Notify : uint8_t { client, none };
   void cancel_call(const absl::Status& status, Notify notify);
   void end_call(absl::StatusCode code);
-  void end_answer(const absl::Status& status);
+  void end_response(const absl::Status& status);
   void submit_headers();
   void submit_trailers();
   void end_attempt();
@@ -117,9 +117,9 @@ class GrpcStream final : public CallCarrier {
   bool half_closed_ = false;  // by the client
   bool end_delivered_ = false;
   bool paused_ = false;
-  CallLife life_;
+  CallLifecycle life_;
   // Answer.
-  Answer answer_ = Answer::none;
+  ResponseState response_state_ = ResponseState::none;
   bool output_deferred_ = false;  // nghttp2 waits for resume_output()
   bool finishing_ = false;        // trailers follow the outbox
   bool compressing_ = false;      // like the client

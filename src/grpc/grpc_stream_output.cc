@@ -31,14 +31,14 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   size_t size = message.size();
   size_t limit = session_.grpc_options().max_send_message_bytes;
   if (size > limit) return finish_call(too_large_to_send(size, limit));
-  const bool is_large = size > Http2DelayedCalls::kSmallAnswer;
+  const bool is_large = size > Http2DelayedCalls::kSmallResponse;
   const bool is_costly = is_large && message.pieces == nullptr;
-  const bool refused = session_.refuses_answer(is_costly);
-  const bool may_repeat = attempt_ == Attempt::small_answer || (attempt_ == Attempt::first && message.repeatable) ||
-                          (refused && (message.repeatable || attempt_ == Attempt::any_answer));
+  const bool refused = session_.refuses_response(is_costly);
+  const bool may_repeat = attempt_ == Attempt::small_response || (attempt_ == Attempt::first && message.repeatable) ||
+                          (refused && (message.repeatable || attempt_ == Attempt::any_response));
   const bool is_read = message.repeatable || attempt_ != Attempt::first;
   if ((may_repeat && is_large && session_.delayed().holds_back()) ||
-      (is_costly && is_read && session_.delayed().must_wait_for_room(size))) {
+      (is_costly && is_read && session_.delayed().must_wait_for_memory(size))) {
     end_attempt();
     return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
   }
@@ -58,9 +58,9 @@ void GrpcStream::finish_call(const absl::Status& status) {
   end_call(status.code());
   finishing_ = true;
   status_ = status;
-  if (answer_ == Answer::none && outbox_.bytes() == 0 && headers_.empty()) {
+  if (response_state_ == ResponseState::none && outbox_.bytes() == 0 && headers_.empty()) {
     refuse(200, status);
-  } else if (answer_ == Answer::none) {
+  } else if (response_state_ == ResponseState::none) {
     submit_headers();
   } else {
     resume_output();
@@ -69,14 +69,14 @@ void GrpcStream::finish_call(const absl::Status& status) {
 }
 
 // Ends the answer now and drops unsent messages.
-void GrpcStream::end_answer(const absl::Status& status) {
+void GrpcStream::end_response(const absl::Status& status) {
   input_done_ = true;
   outbox_.drop();
-  if (answer_ == Answer::none) {
+  if (response_state_ == ResponseState::none) {
     refuse(200, status);
     return;
   }
-  if (answer_ == Answer::ended) return;
+  if (response_state_ == ResponseState::ended) return;
   finishing_ = true;
   status_ = status;
   if (nghttp2_session_get_stream_remote_window_size(session_.nghttp2(), id_) <= 0) {
@@ -123,13 +123,13 @@ void GrpcStream::write_message(OutMessage&& message) {
     large_message_bytes_ = message.size() > kOutboxFullBytes ? std::max(message.size(), message.head.capacity()) : 0;
     end_production();
   }
-  if (message_dropped_ || session_.refuses_answer(message.head.size() > Http2DelayedCalls::kSmallAnswer))
+  if (message_dropped_ || session_.refuses_response(message.head.size() > Http2DelayedCalls::kSmallResponse))
     return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
   if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
   life_.count_sent(message.size());
   push(std::move(message));
-  if (answer_ == Answer::none) {
+  if (response_state_ == ResponseState::none) {
     send_headers();
   } else {
     resume_output();
@@ -138,7 +138,7 @@ void GrpcStream::write_message(OutMessage&& message) {
 }
 
 void GrpcStream::send_headers() {
-  if (answer_ != Answer::none) return;
+  if (response_state_ != ResponseState::none) return;
   headers_.swap(life_.stream()->headers_);
   submit_headers();
 }
@@ -147,7 +147,7 @@ void GrpcStream::push(OutMessage&& message) {
   const std::string_view tail = message.tail.view();
   limits::SharedCharge charge =
       tail.size() >= kSharedTailMin ? limits::SharedCharge(session_.memory(), tail) : limits::SharedCharge();
-  if (compressing_ && message.size() != 0 && session_.grpc_options().compressed_answer.allows(message.size())) {
+  if (compressing_ && message.size() != 0 && session_.grpc_options().compressed_response.allows(message.size())) {
     outbox_.push_to_compress(std::move(message), std::move(charge));
   } else {
     outbox_.push(std::move(message), std::move(charge));
@@ -156,9 +156,10 @@ void GrpcStream::push(OutMessage&& message) {
   if (outbox_.bytes() > kOutboxLowWaterBytes) above_low_water_ = true;
 }
 
-OutboxRoom GrpcStream::outbox_room() const {
-  if (session_.memory().scarce()) return OutboxRoom::none;
-  return outbox_.messages() < kSpareResponses && session_.memory().plentiful() ? OutboxRoom::spare : OutboxRoom::usual;
+OutboxCapacity GrpcStream::outbox_capacity() const {
+  if (session_.memory().scarce()) return OutboxCapacity::none;
+  return outbox_.messages() < kSpareResponses && session_.memory().plentiful() ? OutboxCapacity::spare
+                                                                               : OutboxCapacity::usual;
 }
 
 void GrpcStream::resume_output() {
@@ -181,7 +182,7 @@ void GrpcStream::submit_headers() {
   provider.read_callback = [](nghttp2_session*, int32_t, uint8_t*, size_t max, uint32_t* flags,
                               nghttp2_data_source* source,
                               void*) -> ssize_t { return static_cast<GrpcStream*>(source->ptr)->produce(max, flags); };
-  answer_ = Answer::headers_sent;
+  response_state_ = ResponseState::headers_sent;
   nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), &provider);
   session_.flush_soon();
 }
@@ -193,7 +194,7 @@ void GrpcStream::refuse(int http_status, const absl::Status& status) {
   fields.add(fixed_field("content-type", "application/grpc"));
   fields.add_status(status, FieldList::Message::always);
   for (const auto& field : trailers_) fields.add(field.name, field.value);
-  answer_ = Answer::ended;
+  response_state_ = ResponseState::ended;
   input_done_ = finishing_ = true;
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   nghttp2_submit_response(session_.nghttp2(), id_, fields.data(), fields.size(), nullptr);
@@ -204,7 +205,7 @@ void GrpcStream::submit_trailers() {
   FieldList fields;
   fields.add_status(status_, FieldList::Message::unless_ok);
   for (const auto& field : trailers_) fields.add(field.name, field.value);
-  answer_ = Answer::ended;
+  response_state_ = ResponseState::ended;
   nghttp2_submit_trailer(session_.nghttp2(), id_, fields.data(), fields.size());
 }
 
@@ -227,7 +228,7 @@ bool GrpcStream::read_pieces() {
 
 ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
   if (outbox_.needs_piece()) {
-    if (pieces_turn_ == PiecesTurn::needed && outbox_.bytes() <= Http2DelayedCalls::kSmallAnswer) {
+    if (pieces_turn_ == PiecesTurn::needed && outbox_.bytes() <= Http2DelayedCalls::kSmallResponse) {
       pieces_turn_ = PiecesTurn::none;
     } else if (pieces_turn_ == PiecesTurn::needed) {
       pieces_turn_ = PiecesTurn::awaited;
@@ -246,7 +247,7 @@ ssize_t GrpcStream::produce(size_t max, uint32_t* flags) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (size != 0 && status_.ok() && trailers_.empty()) {
       trailers_behind_data_ = true;
-      answer_ = Answer::ended;
+      response_state_ = ResponseState::ended;
     } else {
       *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
       submit_trailers();

@@ -19,9 +19,9 @@ constexpr size_t kRepeatingMax = 8;
 // at a time unless memory is plentiful. Several could exhaust it together, and a client that pauses would be closed.
 constexpr size_t kProducingMax = 4;
 // The wait for room is limited, because small connections may fill the budget for ever.
-constexpr size_t kAnswerNeedsRoom = 256 * 1024;
-constexpr std::chrono::milliseconds kRoomCheckInterval{50};
-constexpr int kRoomChecksMax = 180;  // it ends before a waiting connection may be closed
+constexpr size_t kResponseNeedsMemory = 256 * 1024;
+constexpr std::chrono::milliseconds kMemoryCheckInterval{50};
+constexpr int kMemoryChecksMax = 180;  // it ends before a waiting connection may be closed
 
 }  // namespace
 
@@ -54,7 +54,7 @@ void Http2DelayedCalls::delay(Reads& reads, int32_t stream, UnaryCallRef call) {
   run_soon();
 }
 
-void Http2DelayedCalls::request_answered() {
+void Http2DelayedCalls::request_responded() {
   --requests_running_;
   if (!requests_.empty()) run_soon();
 }
@@ -111,7 +111,7 @@ void Http2DelayedCalls::wake_waiting_streams() {
     run_soon();
 }
 
-void Http2DelayedCalls::answer_queued() {
+void Http2DelayedCalls::response_queued() {
   if (holding_back_ || !must_hold_back(unread_max())) return;
   session_.memory().limits().total.count_action();
   holding_back_ = true;
@@ -125,24 +125,24 @@ void Http2DelayedCalls::output_written() {
   if (!large_reads_.empty()) run_soon();
 }
 
-bool Http2DelayedCalls::must_wait_for_room(size_t answer_bytes) {
-  if (answer_bytes <= kAnswerNeedsRoom) return false;
-  if (!session_.memory().lacks_room()) {
-    if (large_reads_.empty()) room_checks_ = 0;
+bool Http2DelayedCalls::must_wait_for_memory(size_t response_bytes) {
+  if (response_bytes <= kResponseNeedsMemory) return false;
+  if (!session_.memory().is_nearly_exhausted()) {
+    if (large_reads_.empty()) memory_checks_ = 0;
     return false;
   }
-  if (room_checks_ >= kRoomChecksMax) return false;
+  if (memory_checks_ >= kMemoryChecksMax) return false;
   session_.memory().limits().total.count_action();
-  if (!std::exchange(waiting_for_room_, true)) check_room_later();
+  if (!std::exchange(waiting_for_memory_, true)) check_memory_later();
   return true;
 }
 
-void Http2DelayedCalls::check_room_later() {
-  session_.thread().post_after(kRoomCheckInterval, [this, weak = session_.connection_.weak_from_this()] {
+void Http2DelayedCalls::check_memory_later() {
+  session_.thread().post_after(kMemoryCheckInterval, [this, weak = session_.connection_.weak_from_this()] {
     const auto connection = weak.lock();
     if (!connection || connection->closed()) return;
-    if (++room_checks_ < kRoomChecksMax && session_.memory().lacks_room()) return check_room_later();
-    waiting_for_room_ = false;
+    if (++memory_checks_ < kMemoryChecksMax && session_.memory().is_nearly_exhausted()) return check_memory_later();
+    waiting_for_memory_ = false;
     run_soon();
   });
 }
@@ -183,7 +183,7 @@ bool Http2DelayedCalls::run_one() {
   if (start_first(starts_, start) || (requests_running_ < kRequestsMax && start_first(requests_, start))) return true;
   if (repeating_ >= kRepeatingMax) return false;
   if (repeat_first(reads_)) return true;
-  if (holding_back_ || waiting_for_room_) return false;
+  if (holding_back_ || waiting_for_memory_) return false;
   return (repeating_ == 0 || !session_.memory().scarce()) && repeat_first(large_reads_);
 }
 
@@ -200,7 +200,7 @@ bool Http2DelayedCalls::repeat_first(Reads& reads) {
   const auto first = reads.extract(reads.begin());
   if (first.mapped()->done()) return true;
   ++repeating_;
-  const auto attempt = &reads == &reads_ ? GrpcStream::Attempt::small_answer : GrpcStream::Attempt::any_answer;
+  const auto attempt = &reads == &reads_ ? GrpcStream::Attempt::small_response : GrpcStream::Attempt::any_response;
   session_.stream(first.key())->grpc().repeat(first.mapped(), attempt);
   return true;
 }

@@ -32,7 +32,7 @@ class Http2DelayedCalls {
   // A client with fewer unread bytes is never held back.
   static constexpr size_t kUnreadMin = 1024 * 1024;
   // Answers up to this size are never held back.
-  static constexpr size_t kSmallAnswer = 64 * 1024;
+  static constexpr size_t kSmallResponse = 64 * 1024;
 
   // True if a gRPC call that could start now must be passed to start_later().
   bool must_wait() { return !starts_.empty() || (++started_ % kStartsPerCheck == 0 && turn_is_over()); }
@@ -41,12 +41,12 @@ class Http2DelayedCalls {
   void start_later(int32_t stream) { delay(starts_, stream); }
   void start_request_later(int32_t stream) { delay(requests_, stream); }
   void request_started() { ++requests_running_; }
-  void request_answered();
+  void request_responded();
 
   bool has_too_much_unread() const;
   bool holds_back() const { return holding_back_; }
   // True if a read with an answer of this size must be passed to repeat_large(), because the budget is nearly full.
-  bool must_wait_for_room(size_t answer_bytes);
+  bool must_wait_for_memory(size_t response_bytes);
   // Runs a read's method again. `large`: its answer is known to be large.
   void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, stream, std::move(call)); }
   void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, stream, std::move(call)); }
@@ -68,7 +68,7 @@ class Http2DelayedCalls {
   void pieces_sent();
 
   // Must be called when an answer was queued and more than kUnreadMin is unread.
-  void answer_queued();
+  void response_queued();
   // Must be called when output was written.
   void output_written();
 
@@ -89,7 +89,7 @@ class Http2DelayedCalls {
   bool may_send_pieces() const;
   void wake_waiting_streams();
   bool repeat_first(Reads& reads);
-  void check_room_later();
+  void check_memory_later();
   void run_soon();
   void run();
   bool run_one();
@@ -104,8 +104,8 @@ class Http2DelayedCalls {
   size_t repeating_ = 0;         // repeated reads without an answer
   size_t producing_ = 0;
   size_t sending_pieces_ = 0;
-  int room_checks_ = 0;  // failed ones, in a row
-  bool waiting_for_room_ = false;
+  int memory_checks_ = 0;  // failed ones, in a row
+  bool waiting_for_memory_ = false;
   bool holding_back_ = false;
   bool posted_ = false;
 };

@@ -71,8 +71,8 @@ void Http2HttpStream::start_request() {
   session_.http()->handle(std::move(request_));
 }
 
-void Http2HttpStream::answered() {
-  if (std::exchange(running_, false)) session_.delayed().request_answered();
+void Http2HttpStream::responded() {
+  if (std::exchange(running_, false)) session_.delayed().request_responded();
 }
 
 void Http2HttpStream::account() {
@@ -108,7 +108,7 @@ void Http2HttpStream::deliver_waiting() {
   if (paused_) return;
   std::string bytes = std::exchange(waiting_, {});
   if (!bytes.empty() && sink_) sink_->on_piece(bytes);
-  session_.give_window(id_, bytes.size());
+  session_.replenish_window(id_, bytes.size());
   if (end_waiting_ && !paused_) {
     end_waiting_ = false;
     sink_ended_ = true;
@@ -119,7 +119,7 @@ void Http2HttpStream::deliver_waiting() {
 
 void Http2HttpStream::on_closed() {
   self_.reset();
-  answered();
+  responded();
   if (sink_ && !sink_ended_) sink_->on_abort();
   cancel_exchange();
   request_ = http::HttpExchangeRef();
@@ -131,8 +131,8 @@ void Http2HttpStream::on_closed() {
 }
 
 void Http2HttpStream::respond(int status, http::HttpFields fields, std::string body) {
-  answered();
-  if (session_.refuses_answer(body.size() > Http2DelayedCalls::kSmallAnswer)) {
+  responded();
+  if (session_.refuses_response(body.size() > Http2DelayedCalls::kSmallResponse)) {
     forget_exchange();
     account();
     return abandon();
@@ -147,7 +147,7 @@ void Http2HttpStream::respond(int status, http::HttpFields fields, std::string b
 }
 
 void Http2HttpStream::start(int status, http::HttpFields fields) {
-  answered();
+  responded();
   submit(status, fields, true);
 }
 

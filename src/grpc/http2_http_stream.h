@@ -44,7 +44,7 @@ class Http2HttpStream final : public http::HttpStream {
   void submit(int status, const http::HttpFields& fields, bool with_body);
   ssize_t produce(uint8_t* to, size_t max, uint32_t* flags);
   void resume_output();
-  void answered();
+  void responded();
   // Updates the session's counters.
   void account();
 

@@ -50,7 +50,7 @@ bool Http2InputThrottle::control(int32_t stream, size_t size, size_t missing) {
 
 void Http2InputThrottle::forget(int32_t stream) {
   if (const auto admitted = admitted_.extract(stream)) reserved_ -= admitted.mapped().reserved;
-  if (const auto waiting = waiting_.extract(stream)) session_.give_window(stream, waiting.mapped().withheld);
+  if (const auto waiting = waiting_.extract(stream)) session_.replenish_window(stream, waiting.mapped().withheld);
 }
 
 void Http2InputThrottle::admit() {
@@ -62,7 +62,7 @@ void Http2InputThrottle::admit() {
     admitted_[stream] = {.reserved = waiting.missing, .missing = waiting.missing};
     reserved_ += waiting.missing;
     nghttp2_session_set_local_window_size(session_.nghttp2(), NGHTTP2_FLAG_NONE, stream, static_cast<int32_t>(window));
-    session_.give_window(stream, waiting.withheld);
+    session_.replenish_window(stream, waiting.withheld);
   }
   if (!admitted_.empty() || session_.unfinished_bytes() > limit() / 2) return;
   throttling_ = false;

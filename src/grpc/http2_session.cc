@@ -16,7 +16,7 @@ namespace {
 constexpr int kPingStrikesMax = 2;
 constexpr env::Duration kIdlePingInterval = std::chrono::hours(2);
 // For the answer to a ping. A call that arrives later is refused in a way that lets its client repeat it.
-constexpr env::Duration kGoawayPatience = std::chrono::milliseconds(500);
+constexpr env::Duration kGoawayPingTimeout = std::chrono::milliseconds(500);
 constexpr std::array<uint8_t, 8> kGoawayPing = {'g', 'o', 'i', 'n', 'g', ' ', 'a', 'w'};
 constexpr std::array<uint8_t, 8> kKeepalivePing = {'a', 'l', 'i', 'v', 'e', '?', ' ', ' '};
 constexpr std::string_view kGracefulStop = "graceful_stop";
@@ -166,7 +166,7 @@ void Http2Session::send_settings(const GrpcOptions& options) {
 }
 
 void Http2Session::on_input(std::string_view bytes) {
-  if (leaving_ == Leaving::now) return;
+  if (shutdown_state_ == ShutdownState::now) return;
   last_read_ = thread().now();
   ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0) {
@@ -186,7 +186,7 @@ bool Http2Session::produce(std::string& out, size_t limit) {
   while (out.size() < limit) {
     const uint8_t* data = nullptr;
     ssize_t size = nghttp2_session_mem_send(session_, &data);
-    if (size < 0) leaving_ = Leaving::now;
+    if (size < 0) shutdown_state_ = ShutdownState::now;
     if (size <= 0) break;
     out.append(view(data, static_cast<size_t>(size)));
   }
@@ -208,8 +208,8 @@ bool Http2Session::wants_input() const {
 }
 
 bool Http2Session::finished() const {
-  if (leaving_ == Leaving::now) return true;
-  if (leaving_ == Leaving::last_stream_named && streams_.empty()) return true;
+  if (shutdown_state_ == ShutdownState::now) return true;
+  if (shutdown_state_ == ShutdownState::last_stream_named && streams_.empty()) return true;
   return !nghttp2_session_want_read(session_) && !nghttp2_session_want_write(session_);
 }
 
@@ -239,7 +239,7 @@ void Http2Session::stream_closed(Http2Stream& stream) {
   stream.on_closed();
   delayed_.on_closed(stream.id());
   throttle_.on_end(stream.id());
-  give_connection_window();
+  replenish_connection_window();
   if (spare_.size() < kSpareStreams) spare_.push_back(std::move(owned));
 }
 
@@ -263,7 +263,7 @@ void Http2Session::on_frame(const nghttp2_frame& frame) {
       return;
     }
     case NGHTTP2_RST_STREAM:
-      if (Http2Stream* stream = this->stream(frame.hd.stream_id); stream && !stream->grpc().has_answered())
+      if (Http2Stream* stream = this->stream(frame.hd.stream_id); stream && !stream->grpc().has_responded())
         count_cancellation();
       return;
     case NGHTTP2_SETTINGS:
@@ -299,7 +299,7 @@ void Http2Session::report_memory() {
 
 bool Http2Session::lacks_memory(bool costly) {
   report_memory();
-  delayed_.answer_queued();  // memory may have become scarce since the last one
+  delayed_.response_queued();  // memory may have become scarce since the last one
   if (!memory().exhausted()) return false;
   const bool above_own_limit = unread_bytes() > memory().limits().connection.value;
   if (!above_own_limit && !(costly && memory().overdrawn())) return false;
@@ -322,16 +322,16 @@ int Http2Session::on_body(int32_t id, std::string_view bytes) {
     if ((missing != 0 || withheld != 0) && throttle_.is_ignored()) stream->drop_input();
   }
   if (bytes.size() > withheld) nghttp2_session_consume_stream(session_, id, bytes.size() - withheld);
-  give_connection_window();
-  return leaving_ == Leaving::now ? NGHTTP2_ERR_PAUSE : 0;
+  replenish_connection_window();
+  return shutdown_state_ == ShutdownState::now ? NGHTTP2_ERR_PAUSE : 0;
 }
 
-void Http2Session::give_window(int32_t id, size_t size) {
+void Http2Session::replenish_window(int32_t id, size_t size) {
   if (size != 0) nghttp2_session_consume_stream(session_, id, size);
-  give_connection_window();
+  replenish_connection_window();
 }
 
-void Http2Session::give_connection_window() {
+void Http2Session::replenish_connection_window() {
   if (connection_window_owed_ == 0) return;
   const auto& read_ahead_bytes = grpc_options().read_ahead_bytes;
   if (held_.complete > kCompleteBytesMax && (!read_ahead_bytes || held_.complete > read_ahead_bytes())) return;
@@ -366,7 +366,8 @@ void Http2Session::on_frame_sent(const nghttp2_frame& frame) {
 
 void Http2Session::on_ping(const nghttp2_frame& frame) {
   if (frame.hd.flags & NGHTTP2_FLAG_ACK) {
-    if (leaving_ == Leaving::announced && memcmp(frame.ping.opaque_data, kGoawayPing.data(), kGoawayPing.size()) == 0)
+    if (shutdown_state_ == ShutdownState::announced &&
+        memcmp(frame.ping.opaque_data, kGoawayPing.data(), kGoawayPing.size()) == 0)
       second_goaway();
     return;
   }
@@ -391,8 +392,8 @@ void Http2Session::reset_stream(int32_t id, uint32_t code) {
 
 // Sends GOAWAY with the reason and closes the connection.
 void Http2Session::go_away(uint32_t code, std::string_view reason) {
-  if (leaving_ == Leaving::now) return;
-  leaving_ = Leaving::now;
+  if (shutdown_state_ == ShutdownState::now) return;
+  shutdown_state_ = ShutdownState::now;
   connection_.count_refused();
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_), code,
                         reinterpret_cast<const uint8_t*>(reason.data()), reason.size());
@@ -402,12 +403,12 @@ void Http2Session::go_away(uint32_t code, std::string_view reason) {
 // Like grpc-go, sends a first GOAWAY that still allows new streams, because requests may be in transit. After the
 // answer to the ping that follows, a second GOAWAY names the last stream.
 void Http2Session::drain() {
-  if (leaving_ != Leaving::no) return;
-  leaving_ = Leaving::announced;
+  if (shutdown_state_ != ShutdownState::no) return;
+  shutdown_state_ = ShutdownState::announced;
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, INT32_MAX, NGHTTP2_NO_ERROR,
                         reinterpret_cast<const uint8_t*>(kGracefulStop.data()), kGracefulStop.size());
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, kGoawayPing.data());
-  goaway_timer_ = thread().post_after(kGoawayPatience, [this] {
+  goaway_timer_ = thread().post_after(kGoawayPingTimeout, [this] {
     goaway_timer_ = 0;
     second_goaway();
   });
@@ -415,8 +416,8 @@ void Http2Session::drain() {
 }
 
 void Http2Session::second_goaway() {
-  if (leaving_ != Leaving::announced) return;
-  leaving_ = Leaving::last_stream_named;
+  if (shutdown_state_ != ShutdownState::announced) return;
+  shutdown_state_ = ShutdownState::last_stream_named;
   thread().cancel(std::exchange(goaway_timer_, 0));
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, nghttp2_session_get_last_proc_stream_id(session_),
                         NGHTTP2_NO_ERROR, reinterpret_cast<const uint8_t*>(kGracefulStop.data()), kGracefulStop.size());
@@ -477,7 +478,7 @@ void Http2Session::publish_counters() {
 }
 
 void Http2Session::on_closed() {
-  leaving_ = Leaving::now;
+  shutdown_state_ = ShutdownState::now;
   for (env::TimerId* timer : {&idle_timer_, &goaway_timer_, &headers_timer_, &pause_timer_})
     thread().cancel(std::exchange(*timer, 0));
   while (!streams_.empty()) stream_closed(*streams_.back());

@@ -78,7 +78,7 @@ class Http2Session final : public net::Protocol {
   void flush_soon() { connection_.flush_soon(); }
   void reset_stream(int32_t id, uint32_t code);
   // Returns `size` bytes to a stream's window after they were delivered.
-  void give_window(int32_t id, size_t size);
+  void replenish_window(int32_t id, size_t size);
   // Must be called when a stream has completed a message with bytes that it had kept.
   void on_message_completed(int32_t id) { throttle_.on_end(id); }
   limits::MemoryShare& memory() { return connection_.memory(); }
@@ -86,7 +86,7 @@ class Http2Session final : public net::Protocol {
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
   size_t unread_unary_bytes() const { return held_.unary; }
   // True if no further answer may be queued. The caller must then refuse one. `costly`: it takes much memory of its own.
-  bool refuses_answer(bool costly) { return unread_bytes() > Http2DelayedCalls::kUnreadMin && lacks_memory(costly); }
+  bool refuses_response(bool costly) { return unread_bytes() > Http2DelayedCalls::kUnreadMin && lacks_memory(costly); }
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
     held_.incomplete += now.incomplete - accounted.incomplete;
@@ -95,7 +95,7 @@ class Http2Session final : public net::Protocol {
     held_.unary += now.unary - accounted.unary;
     held_.sessions += now.sessions - accounted.sessions;
     accounted = now;
-    if (unread_bytes() > Http2DelayedCalls::kUnreadMin) delayed_.answer_queued();
+    if (unread_bytes() > Http2DelayedCalls::kUnreadMin) delayed_.response_queued();
   }
   // The same for header fields. Returns the bytes of all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
@@ -125,7 +125,7 @@ class Http2Session final : public net::Protocol {
   void on_frame_sent(const nghttp2_frame& frame);
   int on_body(int32_t id, std::string_view bytes);
   void on_ping(const nghttp2_frame& frame);
-  void give_connection_window();
+  void replenish_connection_window();
   void go_away(uint32_t code, std::string_view reason);
   void second_goaway();
   void arm_idle_timer(env::Duration delay);
@@ -174,8 +174,8 @@ class Http2Session final : public net::Protocol {
   env::TimerId pause_timer_ = 0;  // no input is read until it fires
 
   // Graceful shutdown.
-  enum class Leaving : uint8_t { no, announced, last_stream_named, now };
-  Leaving leaving_ = Leaving::no;
+  enum class ShutdownState : uint8_t { no, announced, last_stream_named, now };
+  ShutdownState shutdown_state_ = ShutdownState::no;
   env::TimerId goaway_timer_ = 0;
   // True while a header block is incomplete. No other frame may come before its end.
   bool headers_pending_ = false;

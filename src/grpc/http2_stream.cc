@@ -10,7 +10,7 @@ namespace {
 
 // Limits for the body of a rejected request: enough for requests made by hand.
 constexpr size_t kRefusedBodyMax = 64 * 1024;
-constexpr env::Duration kRefusedBodyPatience = std::chrono::seconds(1);
+constexpr env::Duration kRefusedBodyTimeout = std::chrono::seconds(1);
 // Limit for the header fields of a connection's open calls. Ten thousand watches with tokens have a tenth of it.
 constexpr size_t kHeadBytesMax = 64 * 1024 * 1024;
 
@@ -31,7 +31,7 @@ void Http2Stream::on_headers_done() {
   if (http && (session_.grpc() == nullptr || !head_.grpc())) return serve_http();
   using HostCheck = GrpcRequestHead::HostCheck;
   const env::Instant arrived = session_.thread().now();
-  const GrpcRequestHead::Judgement judgement =
+  const GrpcRequestHead::ValidationResult judgement =
       head_.judge(session_.grpc(), http ? HostCheck::no : HostCheck::yes, arrived);
   if (judgement.status.ok()) {
     receiver_ = Receiver::grpc;
@@ -53,7 +53,7 @@ void Http2Stream::serve_http() {
 void Http2Stream::refuse_behind_body(int http_status, const absl::Status& status) {
   receiver_ = Receiver::refusal;
   refusal_ = {http_status, status, kRefusedBodyMax};
-  refusal_.timer = session_.thread().post_after(kRefusedBodyPatience, [this] {
+  refusal_.timer = session_.thread().post_after(kRefusedBodyTimeout, [this] {
     refusal_.timer = 0;
     refuse_now();
   });

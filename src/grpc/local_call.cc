@@ -36,10 +36,10 @@ void LocalCall::begin(std::string path) {
   if (over_) return;
   begun_ = true;
   method_ = server_.find(path);
-  if (method_ == nullptr) return tell_end(server_.unknown_method(path));
+  if (method_ == nullptr) return notify_end(server_.unknown_method(path));
   if (deadline_) {
     if (*deadline_ <= thread_.now())
-      return tell_end(make_status(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded"));
+      return notify_end(make_status(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded"));
     deadline_timer_ = thread_.post_at(*deadline_, [self = shared_from_this()] {
       self->deadline_timer_ = 0;
       self->abort(make_status(absl::StatusCode::kDeadlineExceeded, "context deadline exceeded"));
@@ -50,7 +50,7 @@ void LocalCall::begin(std::string path) {
   deliver();
 }
 
-CallLife::Start LocalCall::call_start() {
+CallLifecycle::Start LocalCall::call_start() {
   GrpcObserver* const observer = counted_ == Counted::yes ? server_.observer() : nullptr;
   return {*this, *method_, observer, thread_, peer_, deadline_, started_, metadata_};
 }
@@ -87,7 +87,7 @@ void LocalCall::deliver_message(std::string message) {
     const absl::Status refused =
         make_status(absl::StatusCode::kResourceExhausted,
                     fmt::format("grpc: received message larger than max ({} vs. {})", message.size(), limit));
-    return life_.call() != nullptr ? abort(refused) : tell_end(refused);
+    return life_.call() != nullptr ? abort(refused) : notify_end(refused);
   }
   if (method_->info.kind == MethodKind::unary) return start_unary(std::move(message));
   life_.deliver(message);
@@ -120,7 +120,7 @@ void LocalCall::end(absl::StatusCode code) {
 }
 
 // Reports the end of a call that has just ended or never started.
-void LocalCall::tell_end(const absl::Status& status) {
+void LocalCall::notify_end(const absl::Status& status) {
   const auto alive = shared_from_this();
   if (!over_) {
     over_ = true;
@@ -147,15 +147,15 @@ void LocalCall::finish_unary(OutMessage&& message) {
   if (client_ != nullptr && message.pieces != nullptr) {
     client_->on_pieces(std::move(message.pieces));
   } else if (client_ != nullptr) {
-    client_->on_answer(std::move(message));
+    client_->on_response(std::move(message));
   }
-  tell_end(absl::OkStatus());
+  notify_end(absl::OkStatus());
 }
 
 void LocalCall::finish_call(const absl::Status& status) {
   const auto alive = shared_from_this();
   end(status.code());
-  tell_end(status);
+  notify_end(status);
 }
 
 void LocalCall::write_message(OutMessage&& message) {
@@ -189,7 +189,7 @@ void LocalCall::abort(const absl::Status& reason) {
   if (over_) return;
   const auto alive = shared_from_this();
   if (life_.call() != nullptr) life_.cancel(reason, [&] { end(reason.code()); });
-  tell_end(reason);
+  notify_end(reason);
 }
 
 void LocalCall::cancel() {

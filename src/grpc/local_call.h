@@ -12,7 +12,7 @@
 #include <string>
 #include <string_view>
 
-#include "grpc/call_life.h"
+#include "grpc/call_lifecycle.h"
 #include "grpc/grpc_call.h"
 #include "grpc/grpc_server.h"
 
@@ -25,7 +25,7 @@ class LocalClient {
   // Gets one answer. The views are valid during the call only.
   virtual void on_message(std::string_view head, std::string_view tail) = 0;
   // The same for the answer of a unary call, which may be large: the client can keep it without a copy.
-  virtual void on_answer(OutMessage message) { on_message(message.head, message.tail.view()); }
+  virtual void on_response(OutMessage message) { on_message(message.head, message.tail.view()); }
   // A client that returns true gets messages in pieces through on_pieces(). For others they are read at once.
   virtual bool takes_pieces() const { return false; }
   virtual void on_pieces(std::unique_ptr<Pieces> message) {}
@@ -35,10 +35,10 @@ class LocalClient {
   // The service accepts messages again after it had stopped doing so.
   virtual void on_accepting() {}
   // For a client that queues answers itself; see LocalCall::report_outbox().
-  virtual OutboxRoom outbox_room() const { return OutboxRoom::usual; }
+  virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
 };
 
-class LocalCall final : public CallCarrier, public std::enable_shared_from_this<LocalCall> {
+class LocalCall final : public CallTransport, public std::enable_shared_from_this<LocalCall> {
  public:
   struct Request {
     std::string_view path;
@@ -73,24 +73,26 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
  private:
   LocalCall(const GrpcServer& server, net::IoThread& thread, LocalClient& client, Counted counted);
 
-  // CallCarrier
+  // CallTransport
   void finish_unary(OutMessage&& message) override;
   void finish_call(const absl::Status& status) override;
   void write_message(OutMessage&& message) override;
   void send_headers() override { take_headers(life_.call()); }
   void pause() override { paused_ = true; }
   void resume() override;
-  OutboxRoom outbox_room() const override { return client_ != nullptr ? client_->outbox_room() : OutboxRoom::usual; }
+  OutboxCapacity outbox_capacity() const override {
+    return client_ != nullptr ? client_->outbox_capacity() : OutboxCapacity::usual;
+  }
 
   void begin(std::string path);
-  CallLife::Start call_start();
+  CallLifecycle::Start call_start();
   void deliver();
   void deliver_message(std::string message);
   void start_unary(std::string message);
   absl::Status join_pieces(OutMessage& message) const;
   void end(absl::StatusCode code);
   void abort(const absl::Status& reason);
-  void tell_end(const absl::Status& status);
+  void notify_end(const absl::Status& status);
   void take_headers(Call* call);
   template <class Run>
   void post(Run run);
@@ -116,7 +118,7 @@ class LocalCall final : public CallCarrier, public std::enable_shared_from_this<
   bool over_ = false;
   bool message_lost_ = false;  // the call will be aborted
 
-  CallLife life_;
+  CallLifecycle life_;
   bool above_low_water_ = false;
   std::vector<std::pair<std::string, std::string>> headers_;
   std::shared_ptr<LocalCall> self_;  // keeps the object alive until the call is over

@@ -18,7 +18,7 @@ constexpr size_t kOutputKept = 16 * 1024;
 constexpr size_t kSkippedBytesMax = 256 * 1024;
 // While a client hasn't read this much of the answers to its pipelined requests, or of a tunnel's output such as
 // websocket pongs, its further input waits.
-constexpr size_t kUnreadAnswersMax = 64 * 1024;
+constexpr size_t kUnreadResponsesMax = 64 * 1024;
 constexpr size_t kUnreadTunnelMax = 1024 * 1024;
 constexpr HttpRequestParser::Error kBodyTooLarge{413, "Request Entity Too Large", {}};
 
@@ -53,7 +53,7 @@ Http1Session::~Http1Session() = default;
 
 void Http1Session::next_request() {
   sink_.reset();
-  early_answer_.reset();
+  early_response_.reset();
   phase_ = Phase::idle;
   paused_ = chunked_ = body_done_ = head_request_ = old_client_ = false;
 }
@@ -61,7 +61,7 @@ void Http1Session::next_request() {
 bool Http1Session::wants_input() const {
   if (closing_) return false;
   const bool waiting =
-      paused_ || phase_ == Phase::answer || (phase_ == Phase::tunnel && !has_exchange()) || waiting_for_client_;
+      paused_ || phase_ == Phase::response || (phase_ == Phase::tunnel && !has_exchange()) || waiting_for_client_;
   return !waiting || input_.size() < options_.max_pipelined_bytes;
 }
 
@@ -80,7 +80,7 @@ void Http1Session::on_input(std::string_view bytes) {
 }
 
 void Http1Session::parse(std::string_view& bytes) {
-  while (!closing_ && !paused_ && phase_ < Phase::answer && parse_some(bytes)) {
+  while (!closing_ && !paused_ && phase_ < Phase::response && parse_some(bytes)) {
   }
   if (phase_ == Phase::tunnel) feed_tunnel(bytes);
 }
@@ -156,12 +156,12 @@ void Http1Session::head_done() {
 void Http1Session::request_done() {
   body_done_ = true;
   connection_.thread().cancel(std::exchange(timer_, 0));
-  if (early_answer_) write_early_answer();
-  bool answered = !has_exchange();
-  phase_ = Phase::answer;
+  if (early_response_) write_early_response();
+  bool responded = !has_exchange();
+  phase_ = Phase::response;
   if (sink_) {
     sink_->on_end();
-    if (answered) answer_complete();
+    if (responded) response_complete();
   } else if (request_) {
     handler_.handle(std::move(request_));
   }
@@ -211,17 +211,17 @@ bool Http1Session::can_skip_body() const {
   return left && *left <= kSkippedBytesMax;
 }
 
-void Http1Session::write_early_answer() {
-  EarlyAnswer answer = *std::exchange(early_answer_, std::nullopt);
-  write_answer(answer.status, answer.fields, std::move(answer.body));
+void Http1Session::write_early_response() {
+  EarlyResponse response = *std::exchange(early_response_, std::nullopt);
+  write_response(response.status, response.fields, std::move(response.body));
   closing_ = !keep_alive_;
 }
 
-void Http1Session::write_answer(int status, const HttpFields& fields, std::string body) {
+void Http1Session::write_response(int status, const HttpFields& fields, std::string body) {
   write_head(status, fields, false, body.size());
   if (head_request_ || !may_have_body(status)) return;
   // Behind a large body nothing is written until the client has read most of it.
-  if (body.size() > kUnreadAnswersMax) {
+  if (body.size() > kUnreadResponsesMax) {
     large_body_ = std::move(body);
   } else {
     output_ += body;
@@ -230,12 +230,12 @@ void Http1Session::write_answer(int status, const HttpFields& fields, std::strin
 
 void Http1Session::respond(int status, HttpFields fields, std::string body) {
   if (can_skip_body()) {
-    early_answer_ = EarlyAnswer{status, std::move(fields), std::move(body)};
+    early_response_ = EarlyResponse{status, std::move(fields), std::move(body)};
     forget_exchange();
     return resume_body();
   }
-  write_answer(status, fields, std::move(body));
-  answer_complete();
+  write_response(status, fields, std::move(body));
+  response_complete();
 }
 
 void Http1Session::start(int status, HttpFields fields) {
@@ -247,7 +247,7 @@ void Http1Session::start(int status, HttpFields fields) {
 }
 
 bool Http1Session::upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel) {
-  if (old_client_ || phase_ != Phase::answer) return false;
+  if (old_client_ || phase_ != Phase::response) return false;
   output_ += "HTTP/1.1 101 Switching Protocols\r\n";
   for (const auto& [name, value] : fields) output_ += fmt::format("{}: {}\r\n", one_line(name), one_line(value));
   output_ += "\r\n";
@@ -266,7 +266,7 @@ void Http1Session::feed_tunnel(std::string_view& bytes) {
 }
 
 bool Http1Session::too_much_unsent() const {
-  return unsent_bytes() > (phase_ == Phase::tunnel ? kUnreadTunnelMax : kUnreadAnswersMax);
+  return unsent_bytes() > (phase_ == Phase::tunnel ? kUnreadTunnelMax : kUnreadResponsesMax);
 }
 
 void Http1Session::write(std::string piece) {
@@ -284,7 +284,7 @@ void Http1Session::write(std::string piece) {
 
 void Http1Session::end() {
   if (chunked_) output_ += "0\r\n\r\n";
-  answer_complete();
+  response_complete();
 }
 
 void Http1Session::abandon() {
@@ -295,7 +295,7 @@ void Http1Session::abandon() {
   connection_.flush_soon();
 }
 
-void Http1Session::answer_complete() {
+void Http1Session::response_complete() {
   forget_exchange();
   connection_.flush_soon();
   if (!body_done_ && phase_ == Phase::body && sink_ == nullptr) {
@@ -321,7 +321,7 @@ void Http1Session::parse_soon() {
     auto connection = weak.lock();
     if (!connection || connection->closed()) return;
     posted_ = false;
-    if (phase_ == Phase::answer && !has_exchange()) {
+    if (phase_ == Phase::response && !has_exchange()) {
       next_request();
       if (options_.idle_timeout.count() > 0) arm_timer(options_.idle_timeout);
     }
@@ -361,7 +361,7 @@ bool Http1Session::on_end_of_input() {
 
 void Http1Session::drain() {
   draining_ = true;
-  if (phase_ == Phase::idle || (phase_ == Phase::answer && !has_exchange())) closing_ = true;
+  if (phase_ == Phase::idle || (phase_ == Phase::response && !has_exchange())) closing_ = true;
 }
 
 void Http1Session::arm_timer(env::Duration delay) {

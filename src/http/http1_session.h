@@ -29,7 +29,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
 
  private:
   // What the connection is waiting for.
-  enum class Phase : uint8_t { idle, head, body, answer, tunnel };
+  enum class Phase : uint8_t { idle, head, body, response, tunnel };
 
   // HttpStream
   void respond(int status, HttpFields fields, std::string body) override;
@@ -56,10 +56,10 @@ class Http1Session final : public net::Protocol, private HttpStream {
   void refuse(const HttpRequestParser::Error& error);
   // True if the rest of the body has a known length and is short enough to be read before the answer.
   bool can_skip_body() const;
-  void write_early_answer();
-  void write_answer(int status, const HttpFields& fields, std::string body);
+  void write_early_response();
+  void write_response(int status, const HttpFields& fields, std::string body);
   void write_head(int status, const HttpFields& fields, bool chunked, size_t body_size);
-  void answer_complete();
+  void response_complete();
   size_t unsent_bytes() const { return output_.size() - output_offset_ + large_body_.size(); }
   // True while the client must read before the session does more for it.
   bool too_much_unsent() const;
@@ -74,12 +74,12 @@ class Http1Session final : public net::Protocol, private HttpStream {
   std::unique_ptr<HttpBodySink> sink_;
   // An answer that was given before the whole body was read. Like Go's server, a short rest is skipped first, so that
   // the connection can be reused.
-  struct EarlyAnswer {
+  struct EarlyResponse {
     int status;
     HttpFields fields;
     std::string body;
   };
-  std::optional<EarlyAnswer> early_answer_;
+  std::optional<EarlyResponse> early_response_;
   HttpExchangeRef request_;  // until the handler gets it
   size_t head_bytes_ = 0;    // memory of its header fields
   Phase phase_ = Phase::idle;

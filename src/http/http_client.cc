@@ -54,7 +54,7 @@ class HttpClient::Session final : public net::Protocol {
 
  private:
   class Parser;
-  void finish_answer();
+  void finish_response();
 
   Core& core_;
   net::Connection& connection_;
@@ -80,8 +80,8 @@ class HttpClient::Core : public std::enable_shared_from_this<Core> {
     if (options_.host.empty()) options_.host = fmt::format("{}:{}", options_.address, options_.port);
   }
   void add(std::unique_ptr<Exchange> exchange);
-  void session_lost(Session& session, bool answer_begun);
-  void answered(HttpResponse response, bool keep);
+  void session_lost(Session& session, bool response_begun);
+  void responded(HttpResponse response, bool keep);
   void fail_first(const absl::Status& status);
   void shut();
   void pause(bool paused);
@@ -170,7 +170,7 @@ std::unique_ptr<HttpClient::Exchange> HttpClient::Core::take_first() {
   return exchange;
 }
 
-void HttpClient::Core::answered(HttpResponse response, bool keep) {
+void HttpClient::Core::responded(HttpResponse response, bool keep) {
   auto keep_alive = shared_from_this();
   auto exchange = take_first();
   if (!keep) session_ = nullptr;
@@ -196,7 +196,7 @@ void HttpClient::Core::fail_first(const absl::Status& status) {
   exchange->done(status, {});
 }
 
-void HttpClient::Core::session_lost(Session& session, bool answer_begun) {
+void HttpClient::Core::session_lost(Session& session, bool response_begun) {
   if (session_ != &session) return;
   session_ = nullptr;
   if (!sent_ || exchanges_.empty()) return;
@@ -204,7 +204,7 @@ void HttpClient::Core::session_lost(Session& session, bool answer_begun) {
   if (const std::string& error = link_.tls_error(); !error.empty())
     return fail_first(make_status(absl::StatusCode::kUnavailable, error));
   const bool safe = first.request.method == "GET" || first.request.method == "HEAD";
-  if (safe && session.kept() && !answer_begun && !std::exchange(first.retried, true)) {
+  if (safe && session.kept() && !response_begun && !std::exchange(first.retried, true)) {
     next();
     return;
   }
@@ -390,7 +390,7 @@ void HttpClient::Session::on_input(std::string_view bytes) {
       failed_ = true;
       return;
     }
-    if (parser_->is_done()) finish_answer();
+    if (parser_->is_done()) finish_response();
   }
 }
 
@@ -412,7 +412,7 @@ bool HttpClient::Session::on_end_of_input() {
   error_code error;
   if (parser_ && begun_ && parser_->is_header_done() && parser_->need_eof()) {
     parser_->put_eof(error);
-    if (!error) finish_answer();
+    if (!error) finish_response();
   }
   return false;
 }
@@ -428,7 +428,7 @@ void HttpClient::Session::forget() {
   connection_.flush_soon();
 }
 
-void HttpClient::Session::finish_answer() {
+void HttpClient::Session::finish_response() {
   kept_ = true;
   // Skip 1xx responses, which precede the answer.
   int status = parser_->response.status;
@@ -439,7 +439,7 @@ void HttpClient::Session::finish_answer() {
   auto parser = std::move(parser_);
   bool keep = parser->keep_alive() && input_.empty() && !uploading_;
   if (!keep) failed_ = true;
-  core_.answered(std::move(parser->response), keep);
+  core_.responded(std::move(parser->response), keep);
 }
 
 }  // namespace holdfast::http

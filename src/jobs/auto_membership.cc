@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -15,7 +15,7 @@ namespace holdfast::jobs {
 namespace {
 
 constexpr env::Duration kRoundInterval = std::chrono::milliseconds(500);
-constexpr env::Duration kAnswerTimeoutMin = std::chrono::seconds(2);
+constexpr env::Duration kResponseTimeoutMin = std::chrono::seconds(2);
 // A learner that is silent for so long gives its place to a machine that waits.
 constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
 constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
@@ -119,11 +119,11 @@ void AutoMembership::run() {
     return publish("");
   }
   is_busy_ = true;
-  if (!self.leads()) return ask(false);
+  if (!self.leads()) return query(false);
   follow_probe(self);
   // A new leader may not have applied all changes yet.
   parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, term = self.term](const absl::Status& status) {
-    ask(status.ok() && parts_.member.term() == term);
+    query(status.ok() && parts_.member.term() == term);
   });
 }
 
@@ -132,12 +132,12 @@ void AutoMembership::follow_probe(const cluster::MemberStatus& self) {
   if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
   if (!probe_) return;
   for (const membership::MemberRecord& member : self.members)
-    parts_.raft.ask_match(member.id, parts_.executor, [this, id = member.id](const auto& match) {
+    parts_.raft.query_match_index(member.id, parts_.executor, [this, id = member.id](const auto& match) {
       if (probe_ && match.ok() && match->member >= probe_->entry) probe_->acknowledged.insert(id);
     });
 }
 
-void AutoMembership::ask(bool is_current_leader) {
+void AutoMembership::query(bool is_current_leader) {
   cluster::PlanInput input{.self = parts_.own_status(),
                            .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
                            .max_learners = parts_.config.max_learners,
@@ -149,14 +149,14 @@ void AutoMembership::ask(bool is_current_leader) {
     urls.push_back(each.member == input.self.id && each.name == input.self.name ? std::vector<std::string>()
                                                                                 : each.urls);
   const cluster::StatusSurvey survey{parts_.executor, &parts_.remote,
-                                     std::max(kAnswerTimeoutMin, parts_.config.election_timeout()),
+                                     std::max(kResponseTimeoutMin, parts_.config.election_timeout()),
                                      parts_.config.advertise_peer_urls};
-  survey.ask(std::move(urls),
-             [this, is_current_leader, input = std::move(input)](cluster::StatusSurvey::Answers answers) mutable {
-               is_busy_ = false;
-               for (size_t i = 0; i < answers.size(); ++i) input.participants[i].status = std::move(answers[i]);
-               if (!stopped()) conclude(std::move(input), is_current_leader);
-             });
+  survey.query(std::move(urls),
+               [this, is_current_leader, input = std::move(input)](cluster::StatusSurvey::Responses responses) mutable {
+                 is_busy_ = false;
+                 for (size_t i = 0; i < responses.size(); ++i) input.participants[i].status = std::move(responses[i]);
+                 if (!stopped()) conclude(std::move(input), is_current_leader);
+               });
 }
 
 // A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
@@ -166,7 +166,7 @@ bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
   const bool is_unborn =
       !self.leader && parts_.member.store()->current_revision() == Revision(1) &&
       self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
-      membership::founded_cluster_id(self.members) == self.cluster &&
+      membership::bootstrap_cluster_id(self.members) == self.cluster &&
       std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
   return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
     if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) return false;
@@ -178,8 +178,8 @@ bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
 
 // A learner that was removed before it got any entry knows no members. If its list has only itself, nobody can tell it.
 bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
-  const bool has_nobody_to_ask = input.self.members.empty() && input.participants.size() <= 1;
-  if (!has_nobody_to_ask || input.self.leader || parts_.member.committed() != Index(0))
+  const bool has_no_peer_to_query = input.self.members.empty() && input.participants.size() <= 1;
+  if (!has_no_peer_to_query || input.self.leader || parts_.member.committed() != Index(0))
     in_contact_ = parts_.executor.now();
   return parts_.executor.now() - in_contact_ > kLearnerSilenceMax;
 }
@@ -211,7 +211,7 @@ void AutoMembership::measure_learners(cluster::PlanInput& input) {
   const env::Instant now = parts_.executor.now();
   // A round takes as long as the timeout while a machine is silent.
   const env::Duration round_max =
-      2 * std::max(kAnswerTimeoutMin, parts_.config.election_timeout()) + 2 * kRoundInterval;
+      2 * std::max(kResponseTimeoutMin, parts_.config.election_timeout()) + 2 * kRoundInterval;
   std::map<MemberId, Learner> learners;
   for (const membership::MemberRecord& member : input.self.members) {
     if (!member.is_learner) continue;
@@ -243,7 +243,7 @@ void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
   if (step.action == cluster::MembershipStep::Action::none) return;
   parts_.environment.log.info("asking for leadership, to change the members", {{"reason", step.reason}});
   next_takeover_ = parts_.executor.now() + kTakeoverPause;
-  parts_.ask_for_leadership();
+  parts_.request_leadership();
 }
 
 void AutoMembership::take(const cluster::MembershipStep& step) {
@@ -255,15 +255,15 @@ void AutoMembership::take(const cluster::MembershipStep& step) {
   const auto done = [this, action = step.action](const absl::Status& status) {
     is_busy_ = false;
     if (status.ok() && action == cluster::MembershipStep::Action::probe) {
-      const env::Duration round = std::max(kAnswerTimeoutMin, parts_.config.election_timeout());
+      const env::Duration round = std::max(kResponseTimeoutMin, parts_.config.election_timeout());
       probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
       return run_after(kRoundInterval);  // so that all voters can save it
     }
     if (status.ok()) return run_now();
     if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
   };
-  if (step.action == cluster::MembershipStep::Action::hand_over) {
-    mark<"server.unwanted_leader_hands_over">();
+  if (step.action == cluster::MembershipStep::Action::transfer_leadership) {
+    coverage_probe<"jobs.unwanted_leader_hands_over">();
     return parts_.transfer.transfer_to(parts_.executor, step.member.id, done);
   }
   consensus::CallContext context{.reply_on = &parts_.executor};
@@ -282,13 +282,13 @@ void AutoMembership::publish(std::string reason) {
 // A member that was started with --force-new-cluster says that all others are removed. If they have had a quorum since,
 // they may have writes that it lacks. A read shows that: after it, a member has applied its removal if there is one.
 void AutoMembership::retire_unless_needed() {
-  constexpr int kPatienceTimeouts = 3;
+  constexpr int kGraceTimeouts = 3;
   const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
   if (is_removed()) return retire();
   if (is_wrongly_removed_) return warn_of_forced_member();
   if (stopped() || std::exchange(is_in_doubt_, true)) return;
   const uint64_t doubt = ++doubts_;
-  parts_.executor.post_after(kPatienceTimeouts * parts_.config.election_timeout(), [this, doubt] {
+  parts_.executor.post_after(kGraceTimeouts * parts_.config.election_timeout(), [this, doubt] {
     if (is_in_doubt_ && doubts_ == doubt) retire();
   });
   parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, is_removed](const absl::Status& status) {
@@ -317,7 +317,7 @@ void AutoMembership::warn_of_forced_member() {
 
 void AutoMembership::retire() {
   if (stopped() || std::exchange(is_retiring_, true)) return;
-  mark<"server.member_retires">();
+  coverage_probe<"jobs.member_retires">();
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
     const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::retired, true);
     if (!status.ok())

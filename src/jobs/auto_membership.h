@@ -11,10 +11,10 @@
 #include <string>
 
 #include "base/mutex.h"
+#include "cluster/desired_members.h"
 #include "cluster/member_config.h"
 #include "cluster/membership_plan.h"
 #include "cluster/remote_cluster.h"
-#include "cluster/wanted_members.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "jobs/periodic_job.h"
@@ -36,7 +36,7 @@ class AutoMembership final : public PeriodicJob {
     consensus::LinearizableReader& reader;
     consensus::RaftControl& raft;
     server::LeaderTransfer& transfer;
-    std::function<void()> ask_for_leadership;
+    std::function<void()> request_leadership;
   };
   explicit AutoMembership(Parts parts);
 
@@ -59,7 +59,7 @@ class AutoMembership final : public PeriodicJob {
   void reload();
   bool is_as_wanted(const cluster::MemberStatus& self) const;
   void follow_probe(const cluster::MemberStatus& self);
-  void ask(bool is_current_leader);
+  void query(bool is_current_leader);
   void conclude(cluster::PlanInput input, bool is_current_leader);
   bool is_obsolete(const cluster::PlanInput& input) const;
   bool is_forgotten(const cluster::PlanInput& input);
@@ -73,7 +73,7 @@ class AutoMembership final : public PeriodicJob {
   void retire();
 
   const Parts parts_;
-  cluster::WantedMembers wanted_;
+  cluster::DesiredMembers wanted_;
   env::Instant in_contact_;  // when it last had a leader, or somebody to ask
   bool is_wrongly_removed_;  // as the marker
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;

@@ -32,7 +32,7 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
     executor_.post([this] {
       started_ = true;
       on_started();
-      look_whether_replayed();
+      check_replayed();
     });
   }
   void on_applied(Index index, Term) override {
@@ -40,7 +40,7 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
     told_ = true;
     executor_.post([this] {
       reached_ = true;
-      look_whether_replayed();
+      check_replayed();
     });
   }
 
@@ -49,7 +49,7 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
   virtual Index applied() const { return member_.applied(); }
   virtual void on_started() {}
   virtual void on_replayed() = 0;  // called once
-  void look_whether_replayed() {
+  void check_replayed() {
     reached_ = reached_ || applied() >= awaited_;
     if (started_ && reached_ && !std::exchange(replayed_, true)) on_replayed();
   }

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "apply/serialize.h"
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cluster/remote_cluster.h"
@@ -86,7 +86,7 @@ void CorruptionMonitor::stop() {
   compaction_checks_.stop();
 }
 
-void CorruptionMonitor::ask_others(Revision revision, WithHashes then) {
+void CorruptionMonitor::query_others(Revision revision, WithHashes then) {
   const auto cluster = parts_.member.cluster();
   std::vector<membership::MemberRecord> others;
   for (const auto& [id, member] : cluster->members())
@@ -104,9 +104,9 @@ void CorruptionMonitor::ask_others(Revision revision, WithHashes then) {
                                                {"remote-peer-endpoint", url},
                                                {"error", message(status)}});
   };
-  std::move(survey).ask(std::move(others), [then = std::move(then)](Survey::Answers answers) mutable {
+  std::move(survey).query(std::move(others), [then = std::move(then)](Survey::Responses responses) mutable {
     PeerHashes hashes;
-    for (auto& [id, answer] : answers) hashes.push_back({id, std::move(answer)});
+    for (auto& [id, answer] : responses) hashes.push_back({id, std::move(answer)});
     then(std::move(hashes));
   });
 }
@@ -120,14 +120,14 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
   parts_.operations.hash_kv(
       parts_.executor, Revision(0), [this, self, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
         // The member must start to be repaired.
-        if (backend::is_damaged_read(own.status())) {
+        if (backend::is_corrupt_read(own.status())) {
           parts_.log.warn("skipping the initial corruption check, because the database has damaged records");
           return done(absl::OkStatus());
         }
         if (!own.ok())
           return done(make_status(own.status().code(), fmt::format("{} failed to fetch hash ({})", hex_id(self.value),
                                                                    message(own.status()))));
-        ask_others(
+        query_others(
             own->hash_revision, [this, self, own = *own, done = std::move(done)](const PeerHashes& others) mutable {
               const std::vector<MemberId> differ = members_that_differ(own, others);
               for (MemberId other : differ)
@@ -162,7 +162,7 @@ void CorruptionMonitor::check_data() {
   if (checking_data_ || !leads()) return;
   checking_data_ = true;
   own_hash([this](const mvcc::HashResult& before) {
-    ask_others(before.hash_revision, [this, before](PeerHashes others) {
+    query_others(before.hash_revision, [this, before](PeerHashes others) {
       if (stopped()) return;
       // After this linearizable read, this member has applied everything that the others had applied when they
       // answered.
@@ -215,14 +215,15 @@ void CorruptionMonitor::check_compaction(std::vector<mvcc::CompactionHash> newes
   };
   if (next >= newest_first.size()) return finish(newest_first.size());
   const Revision revision = newest_first[next].revision;
-  ask_others(revision, [this, finish, next, newest_first = std::move(newest_first)](const PeerHashes& others) mutable {
-    if (stopped()) return;
-    if (!others.empty() && judge_compaction(newest_first[next], others)) return finish(next + 1);
-    check_compaction(std::move(newest_first), next + 1);
-  });
+  query_others(revision,
+               [this, finish, next, newest_first = std::move(newest_first)](const PeerHashes& others) mutable {
+                 if (stopped()) return;
+                 if (!others.empty() && check_compaction_hash(newest_first[next], others)) return finish(next + 1);
+                 check_compaction(std::move(newest_first), next + 1);
+               });
 }
 
-bool CorruptionMonitor::judge_compaction(const mvcc::CompactionHash& own, const PeerHashes& others) {
+bool CorruptionMonitor::check_compaction_hash(const mvcc::CompactionHash& own, const PeerHashes& others) {
   const CompactionVerdict verdict = judge(parts_.member.member_id(), own, others);
   const std::initializer_list<LogField> about = {{"number-of-peers-checked", verdict.compared},
                                                  {"number-of-peers", others.size()},

@@ -86,13 +86,13 @@ class CorruptionMonitor : public BackgroundJob {
   using WithHashes = UniqueFunction<void(PeerHashes)>;
   using WithHash = UniqueFunction<void(const mvcc::HashResult&)>;
 
-  void ask_others(Revision revision, WithHashes then);
+  void query_others(Revision revision, WithHashes then);
   void check_data();
   void compare_data(const mvcc::HashResult& before, const PeerHashes& others);
   void check_compactions();
   void check_compaction(std::vector<mvcc::CompactionHash> newest_first, size_t next);
   // Returns true if older compactions needn't be checked.
-  bool judge_compaction(const mvcc::CompactionHash& own, const PeerHashes& others);
+  bool check_compaction_hash(const mvcc::CompactionHash& own, const PeerHashes& others);
   void report(MemberId member);  // raises the alarm CORRUPT
   void own_hash(WithHash then);
   bool stopped() const { return data_checks_.stopped(); }

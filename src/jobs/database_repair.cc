@@ -24,9 +24,9 @@ DatabaseRepair::DatabaseRepair(Parts parts, std::string advice)
     : PeriodicJob(parts.executor, kInterval, FirstRun::at_start),
       parts_(std::move(parts)),
       advice_(std::move(advice)),
-      damaged_records_(parts_.metrics.gauge("holdfast_backend_damaged_records",
+      corrupt_records_(parts_.metrics.gauge("holdfast_backend_damaged_records",
                                             "Records that fail their checksums and aren't repaired yet.")),
-      damaged_structure_(
+      corrupt_structure_(
           parts_.metrics.gauge("holdfast_backend_damaged_structure",
                                "1 if the database has damage that only a new one repairs. 0 otherwise.")),
       repaired_records_(cluster::repairs_counter(parts_.metrics, "record")) {
@@ -42,17 +42,17 @@ std::vector<membership::MemberRecord> DatabaseRepair::others() const {
 
 void DatabaseRepair::run() {
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  const absl::Status structure = backend->damage().structure();
-  std::vector<std::string> records = backend->damage().records();
-  damaged_structure_.set(structure.ok() ? 0 : 1);
-  damaged_records_.set(static_cast<double>(records.size()));
+  const absl::Status structure = backend->corruption().structure();
+  std::vector<std::string> records = backend->corruption().records();
+  corrupt_structure_.set(structure.ok() ? 0 : 1);
+  corrupt_records_.set(static_cast<double>(records.size()));
   report(structure, records);
   if (structure.ok()) applied_before_ = Index(0);
   if (busy_ || parts_.remote == nullptr || (structure.ok() && records.empty()) || others().empty()) return;
   busy_ = true;
   // A record is worth repairing even then: the other members may need this one's database.
-  asks_for_records_ = !records.empty() && (structure.ok() || !asks_for_records_);
-  asks_for_records_ ? fetch_records(std::move(records)) : restart_if_a_member_can_help(structure);
+  requests_records_ = !records.empty() && (structure.ok() || !requests_records_);
+  requests_records_ ? fetch_records(std::move(records)) : restart_if_a_member_can_help(structure);
 }
 
 void DatabaseRepair::report(const absl::Status& structure, const std::vector<std::string>& records) {
@@ -62,7 +62,7 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   for (const std::string& key : records)
     if (reported_.size() < kReportedMax && reported_.insert(key).second) report_record(key);
   if (structure.ok() && records.empty()) {
-    has_handed_over_ = false;
+    has_transferred_leadership_ = false;
     return next_advice_.reset();
   }
   const env::Instant now = parts_.executor.now();
@@ -71,9 +71,9 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
   // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
-  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_handed_over_)
+  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_transferred_leadership_)
     parts_.step_down(cluster::StepDownReason::corruption,
-                     [this](const absl::Status& status) { has_handed_over_ = status.ok(); });
+                     [this](const absl::Status& status) { has_transferred_leadership_ = status.ok(); });
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",
@@ -93,7 +93,7 @@ void DatabaseRepair::report_record(const std::string& key) {
 }
 
 // While it fetches a database, this member can neither vote nor help others. So the other one must have it ready.
-void DatabaseRepair::restart_if_a_member_can_help(absl::Status damage) {
+void DatabaseRepair::restart_if_a_member_can_help(absl::Status corruption) {
   const std::vector<membership::MemberRecord> members = others();
   const size_t turn = database_turns_++;
   if (members.empty()) return void(busy_ = false);
@@ -105,17 +105,17 @@ void DatabaseRepair::restart_if_a_member_can_help(absl::Status damage) {
                                        .member = parts_.member.member_id(),
                                        .kind = cluster::RepairRequest::Kind::open,
                                        .index = needed};
-  parts_.remote->ask_for_repair(
+  parts_.remote->request_repair(
       {urls[turn / members.size() % urls.size()], kTimeout, &parts_.executor}, cluster::encode(request),
-      [this, damage = std::move(damage)](const absl::StatusOr<std::string>& bytes) {
-        busy_ = !stopped() && cluster::decode_repair_answer(bytes.value_or("")).has_value();
+      [this, corruption = std::move(corruption)](const absl::StatusOr<std::string>& bytes) {
+        busy_ = !stopped() && cluster::decode_repair_response(bytes.value_or("")).has_value();
         if (!busy_) return;
-        parts_.step_down(cluster::StepDownReason::shutdown, [this, damage](const absl::Status&) {
+        parts_.step_down(cluster::StepDownReason::shutdown, [this, corruption](const absl::Status&) {
           busy_ = false;
           // A snapshot may have replaced the database meanwhile.
           const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-          if (!stopped() && !backend->damage().structure().ok())
-            backend->stop_for_repair(damage, backend::Engine::NextOpen::refuses);
+          if (!stopped() && !backend->corruption().structure().ok())
+            backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
         });
       });
 }
@@ -132,18 +132,18 @@ void DatabaseRepair::fetch_records(std::vector<std::string> keys) {
   keys.resize(std::min(keys.size(), cluster::RepairRequest::kKeysMax));
   const std::string request = cluster::encode(cluster::RepairRequest{
       parts_.member.cluster_id(), parts_.member.member_id(), cluster::RepairRequest::Kind::records, keys});
-  parts_.remote->ask_for_repair({member.peer_urls[round % member.peer_urls.size()], kTimeout, &parts_.executor},
+  parts_.remote->request_repair({member.peer_urls[round % member.peer_urls.size()], kTimeout, &parts_.executor},
                                 request, [this, keys = std::move(keys)](const absl::StatusOr<std::string>& bytes) {
                                   busy_ = false;
-                                  if (auto answer = cluster::decode_repair_answer(bytes.value_or(""));
-                                      answer && !stopped())
-                                    repair(keys, *std::move(answer));
+                                  if (auto response = cluster::decode_repair_response(bytes.value_or(""));
+                                      response && !stopped())
+                                    repair(keys, *std::move(response));
                                 });
 }
 
-void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairAnswer answer) {
+void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairResponse response) {
   backend::SideBatch side;
-  for (auto& [key, value] : answer.records)
+  for (auto& [key, value] : response.records)
     if (std::ranges::count(keys, key) != 0) side.repairs.push_back({backend::Bucket::key, key, std::move(value)});
   if (side.repairs.empty()) return;
   busy_ = true;

@@ -37,23 +37,23 @@ class DatabaseRepair : public PeriodicJob {
   std::vector<membership::MemberRecord> others() const;
   void report(const absl::Status& structure, const std::vector<std::string>& records);
   void report_record(const std::string& key);
-  void restart_if_a_member_can_help(absl::Status damage);
+  void restart_if_a_member_can_help(absl::Status corruption);
   void fetch_records(std::vector<std::string> keys);
-  void repair(const std::vector<std::string>& keys, cluster::RepairAnswer answer);
+  void repair(const std::vector<std::string>& keys, cluster::RepairResponse response);
 
   const Parts parts_;
   const std::string advice_;
-  env::Gauge& damaged_records_;
-  env::Gauge& damaged_structure_;
+  env::Gauge& corrupt_records_;
+  env::Gauge& corrupt_structure_;
   env::Counter& repaired_records_;
   bool busy_ = false;
-  bool asks_for_records_ = false;  // in the last attempt
+  bool requests_records_ = false;  // in the last attempt
   size_t record_turns_ = 0;        // selects the member and the records to ask for
   size_t database_turns_ = 0;
   Index applied_before_;  // at the last request for a database
   std::set<std::string> reported_;
   bool has_reported_structure_ = false;
-  bool has_handed_over_ = false;             // because of the present damage
+  bool has_transferred_leadership_ = false;  // because of the present damage
   std::optional<env::Instant> next_advice_;  // while there is damage
 };
 

@@ -3,15 +3,15 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 
 namespace holdfast::jobs {
 
 namespace {
 
 // In election timeouts.
-constexpr int kPatienceMin = 3, kPatienceMax = 300;
+constexpr int kBackoffMin = 3, kBackoffMax = 300;
 
 uint64_t priority_of(const absl::StatusOr<cluster::MemberStatus>& status) {
   if (cluster::runs_etcd(status)) return cluster::kDefaultLeaderPriority;
@@ -31,7 +31,7 @@ LeaderPreference::LeaderPreference(Parts parts, Options options)
     : PeriodicJob(parts.executor, options.heartbeat_interval, FirstRun::at_start),
       parts_(std::move(parts)),
       options_(options),
-      patience_(kPatienceMin * options.election_timeout) {}
+      backoff_(kBackoffMin * options.election_timeout) {}
 
 void LeaderPreference::pause(env::Duration time) {
   is_busy_ = false;
@@ -41,7 +41,7 @@ void LeaderPreference::pause(env::Duration time) {
 void LeaderPreference::run() {
   if (is_busy_) return;
   const cluster::MemberStatus self = parts_.own_status();
-  if (std::exchange(term_, self.term) != self.term) pause(options_.priority == 0 ? env::Duration() : patience_);
+  if (std::exchange(term_, self.term) != self.term) pause(options_.priority == 0 ? env::Duration() : backoff_);
   if (!self.leader || parts_.executor.now() < next_attempt_) return;
   const bool has_other_voters = std::ranges::count(self.members, false, &membership::MemberRecord::is_learner) > 1;
   if (options_.priority == 0 && self.leads() && has_other_voters) step_down();
@@ -52,9 +52,9 @@ void LeaderPreference::step_down() {
   is_busy_ = true;
   parts_.step_down(cluster::StepDownReason::zero_priority, [this](const absl::Status& status) {
     if (is(status, EtcdError::unhealthy)) return pause(options_.election_timeout);  // no successor yet
-    mark<"server.priority_zero_steps_down">();
+    coverage_probe<"jobs.priority_zero_steps_down">();
     if (!status.ok()) parts_.log.warn("leadership transfer failed", {{"error", message(status)}});
-    pause(patience_);
+    pause(backoff_);
   });
 }
 
@@ -69,27 +69,27 @@ void LeaderPreference::take_over(const cluster::MemberStatus& self) {
     votes = votes || member.id == self.id;
     if (member.id == self.leader) leader = &member;
   }
-  if (leader == nullptr || !votes || connected <= voters / 2) return pause(patience_);
+  if (leader == nullptr || !votes || connected <= voters / 2) return pause(backoff_);
   is_busy_ = true;
   const cluster::StatusSurvey survey{parts_.executor, &parts_.remote, options_.election_timeout};
-  survey.ask({leader->peer_urls}, [this, term = self.term](const cluster::StatusSurvey::Answers& answers) {
-    const absl::StatusOr<cluster::MemberStatus>& leader = answers.front();
+  survey.query({leader->peer_urls}, [this, term = self.term](const cluster::StatusSurvey::Responses& responses) {
+    const absl::StatusOr<cluster::MemberStatus>& leader = responses.front();
     const cluster::MemberStatus self = parts_.own_status();
     const bool is_preferred =
         leader.ok() ? self.applied + cluster::kSuccessorLagMax >= leader->applied && reaches_as_many(self, *leader)
                     : cluster::runs_etcd(leader);
     if (!is_preferred || priority_of(leader) >= self.leader_priority || self.term != term || stopped())
-      return pause(patience_);
+      return pause(backoff_);
     const env::Instant now = parts_.executor.now();
-    const env::Duration least = kPatienceMin * options_.election_timeout;
-    const bool is_again = last_request_ != env::Instant{} && now - last_request_ < patience_ + 4 * least;
-    patience_ = is_again ? std::min(2 * patience_, kPatienceMax * options_.election_timeout) : least;
+    const env::Duration least = kBackoffMin * options_.election_timeout;
+    const bool is_again = last_request_ != env::Instant{} && now - last_request_ < backoff_ + 4 * least;
+    backoff_ = is_again ? std::min(2 * backoff_, kBackoffMax * options_.election_timeout) : least;
     last_request_ = now;
-    mark<"server.preferred_member_takes_over">();
+    coverage_probe<"jobs.preferred_member_takes_over">();
     parts_.log.info("asking for leadership, because of a higher --leader-priority",
                     {{"current-leader-member-id", self.leader}});
-    parts_.ask_for_leadership();
-    pause(patience_);
+    parts_.request_leadership();
+    pause(backoff_);
   });
 }
 

@@ -19,7 +19,7 @@ class LeaderPreference final : public PeriodicJob {
     std::function<cluster::MemberStatus()> own_status;
     cluster::RemoteCluster& remote;
     server::StepDown step_down;
-    std::function<void()> ask_for_leadership;
+    std::function<void()> request_leadership;
     Logger& log;
   };
   struct Options {
@@ -40,7 +40,7 @@ class LeaderPreference final : public PeriodicJob {
   bool is_busy_ = false;
   Term term_;
   env::Instant next_attempt_, last_request_;
-  env::Duration patience_;  // grows while this member can't keep the leadership
+  env::Duration backoff_;  // grows while this member can't keep the leadership
 };
 
 }  // namespace holdfast::jobs

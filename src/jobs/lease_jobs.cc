@@ -2,8 +2,8 @@
 
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 
@@ -107,7 +107,7 @@ void LeaseExpirer::revoke_next() {
     due_.pop_front();
     revoke(id);
   }
-  if (!due_.empty()) mark<"server.lease_revokes_wait">();
+  if (!due_.empty()) coverage_probe<"jobs.lease_revokes_wait">();
 }
 
 void LeaseExpirer::revoke(LeaseId id) {

@@ -26,10 +26,10 @@ struct FullestPrefix {
     std::string from = prefix;
     for (auto step = mvcc::KeyIndex::Step::more; step == mvcc::KeyIndex::Step::more;) {
       std::vector<std::string> larger;
-      step = index.visit_folders(from, prefix, 1, [&](std::string_view name, const mvcc::Usage& usage) {
+      step = index.visit_prefixes(from, prefix, 1, [&](std::string_view name, const mvcc::Usage& usage) {
         if (usage.bytes > found.usage.bytes && name.ends_with('/')) larger.emplace_back(name);
       });
-      for (std::string& folder : larger) search(std::move(folder), next + 1);
+      for (std::string& key_prefix : larger) search(std::move(key_prefix), next + 1);
     }
   }
 

@@ -46,7 +46,7 @@ void Publisher::on_result(const absl::Status& status) {
 void Publisher::on_installed(Index) {
   parts_.executor.post([this] {
     look();
-    look_whether_replayed();
+    check_replayed();
   });
 }
 

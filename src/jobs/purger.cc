@@ -2,8 +2,8 @@
 
 #include <algorithm>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "wal/segments.h"
 
 namespace holdfast::jobs {
@@ -26,24 +26,25 @@ Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& pr
 // The segments get at most half of the space that they share with the free one, and never bring about the alarm
 // NOSPACE.
 size_t Purger::segments_for_followers(const absl::StatusOr<env::DiskSpace>& space) const {
-  const std::vector<consensus::LogNeed> needs = options_.needs ? options_.needs() : std::vector<consensus::LogNeed>();
+  const std::vector<consensus::RetentionRequest> needs =
+      options_.needs ? options_.needs() : std::vector<consensus::RetentionRequest>();
   if (needs.empty()) return 0;
   NullLogger quiet;
   const auto segments = wal::list_segments(files_, quiet, options_.wal_dir).value_or(std::vector<wal::SegmentName>());
-  uint64_t room = UINT64_MAX;
+  uint64_t free_bytes = UINT64_MAX;
   if (space.ok()) {
     const uint64_t shared = space->available_bytes + segments.size() * options_.segment_bytes;
-    room = std::min(shared / 2, shared - std::min(shared, 4 * space->low_bytes()));
+    free_bytes = std::min(shared / 2, shared - std::min(shared, 4 * space->low_bytes()));
   }
   size_t most = 0;
-  for (const consensus::LogNeed& need : needs) {
+  for (const consensus::RetentionRequest& need : needs) {
     const auto first =
         std::find_if(segments.rbegin(), segments.rend(), [&](const auto& s) { return s.first_index <= need.index; });
     const auto count = static_cast<size_t>(first - segments.rbegin()) + 1;
     const uint64_t wanted = std::max(kKeptBytesMin, static_cast<uint64_t>(options_.database_bytes()));
     // With only a part of its entries, a follower needs a snapshot anyway.
     if (first != segments.rend() &&
-        count * options_.segment_bytes <= (need.is_catching_up ? room : std::min(room, wanted)))
+        count * options_.segment_bytes <= (need.is_catching_up ? free_bytes : std::min(free_bytes, wanted)))
       most = std::max(most, count);
   }
   return most;
@@ -59,7 +60,7 @@ void Purger::run() {
   if (options_.keep_wals == 0 || (!is_due && !is_short && !std::exchange(keeps_more_, false))) return;
   const size_t needed = segments_for_followers(space);
   keeps_more_ = needed > options_.keep_wals;
-  if (keeps_more_) mark<"server.segments_kept_for_follower">();
+  if (keeps_more_) coverage_probe<"jobs.segments_kept_for_follower">();
   const bool is_full = space.ok() && space->available_bytes < space->low_bytes();
   purge(options_.wal_dir, {".wal", is_full ? 1 : std::max(options_.keep_wals, needed),
                            is_due && !is_full ? wal::Locks::respected : wal::Locks::expected});

@@ -26,8 +26,8 @@ class Purger : public PeriodicJob {
     size_t keep_wals;   // 0: all
     size_t keep_snaps;  // 0: all
     uint64_t segment_bytes = 1;
-    std::function<std::vector<consensus::LogNeed>()> needs = {};  // may be empty
-    std::function<int64_t()> database_bytes = {};                 // must be set with `needs`
+    std::function<std::vector<consensus::RetentionRequest>()> needs = {};  // may be empty
+    std::function<int64_t()> database_bytes = {};                          // must be set with `needs`
   };
   Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "apply/alarm_store.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/text.h"
 #include "jobs/corruption_monitor.h"
 #include "membership/cluster.h"
@@ -19,7 +19,7 @@ constexpr double kFreePartAgain = 0.05;
 constexpr double kFreePartOfTinyQuota = 0.5;
 constexpr double kLargeRequestBytes = 2 << 20;
 // How often to look whether the members of etcd are gone.
-constexpr env::Duration kAskInterval = std::chrono::seconds(5);
+constexpr env::Duration kQueryInterval = std::chrono::seconds(5);
 // How often a member with a full disk looks whether the others can still go on without it.
 constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
@@ -46,8 +46,8 @@ void SpaceMonitor::run() {
   if (busy_ || !parts_.member.leader()) return;
   const bool alarm = has_alarm();
   if (!disk_full) {
-    gave_up_leadership_ = has_missed_answers_ = false;
-    if (alarm && has_room_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
+    gave_up_leadership_ = has_missed_responses_ = false;
+    if (alarm && has_space_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
     parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
@@ -73,7 +73,7 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
   const size_t with_space = holdfast_with_space + etcd;
   // One late answer must not stop the whole cluster.
   const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
-  if (!std::exchange(has_missed_answers_, depends_on_silent) && depends_on_silent) return;
+  if (!std::exchange(has_missed_responses_, depends_on_silent) && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
   // If this member leads again, the others may have no space either, but run etcd and not say so.
   const bool doubts_etcd = leads() && gave_up_leadership_ && holdfast_with_space <= voters.size() / 2 && etcd > 0;
@@ -103,7 +103,7 @@ double SpaceMonitor::used_part_of_quota() const {
   return static_cast<double>(parts_.member.quota_size()) / static_cast<double>(quota_.limit_bytes());
 }
 
-bool SpaceMonitor::has_room_again(double used) const {
+bool SpaceMonitor::has_space_again(double used) const {
   if (quota_.limit_bytes() <= 0) return true;
   const double request = kLargeRequestBytes / static_cast<double>(quota_.limit_bytes());
   return 1 - used >= std::max(kFreePartAgain, std::min(request, kFreePartOfTinyQuota));
@@ -155,7 +155,7 @@ bool SpaceMonitor::has_alarm() const {
 }
 
 void SpaceMonitor::clear_alarm_without_etcd() {
-  if (parts_.executor.now() < ask_again_) return;
+  if (parts_.executor.now() < next_query_at_) return;
   busy_ = true;
   parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
     busy_ = false;
@@ -168,12 +168,12 @@ void SpaceMonitor::clear_alarm_without_etcd() {
         etcd_members_.insert(id);
     std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
     if (etcd_members_.empty()) return clear_alarm();
-    ask_again_ = parts_.executor.now() + kAskInterval;
+    next_query_at_ = parts_.executor.now() + kQueryInterval;
   });
 }
 
 void SpaceMonitor::clear_alarm() {
-  mark<"server.space_alarm_cleared">();
+  coverage_probe<"jobs.space_alarm_cleared">();
   busy_ = true;
   holdfast::jobs::clear_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
                               [this](const absl::Status& status) {

@@ -54,7 +54,7 @@ class SpaceMonitor : public PeriodicJob {
  private:
   void run() override;
   double used_part_of_quota() const;
-  bool has_room_again(double used) const;
+  bool has_space_again(double used) const;
   void warn_about_quota(double used);
   bool is_disk_full();
   void decide_about_full_disk(const cluster::MemberStatuses& statuses);
@@ -73,11 +73,11 @@ class SpaceMonitor : public PeriodicJob {
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
   bool stops_puts_ = false;
-  bool gave_up_leadership_ = false;  // since the disk is full
-  bool has_missed_answers_ = false;  // at the last decision
+  bool gave_up_leadership_ = false;    // since the disk is full
+  bool has_missed_responses_ = false;  // at the last decision
   env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
-  env::Instant ask_again_;           // when to look for members of etcd again
+  env::Instant next_query_at_;       // when to look for members of etcd again
   std::set<MemberId> etcd_members_;  // as far as they have answered
 };
 

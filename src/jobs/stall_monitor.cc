@@ -1,7 +1,7 @@
 #include "jobs/stall_monitor.h"
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/text.h"
 #include "consensus/published_raft_state.h"
 #include "membership/cluster.h"
@@ -11,7 +11,7 @@ namespace holdfast::jobs {
 namespace {
 
 // In multiples of Options::patience: how long a disk counts as slow, and the pause after a transfer.
-constexpr int kPatiencesRemembered = 5;
+constexpr int kCooldownTimeouts = 5;
 
 }  // namespace
 
@@ -19,7 +19,7 @@ bool StallMonitor::is_stalled() {
   const env::Instant now = parts_.executor.now();
   const Index applied = parts_.member.applied();
   const bool unchanged = leads() && applied < parts_.member.committed() && applied == applied_;
-  if (unchanged && now - since_ < options_.patience) return false;
+  if (unchanged && now - since_ < options_.stall_timeout) return false;
   const env::Duration cpu_time = parts_.apply_cpu_time();
   constexpr int kBusyPart = 10;  // busy if it has used a tenth of the time
   const bool busy = cpu_time - cpu_time_ > (now - since_) / kBusyPart;
@@ -45,26 +45,27 @@ env::Duration StallMonitor::probe_disks() {
 void StallMonitor::run() {
   const env::Instant now = parts_.executor.now();
   // A member without peers can't hand over, so it needn't wake as often.
-  if (parts_.member.cluster()->members().size() == 1) run_in_about(consensus::kLoneTickIntervals * options_.interval);
+  if (parts_.member.cluster()->members().size() == 1)
+    run_in_about(consensus::kSingleMemberTickIntervals * options_.interval);
   const env::Duration disk_wait = probe_disks();
   const bool is_apply_stalled = is_stalled();
   // Half the leader's patience, so that a follower on the same slow storage knows it by the time it is asked.
-  if (is_apply_stalled || disk_wait >= options_.patience / 2)
-    slow_until_ = now + kPatiencesRemembered * options_.patience;
+  if (is_apply_stalled || disk_wait >= options_.stall_timeout / 2)
+    slow_until_ = now + kCooldownTimeouts * options_.stall_timeout;
   parts_.publish_slow_disk(now < slow_until_);
 
-  if (!is_apply_stalled && disk_wait < options_.patience) return;
+  if (!is_apply_stalled && disk_wait < options_.stall_timeout) return;
   if (!leads() || parts_.member.cluster()->voters().size() <= 1 || trying_ || now < next_try_) return;
   step_down();
 }
 
 void StallMonitor::step_down() {
-  mark<"server.stalled_leader_steps_down">();
+  coverage_probe<"jobs.stalled_leader_steps_down">();
   parts_.log.warn("entries aren't saved or applied, likely because a disk hangs; looking for a healthier leader",
                   {{"local-member-id", parts_.member.member_id()},
                    {"applied-index", applied_},
                    {"committed-index", parts_.member.committed()},
-                   {"waited", go_duration(options_.patience)}});
+                   {"waited", go_duration(options_.stall_timeout)}});
   trying_ = true;
   parts_.step_down(cluster::StepDownReason::slow_disk, [this](const absl::Status& status) {
     const bool lacks_successor = is(status, EtcdError::unhealthy);
@@ -72,7 +73,7 @@ void StallMonitor::step_down() {
       parts_.log.warn("leadership transfer failed",
                       {{"error", lacks_successor ? "no other member is healthier" : message(status)}});
     trying_ = false;
-    next_try_ = parts_.executor.now() + (lacks_successor ? 1 : kPatiencesRemembered) * options_.patience;
+    next_try_ = parts_.executor.now() + (lacks_successor ? 1 : kCooldownTimeouts) * options_.stall_timeout;
   });
 }
 

@@ -28,7 +28,7 @@ class StallMonitor : public PeriodicJob {
   };
   struct Options {
     env::Duration interval;
-    env::Duration patience;  // two election timeouts
+    env::Duration stall_timeout;  // two election timeouts
   };
   StallMonitor(Parts parts, Options options)
       : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),

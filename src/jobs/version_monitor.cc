@@ -19,18 +19,18 @@ const Version kFirstVersion{3, 0, 0, {}};
 absl::Status invalid_target() { return make_status(absl::StatusCode::kFailedPrecondition, "invalid downgrade target"); }
 }  // namespace
 
-AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
-                                      std::string max_cluster_version) {
+QueryMemberVersions query_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
+                                          std::string max_cluster_version) {
   return [&member, survey, limit = std::move(max_cluster_version)](UniqueFunction<void(cluster::MemberVersions)> done) {
     const auto cluster = member.cluster();
     const std::string version = cluster->version() ? cluster->version()->to_string() : std::string("not_decided");
     const cluster::RemoteCluster::Versions own{membership::limited_server_version(limit, cluster->version()), version,
                                                true};
-    survey.ask(cluster->members_except(member.member_id()),
-               [self = member.member_id(), own, done = std::move(done)](cluster::MemberVersions versions) mutable {
-                 versions[self] = own;
-                 done(std::move(versions));
-               });
+    survey.query(cluster->members_except(member.member_id()),
+                 [self = member.member_id(), own, done = std::move(done)](cluster::MemberVersions versions) mutable {
+                   versions[self] = own;
+                   done(std::move(versions));
+                 });
   };
 }
 
@@ -73,7 +73,7 @@ void VersionMonitor::check_soon() {
 void VersionMonitor::run() {
   if (busy_ || parts_.member.leader() != parts_.member.member_id()) return;
   busy_ = true;
-  parts_.ask([this](cluster::MemberVersions versions) {
+  parts_.query([this](cluster::MemberVersions versions) {
     busy_ = false;
     if (!stopped()) decide(versions);
   });
@@ -154,7 +154,7 @@ void DowngradeMonitor::run() {
   const auto target = membership::parse_version(cluster->downgrade().target_version);
   if (!target) return;
   busy_ = true;
-  parts_.ask([this, target = *target](const cluster::MemberVersions& versions) {
+  parts_.query([this, target = *target](const cluster::MemberVersions& versions) {
     busy_ = false;
     if (stopped() || !all_run(versions, target)) return;
     parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});

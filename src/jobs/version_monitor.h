@@ -25,9 +25,9 @@ namespace holdfast::jobs {
 
 // Returns the versions of all members, including this one. The callback runs on the executor of the `survey`. A member
 // with --max-cluster-version counts as one that runs that version, or the cluster's if that is higher.
-using AskMemberVersions = std::function<void(UniqueFunction<void(cluster::MemberVersions)>)>;
-AskMemberVersions ask_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
-                                      std::string max_cluster_version = {});
+using QueryMemberVersions = std::function<void(UniqueFunction<void(cluster::MemberVersions)>)>;
+QueryMemberVersions query_member_versions(const consensus::MemberInfo& member, cluster::VersionSurvey survey,
+                                          std::string max_cluster_version = {});
 
 class VersionMonitor : public PeriodicJob {
  public:
@@ -35,7 +35,7 @@ class VersionMonitor : public PeriodicJob {
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    AskMemberVersions ask;
+    QueryMemberVersions query;
     Logger& log;
   };
   VersionMonitor(Parts parts, env::Duration request_timeout);
@@ -89,7 +89,7 @@ class DowngradeMonitor : public PeriodicJob {
     env::Executor& executor;
     consensus::Proposer& proposer;
     const consensus::MemberInfo& member;
-    AskMemberVersions ask;
+    QueryMemberVersions query;
     Logger& log;
   };
   // `interval`: --downgrade-check-time; 0: off.

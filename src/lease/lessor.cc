@@ -58,8 +58,8 @@ struct Lessor::Item {
   std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), size}; }
 
   static Item* make(std::string_view key) {
-    void* room = ::operator new(sizeof(Item) + key.size());
-    Item* item = new (room) Item;
+    void* space = ::operator new(sizeof(Item) + key.size());
+    Item* item = new (space) Item;
     item->size = static_cast<uint32_t>(key.size());
     std::memcpy(reinterpret_cast<char*>(item + 1), key.data(), key.size());
     return item;

@@ -28,7 +28,7 @@ void ClientQuota::Ticket::on_taken_back(Task notify) {
 
 std::unique_ptr<ClientQuota::Ticket> ClientQuota::take(HostId host) {
   const MutexLock lock(mutex_);
-  if (!has_room() && !borrow()) {
+  if (!has_capacity() && !borrow()) {
     limit_.count_action();
     const auto own = tickets_.find(host);
     if (!take_back(2 + (own != tickets_.end() ? own->second.size() : 0))) return nullptr;
@@ -40,14 +40,14 @@ std::unique_ptr<ClientQuota::Ticket> ClientQuota::take(HostId host) {
 
 ClientQuota::Loan ClientQuota::lend() {
   const MutexLock lock(mutex_);
-  if (!has_room()) return nullptr;
+  if (!has_capacity()) return nullptr;
   ++used_;
   return Loan(this);
 }
 
 ClientQuota::Loan ClientQuota::lend_or_take_back() {
   const MutexLock lock(mutex_);
-  if (!has_room()) {
+  if (!has_capacity()) {
     limit_.count_action();
     if (!take_back(1)) return nullptr;
   }

@@ -59,7 +59,7 @@ class ClientQuota {
   Loan lend();
 
  private:
-  bool has_room() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return used_ < limit_.value + loans_.size(); }
+  bool has_capacity() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return used_ < limit_.value + loans_.size(); }
   bool borrow() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Loan lend_or_take_back();
   // Takes a thing back from the host that has most, if that has at least `least`.

@@ -32,7 +32,7 @@ struct Limits {
   Limit connection_memory{256 << 20};
   Limit unfinished_requests{16 << 20};
   Limit cancelled_calls{2000};
-  Limit compressed_answer{32 << 20};
+  Limit compressed_response{32 << 20};
   Limit client_connections{1 << 20};
   Limit peer_connections{1 << 17};
   Limit lease_connections{1024};
@@ -90,7 +90,7 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::cancelled_calls, "limit-cancelled-calls", "calls",
      "Unanswered calls that one connection may cancel in a second, on average over five seconds (0: 2,000).",
      "The connection isn't read for 100 ms.", true},
-    {&Limits::compressed_answer, "limit-compressed-answer", "bytes",
+    {&Limits::compressed_response, "limit-compressed-answer", "bytes",
      "Size of the largest answer that is compressed with gzip (0: 32 MiB).",
      "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",

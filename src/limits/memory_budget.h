@@ -176,7 +176,7 @@ class MemoryShare {
   // True if memory must be taken back, and this connection is among those that hold most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
   // True if memory is nearly exhausted for this connection's host. Large answers should then wait.
-  bool lacks_room() const { return budget_ != nullptr && holds_more_than_its_share(5); }
+  bool is_nearly_exhausted() const { return budget_ != nullptr && holds_more_than_its_share(5); }
 
   // True if memory is exhausted so far that even connections that wait for the server must give it back.
   bool overdrawn() const;

@@ -1,7 +1,7 @@
 #include "member/backup_restore.h"
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "recovery/new_cluster.h"
@@ -32,22 +32,22 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
     log.warn("there is no backup; starting an empty cluster", {{"backup-url", backup_.url}});
     return absl::OkStatus();
   }
-  const auto timeline = backup::choose_history(*catalog, backup::HistoryId::parse(choice) ? choice : "", {});
+  const auto timeline = backup::choose_timeline(*catalog, backup::TimelineId::parse(choice) ? choice : "", {});
   RETURN_IF_ERROR(timeline.status());
   // The flag may be left over from an earlier disaster.
-  for (const backup::StoredHistory& other : *catalog)
+  for (const backup::StoredTimeline& other : *catalog)
     if (!other.snapshots.empty() && backup::continues(other, **timeline))
       return failed_precondition(
           fmt::format("{} is newer than {}; name that, or use `holdfastutl backup restore`", other.id.text(), choice));
   log.warn("all members are empty; restoring the backup", {{"history", (*timeline)->id.text()}});
 
-  RETURN_IF_ERROR(files.remove_all(place_.folder));  // of an attempt that was killed
-  RETURN_IF_ERROR(files.create_directories(place_.folder));
+  RETURN_IF_ERROR(files.remove_all(place_.directory));  // of an attempt that was killed
+  RETURN_IF_ERROR(files.create_directories(place_.directory));
   auto restored =
       backup::restore({backup_.bulk.store, backup_.options.key, std::move(progress)}, place_, **timeline, {});
   RETURN_IF_ERROR(restored.status());
   restored->machine.reset();
-  restored_ = restored->moment;
+  restored_ = restored->restore_point;
   first_revision_ = backup::revision_after(*catalog);
   // The fsync takes long, so it belongs to this step.
   const auto file = files.open(place_.database(), env::OpenMode::read_write);
@@ -64,14 +64,14 @@ absl::Status BackupRestore::install(const membership::MemberRecord& self) {
   RETURN_IF_ERROR(engine.status());
   RETURN_IF_ERROR(recovery::create_cluster(place_.environment, config_, **engine, first_revision_, {self}));
   RETURN_IF_ERROR(datadir::set_marker(files, config_, datadir::Marker::restoring, false));
-  mark<"member.backup_restored">();
+  coverage_probe<"member.backup_restored">();
   place_.environment.logger.warn("restored the backup",
                                  {{"moment", restored_->text()}, {"new-revision", first_revision_}});
   return absl::OkStatus();
 }
 
 void BackupRestore::remove_temporary_files() {
-  if (const absl::Status status = place_.environment.files.remove_all(place_.folder); !status.ok())
+  if (const absl::Status status = place_.environment.files.remove_all(place_.directory); !status.ok())
     place_.environment.logger.warn("failed to remove the temporary files of the restore", {{"error", message(status)}});
 }
 

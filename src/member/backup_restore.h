@@ -37,9 +37,9 @@ class BackupRestore {
   const BackupParts& backup_;
   const cluster::MemberConfig& config_;
   env::NullMetrics unexported_metrics_;
-  const backup::RestorePlace place_;
-  std::optional<backup::Moment> restored_;  // nullopt without a backup
-  Revision first_revision_;                 // of the new cluster
+  const backup::RestoreWorkspace place_;
+  std::optional<backup::RestorePoint> restored_;  // nullopt without a backup
+  Revision first_revision_;                       // of the new cluster
 };
 
 }  // namespace holdfast::member

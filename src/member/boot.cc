@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "datadir/data_check.h"
 #include "datadir/data_format.h"
 #include "datadir/member_identity.h"
@@ -142,11 +142,11 @@ void Boot::find_cluster() {
 // `unusable` is OK for an empty data directory. Startup fails with it unless a new member ID can help.
 void Boot::wait_for_cluster(absl::Status unusable) {
   const cluster::Environment& environment = parts_.environment;
-  absl::StatusOr<datadir::DataOwner> identity = datadir::DataOwner();
+  absl::StatusOr<datadir::ClusterIdentity> identity = datadir::ClusterIdentity();
   if (!unusable.ok()) {
     if (!config_.is_auto() || !datadir::needs_new_id(unusable) || auto_finder_ != nullptr)
       return fail(std::move(unusable));
-    identity = datadir::read_data_owner(environment.for_wal(), config_);
+    identity = datadir::read_cluster_identity(environment.for_wal(), config_);
     if (!identity.ok()) return fail(identity.status());
   }
   auto_finder_ = std::make_unique<startup::AutoFinder>(
@@ -158,7 +158,7 @@ void Boot::wait_for_cluster(absl::Status unusable) {
   if (!enter(State::waiting_for_cluster)) return;
   auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
     if (!origin.ok()) return fail(origin.status());
-    const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::founded && origin->members.size() == 1;
+    const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::bootstrapped && origin->members.size() == 1;
     origin_ = *std::move(origin);
     starts_alone && !config_.restore_from_backup.empty() ? restore() : open_member();
   });
@@ -185,14 +185,14 @@ void Boot::restore() {
 
 void Boot::check_takeover() {
   if (!enter(State::checking_takeover)) return;
-  mark<"member.etcd_data_taken_over">();
+  coverage_probe<"member.etcd_data_taken_over">();
   const auto peers = datadir::read_stored_peers(parts_.environment.for_wal(), config_, config_.backend_path());
   // The takeover itself reports a database that can't be read.
   if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
     return open_member();
   const cluster::VersionSurvey survey{parts_.executor, parts_.network.remote, parts_.environment.log, kVersionTimeout,
                                       LogLevel::debug};
-  survey.ask(peers->members, [this](const cluster::MemberVersions& versions) {
+  survey.query(peers->members, [this](const cluster::MemberVersions& versions) {
     absl::Status status = cluster::check_none_too_old(versions);
     status.ok() ? open_member() : fail(std::move(status));
   });
@@ -229,7 +229,7 @@ void Boot::open_member() {
 
 void Boot::on_open_failed(absl::Status status) {
   const bool is_repairable =
-      backend::is_damage(status) && !origin_ && !has_etcd_database(parts_.environment.files, config_);
+      backend::is_corruption(status) && !origin_ && !has_etcd_database(parts_.environment.files, config_);
   if (!is_repairable) return wait_for_cluster(std::move(status));
   if (fetcher_ != nullptr)
     parts_.environment.process.restart(fmt::format("the database is damaged again: {}", message(status)));
@@ -281,7 +281,7 @@ void Boot::wait_for_second_voter(uint64_t polls) {
   if (is_cancelled()) return;
   Logger& log = parts_.environment.log;
   if (needs_second_voter(config_, member_->status())) {
-    mark<"member.waits_for_second_voter">();
+    coverage_probe<"member.waits_for_second_voter">();
     if (polls % (std::chrono::minutes(1) / kPollInterval) == 0) log.warn(kStep);
     parts_.on_progress(kStep);
     parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_second_voter(polls + 1); });

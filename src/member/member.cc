@@ -37,7 +37,7 @@ struct Member::Parts {
   std::unique_ptr<consensus::ReceivedSnapshots> received_snapshots;
   std::unique_ptr<MemberServices> services;
   std::unique_ptr<MemberJobs> jobs;
-  bool hand_over_timed_out = false;  // on the timers' executor
+  bool leader_transfer_timed_out = false;  // on the timers' executor
 };
 
 Member::Member(std::unique_ptr<Parts> parts) : parts_(std::move(parts)) {}
@@ -47,10 +47,10 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
                                                      const cluster::Environment& environment,
                                                      const Executors& executors, const cluster::OpenEngine& open_engine,
                                                      Network network, std::optional<cluster::ClusterOrigin> origin) {
-  auto origins = datadir::find_origins(config, environment, open_engine, std::move(origin));
-  if (!origins.ok()) return origins.status();
-  auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(origins->log));
-  RETURN_IF_ERROR(parts->state.open(std::move(origins->engine)));
+  auto opened_storage = datadir::open_storage(config, environment, open_engine, std::move(origin));
+  if (!opened_storage.ok()) return opened_storage.status();
+  auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(opened_storage->log));
+  RETURN_IF_ERROR(parts->state.open(std::move(opened_storage->engine)));
   if (config.is_auto() && !config.force_new_cluster)
     RETURN_IF_ERROR(
         datadir::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
@@ -88,15 +88,15 @@ void Member::resume_lease_expiry() { parts_->jobs->lease_expirer().resume(); }
 
 void Member::announce_stop() { parts_->jobs->announce_stop(); }
 
-void Member::hand_over(Task done) {
+void Member::transfer_leadership(Task done) {
   Parts& p = *parts_;
   announce_stop();
   env::Executor& timers = p.dependencies.executors.timers;
   timers.post([&p, &timers, done = std::move(done)]() mutable {
-    if (p.hand_over_timed_out) return done();
+    if (p.leader_transfer_timed_out) return done();
     p.services->transfer.step_down(
         timers, cluster::StepDownReason::shutdown, [&p, done = std::move(done)](const absl::Status& status) mutable {
-          p.hand_over_timed_out = is(status, EtcdError::leader_transfer_timeout);
+          p.leader_transfer_timed_out = is(status, EtcdError::leader_transfer_timeout);
           if (!status.ok())
             p.dependencies.environment.log.warn(
                 "leadership transfer failed",
@@ -107,7 +107,7 @@ void Member::hand_over(Task done) {
 }
 
 void Member::stop(Task stopped) {
-  hand_over([&p = *parts_, stopped = std::move(stopped)]() mutable {
+  transfer_leadership([&p = *parts_, stopped = std::move(stopped)]() mutable {
     p.jobs->stop();
     p.consensus.stop([&p, stopped = std::move(stopped)]() mutable {
       p.state.save_tokens();

@@ -81,8 +81,8 @@ class Member final : public consensus::PeerListener {
   void announce_stop();
   // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
   // timed out before. `done` runs on the timers' executor.
-  void hand_over(Task done);
-  // Any thread; call it once. It begins with hand_over(). Pending requests fail with `stopped`. Everything applied is
+  void transfer_leadership(Task done);
+  // Any thread; call it once. It begins with transfer_leadership(). Pending requests fail with `stopped`. Everything applied is
   // committed to the backend, and the files are closed. `stopped` runs on one of the member's executors.
   void stop(Task stopped);
 

@@ -165,7 +165,7 @@ cluster::MemberStatus MemberJobs::status() const {
                                .lacks_entries = shared_.raft_state.lacks_entries(),
                                .has_slow_disk = view.has_slow_disk(),
                                .has_full_disk = view.has_low_disk(),
-                               .has_corruption = !view.backend()->damage().empty(),
+                               .has_corruption = !view.backend()->corruption().empty(),
                                .is_stopping = is_stopping_};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the founders
@@ -194,10 +194,10 @@ void MemberJobs::on_removed_by_peers() {
   if (auto_membership_ != nullptr) auto_membership_->on_removed_by_peers();
 }
 
-jobs::AskMemberVersions MemberJobs::ask_versions(env::Duration timeout) {
-  return jobs::ask_member_versions(shared_.view,
-                                   {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout},
-                                   dependencies_.config.max_cluster_version);
+jobs::QueryMemberVersions MemberJobs::query_versions(env::Duration timeout) {
+  return jobs::query_member_versions(shared_.view,
+                                     {dependencies_.executors.timers, remote_, dependencies_.environment.log, timeout},
+                                     dependencies_.config.max_cluster_version);
 }
 
 void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
@@ -210,7 +210,7 @@ void MemberJobs::listen(Member::Events events) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
   auto& versions = add(std::make_unique<jobs::VersionMonitor>(
       jobs::VersionMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                  ask_versions(config.request_timeout()), environment.log},
+                                  query_versions(config.request_timeout()), environment.log},
       config.request_timeout()));
   auto& leases = add(std::make_unique<jobs::LeaseExpirer>(
       executors.apply, state_.machine->leases(), state_.auth, services_.leadership, services_.proposer, environment.log,
@@ -231,7 +231,7 @@ void MemberJobs::listen(Member::Events events) {
       config.request_timeout(), std::move(events.ready))));
   add(std::make_unique<jobs::DowngradeMonitor>(
       jobs::DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                    ask_versions(config.request_timeout()), environment.log},
+                                    query_versions(config.request_timeout()), environment.log},
       config.downgrade_check_time, config.request_timeout()));
   add(std::make_unique<jobs::ReleaseMonitor>(jobs::ReleaseMonitor::Parts{
       executors.timers, services_.proposer, shared_.view, state_.machine->releases(), environment.log}));
@@ -271,7 +271,7 @@ void MemberJobs::add_disk_monitors() {
   consensus::MemberView& view = shared_.view;
   const cluster::StatusSurvey survey{executors.timers, remote_, config.election_timeout()};
   const auto get_statuses = [&view, survey](UniqueFunction<void(cluster::MemberStatuses)> done) {
-    survey.ask_members(view.cluster()->members_except(view.member_id()), std::move(done));
+    survey.query_members(view.cluster()->members_except(view.member_id()), std::move(done));
   };
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<jobs::SpaceMonitor>(
@@ -300,8 +300,8 @@ void MemberJobs::add_disk_monitors() {
         jobs::StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
 }
 
-std::vector<consensus::LogNeed> MemberJobs::log_needs() const {
-  std::vector<consensus::LogNeed> needs = consensus_.catch_up->needs();
+std::vector<consensus::RetentionRequest> MemberJobs::log_needs() const {
+  std::vector<consensus::RetentionRequest> needs = consensus_.catch_up->needs();
   if (const Index index = backup_index.load()) needs.push_back({index});
   return needs;
 }

@@ -47,8 +47,8 @@ class MemberJobs {
   jobs::RevisionTimeline timeline;
 
  private:
-  std::vector<consensus::LogNeed> log_needs() const;
-  jobs::AskMemberVersions ask_versions(env::Duration timeout);
+  std::vector<consensus::RetentionRequest> log_needs() const;
+  jobs::QueryMemberVersions query_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
   server::StepDown step_down_on(env::Executor& executor) const;
   void add_disk_monitors();

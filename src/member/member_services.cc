@@ -87,9 +87,9 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
          server::V3Server::Options{dependencies.config.max_txn_ops, dependencies.config.max_request_bytes,
                                    dependencies.config.quota_backend_bytes, dependencies.config.warning_apply_duration,
                                    dependencies.config.thresholds, dependencies.config.limits}) {
-  consensus.apply->on_no_space([this, &dependencies](Task answer) {
+  consensus.apply->on_no_space([this, &dependencies](Task respond) {
     jobs::raise_alarm(proposer, dependencies.executors.apply, dependencies.log.member, etcdserverpb::NOSPACE,
-                      [answer = std::move(answer)](const absl::Status&) mutable { answer(); });
+                      [respond = std::move(respond)](const absl::Status&) mutable { respond(); });
   });
 }
 

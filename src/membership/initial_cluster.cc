@@ -57,7 +57,7 @@ std::string to_string(const InitialCluster& cluster) {
   return fmt::format("{}", fmt::join(pairs, ","));
 }
 
-absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster, std::string_view token) {
+absl::StatusOr<std::vector<MemberRecord>> bootstrap_members(const InitialCluster& cluster, std::string_view token) {
   std::map<MemberId, MemberRecord> by_id;
   for (const auto& [name, urls] : cluster) {
     MemberRecord member{.id = member_id(urls, token), .peer_urls = urls, .name = name};
@@ -72,14 +72,14 @@ absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster&
   return members;
 }
 
-ClusterId founded_cluster_id(const std::vector<MemberRecord>& members) {
+ClusterId bootstrap_cluster_id(const std::vector<MemberRecord>& members) {
   std::vector<MemberId> ids;
   ids.reserve(members.size());
   for (const MemberRecord& member : members) ids.push_back(member.id);
   return cluster_id(std::move(ids));
 }
 
-std::vector<raft::Entry> founding_entries(std::vector<MemberRecord> members) {
+std::vector<raft::Entry> bootstrap_entries(std::vector<MemberRecord> members) {
   std::ranges::sort(members, {}, &MemberRecord::id);
   std::vector<raft::Entry> entries;
   for (const MemberRecord& member : members) {

@@ -27,13 +27,13 @@ std::string to_string(const InitialCluster& cluster);
 absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::string>& urls);
 
 // Returns the members ordered by id. As in etcd, two members with the same id and an id of 0 are errors.
-absl::StatusOr<std::vector<MemberRecord>> founding_members(const InitialCluster& cluster, std::string_view token);
+absl::StatusOr<std::vector<MemberRecord>> bootstrap_members(const InitialCluster& cluster, std::string_view token);
 
 // Returns the ID of the cluster that these members found (MEM-02).
-ClusterId founded_cluster_id(const std::vector<MemberRecord>& members);
+ClusterId bootstrap_cluster_id(const std::vector<MemberRecord>& members);
 
 // Returns the entries with which the log of each founding member begins: one conf change of term 1 for each member,
 // ordered by id, with the member's JSON. They count as committed (RAL-15).
-std::vector<raft::Entry> founding_entries(std::vector<MemberRecord> members);
+std::vector<raft::Entry> bootstrap_entries(std::vector<MemberRecord> members);
 
 }  // namespace holdfast::membership

@@ -109,12 +109,12 @@ void ClusterHistory::sample(const cluster::MemberStatus& self) {
   urls.reserve(self.members.size());
   for (const membership::MemberRecord& member : self.members)
     urls.push_back(self.connected.contains(member.id) ? member.peer_urls : std::vector<std::string>());
-  cluster::StatusSurvey{parts_.executor, &parts_.remote, kStatusTimeout}.ask(
+  cluster::StatusSurvey{parts_.executor, &parts_.remote, kStatusTimeout}.query(
       std::move(urls), [this, members = self.members, committed = parts_.member.committed(),
-                        time = sampled_](cluster::StatusSurvey::Answers answers) {
+                        time = sampled_](cluster::StatusSurvey::Responses responses) {
         for (size_t i = 0; i < members.size(); ++i) {
-          if (members[i].id == parts_.member.member_id()) answers[i] = parts_.status();
-          add_sample(members[i].id, answers[i].ok() && answers[i]->id == members[i].id ? &*answers[i] : nullptr,
+          if (members[i].id == parts_.member.member_id()) responses[i] = parts_.status();
+          add_sample(members[i].id, responses[i].ok() && responses[i]->id == members[i].id ? &*responses[i] : nullptr,
                      committed, time);
         }
       });

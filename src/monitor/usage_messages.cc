@@ -6,9 +6,10 @@
 
 namespace holdfast::monitor {
 
-absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
-                                                       const holdfastpb::UsageRequest& request,
-                                                       limits::StopToken& stop) {
+absl::StatusOr<holdfastpb::UsageResponse> build_usage_response(const mvcc::KeyIndex& index,
+                                                               const limits::PrefixRules& rules,
+                                                               const holdfastpb::UsageRequest& request,
+                                                               limits::StopToken& stop) {
   const absl::StatusOr<mvcc::UsageReport> report =
       mvcc::report_usage(index,
                          {request.prefix(), std::max(request.depth(), 1u), std::min(request.rows(), kUsageRowsMax),
@@ -16,11 +17,12 @@ absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& ind
                          stop);
   RETURN_IF_ERROR(report.status());
   // People leave out the last slash.
-  if (const std::string folder = request.prefix() + '/'; !request.prefix().ends_with('/') && report->rows.size() == 1 &&
-                                                         report->other_rows == 0 && report->rows[0].name == folder) {
+  if (const std::string key_prefix = request.prefix() + '/'; !request.prefix().ends_with('/') &&
+                                                             report->rows.size() == 1 && report->other_rows == 0 &&
+                                                             report->rows[0].name == key_prefix) {
     holdfastpb::UsageRequest inside = request;
-    inside.set_prefix(folder);
-    return answer_usage(index, rules, inside, stop);
+    inside.set_prefix(key_prefix);
+    return build_usage_response(index, rules, inside, stop);
   }
   const auto fill = [&](const mvcc::NamedUsage& from, holdfastpb::UsageRow& to) {
     to.set_name(from.name);

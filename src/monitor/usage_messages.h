@@ -1,4 +1,4 @@
-// answer_usage() reports the keys and bytes under each prefix, for a member and for `holdfastutl du`. Any thread.
+// build_usage_response() reports the keys and bytes under each prefix, for a member and for `holdfastutl du`. Any thread.
 #pragma once
 
 #include "limits/prefix_rules.h"
@@ -10,8 +10,9 @@ namespace holdfast::monitor {
 inline constexpr uint32_t kUsageRowsMax = 1000;
 
 // Errors: that of `stop`.
-absl::StatusOr<holdfastpb::UsageResponse> answer_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
-                                                       const holdfastpb::UsageRequest& request,
-                                                       limits::StopToken& stop);
+absl::StatusOr<holdfastpb::UsageResponse> build_usage_response(const mvcc::KeyIndex& index,
+                                                               const limits::PrefixRules& rules,
+                                                               const holdfastpb::UsageRequest& request,
+                                                               limits::StopToken& stop);
 
 }  // namespace holdfast::monitor

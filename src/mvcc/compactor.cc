@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/mutant.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
@@ -17,7 +17,7 @@ constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
 // The same for pins, which exist until a large answer is read or saved.
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 // The same for damaged pages, until the database is replaced.
-constexpr env::Duration kDamagePoll = std::chrono::seconds(5);
+constexpr env::Duration kCorruptionPoll = std::chrono::seconds(5);
 // A wait for pins is logged after this time.
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
@@ -49,7 +49,7 @@ void Compactor::on_scheduled(CompactionJob& job) {
 void Compactor::start_next() {
   while (!running_ && !jobs_.empty() && jobs_.front()->durable) {
     if (jobs_.front()->kind == CompactionJob::Kind::barrier) {
-      mark<"mvcc.compaction_repeated">();
+      coverage_probe<"mvcc.compaction_repeated">();
       Task done = std::move(jobs_.front()->done);
       jobs_.pop_front();
       if (done) done();
@@ -97,7 +97,7 @@ void Compactor::extend_snapshot() {
 }
 
 void Compactor::on_snapshot_extended() {
-  if (snapshot_requested_) mark<"mvcc.index_snapshot_in_several_steps">();
+  if (snapshot_requested_) coverage_probe<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
   if (!snapshot_requested_ && std::exchange(has_many_uncovered_, false)) core_.release_unused_pages();
   start_next();
@@ -114,9 +114,10 @@ void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
   const env::Instant now = core_.environment.background.now();
-  const Pins::Clearance clearance = core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
-  if (clearance == Pins::Clearance::saving) return core_.post_step(&Compactor::wait_for_readers);
-  if (clearance == Pins::Clearance::waiting) {
+  const Pins::CompactionClearance clearance =
+      core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
+  if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
+  if (clearance == Pins::CompactionClearance::waiting) {
     if (now - began_ > kLongWait && !std::exchange(wait_reported_, true))
       core_.environment.log.warn(
           "a compaction waits for clients that haven't read large answers; it frees no space until then",
@@ -142,7 +143,7 @@ void Compactor::compact_index() {
       return begin_walk();
     }
   }
-  mark<"mvcc.index_compacted_in_several_tasks">();
+  coverage_probe<"mvcc.index_compacted_in_several_tasks">();
   core_.post_step(&Compactor::compact_index);
 }
 
@@ -172,7 +173,7 @@ void Compactor::walk() {
   absl::Status status;
   {
     backend::ReadView view = core_.backend.view();
-    view.skip_damaged_values();  // a compaction is one way to get rid of them
+    view.skip_corrupt_values();  // a compaction is one way to get rid of them
     view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       const bool stays = kept_->contains(key.revision);
       // Watchers may start at `at`, so all its records stay, even those that it has overwritten itself.
@@ -187,7 +188,7 @@ void Compactor::walk() {
     });
     status = view.status();
     if (status.ok() && (is_full ? kept.has_skipped() : !kept.has_found_all())) {
-      const absl::Status missing = view.report_damage("the record of a key is missing");
+      const absl::Status missing = view.report_corruption("the record of a key is missing");
       if (view.has_skipped_values()) status = missing;  // it may be one of those, with a damaged key
     }
     if (view.has_skipped_values() || !view.status().ok()) jobs_.front()->hash = CompactionJob::Hash::partial;
@@ -197,7 +198,7 @@ void Compactor::walk() {
     jobs_.front()->hash = CompactionJob::Hash::partial;
     position_ = from;
     kept_.emplace(kept_before);
-    return core_.post_step_after(kDamagePoll, &Compactor::walk);
+    return core_.post_step_after(kCorruptionPoll, &Compactor::walk);
   }
   deleted_ += static_cast<int64_t>(side.erased.size());
   const bool last = !is_full;
@@ -206,7 +207,7 @@ void Compactor::walk() {
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
   }
   core_.metrics.db_compaction_pause_ms.observe(milliseconds(core_.environment.background.now() - begin));
-  if (!last) mark<"mvcc.compaction_in_several_batches">();
+  if (!last) coverage_probe<"mvcc.compaction_in_several_batches">();
   if (!last && side.erased.empty()) return sleep_then_walk();
   core_.backend.commit_side(std::move(side), [self = core_.shared_from_this(), last] {
     self->post_step(last ? &Compactor::finish : &Compactor::sleep_then_walk);
@@ -234,7 +235,7 @@ void Compactor::finish() {
   if (job->hash == CompactionJob::Hash::whole) {
     core_.add_hash({hash_->value(), Revision(job->previous), Revision(job->at)});
   } else {
-    mark<"mvcc.compactions_overlap">();
+    coverage_probe<"mvcc.compactions_overlap">();
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   core_.pace.on_finished();

@@ -5,9 +5,9 @@
 #include <string>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/wire.h"
 #include "fmt/format.h"
 #include "mvcc/key_value.h"
@@ -118,7 +118,7 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
     RevisionKey id;
     KeyValueView pair;
     if (!decode_record(key, value, id, pair)) {
-      bytes = backend::damage_error(
+      bytes = backend::corruption_error(
           fmt::format("mvcc: the record of revision {}.{} is damaged", id.revision.main, id.revision.sub));
       return false;
     }
@@ -150,7 +150,7 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   };
   absl::Status status;
   state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
-    mark<"mvcc.index_restored_from_snapshot">();
+    coverage_probe<"mvcc.index_restored_from_snapshot">();
     if (!visit_chunk(&state, chunk, count))
       status = visit_records(state, from, key_after(last), UINT64_MAX, count).status();
     from = key_after(last);
@@ -160,7 +160,7 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   RETURN_IF_ERROR(state.take_error());
   absl::StatusOr<uint64_t> bytes = visit_records(state, from, {}, UINT64_MAX, count);
   if (!bytes.ok() || records == state.count(Bucket::key)) return bytes;
-  return backend::damage_error(
+  return backend::corruption_error(
       fmt::format("mvcc: {} records were found instead of {}", records, state.count(Bucket::key)));
 }
 
@@ -207,7 +207,7 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
     if (visit_chunk(&state, chunk, keep_others)) {
-      mark<"mvcc.index_snapshot_compacted">();
+      coverage_probe<"mvcc.index_snapshot_compacted">();
       side.erased_chunks.emplace_back(last);
     } else {
       // An empty chunk takes its place, which can never be mistaken for a valid one.

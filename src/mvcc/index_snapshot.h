@@ -31,7 +31,7 @@ struct RecordSummary {
 };
 
 // Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
-// cover, or an error that is_damage() if one of them is damaged or missing.
+// cover, or an error that is_corruption() if one of them is damaged or missing.
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit);
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 
 namespace holdfast::mvcc {
 
@@ -99,7 +99,7 @@ void continue_behind(std::string& from, std::string_view key) {
 }
 
 // Returns an empty text if the key is in no folder.
-std::string_view folder_of(std::string_view key, size_t prefix_bytes, size_t depth) {
+std::string_view key_prefix_of(std::string_view key, size_t prefix_bytes, size_t depth) {
   size_t end = std::max<size_t>(prefix_bytes, 1);
   for (; depth > 0 && end != 0; --depth) end = key.find('/', end) + 1;
   return key.substr(0, end);
@@ -152,36 +152,36 @@ Usage KeyIndex::usage(std::string_view from, std::string_view end) const {
   return sum;
 }
 
-KeyIndex::Step KeyIndex::visit_folders(std::string& from, std::string_view prefix, size_t depth,
-                                       FoundUsage found) const {
+KeyIndex::Step KeyIndex::visit_prefixes(std::string& from, std::string_view prefix, size_t depth,
+                                        FoundUsage found) const {
   // From this size on, the tree's sums are faster than a folder's keys.
-  constexpr size_t kLargeFolderKeys = 200;
+  constexpr size_t kLargePrefixKeys = 200;
   Step step = Step::end;
-  size_t visited = 0, in_folder = 0;
-  std::string_view folder;
+  size_t visited = 0, in_prefix = 0;
+  std::string_view key_prefix;
   Usage sum;
   prepare_scan(INT64_MAX);
   ReadLock lock(scan_mutex_);
   tree_.visit_above(from, 0, [&](const KeyVersions& entry) {
     const std::string_view key = entry.key();
-    if (folder.empty() || !key.starts_with(folder)) {
+    if (key_prefix.empty() || !key.starts_with(key_prefix)) {
       if (!key.starts_with(prefix)) return false;
-      if (!folder.empty()) found(folder, std::exchange(sum, {}));
-      folder = folder_of(key, prefix.size(), depth);
-      in_folder = 0;
+      if (!key_prefix.empty()) found(key_prefix, std::exchange(sum, {}));
+      key_prefix = key_prefix_of(key, prefix.size(), depth);
+      in_prefix = 0;
     }
-    folder.empty() ? found(key, entry.usage()) : void(sum += entry.usage());
-    if (++visited < step_keys_ && ++in_folder < kLargeFolderKeys) return true;
-    if (folder.empty()) {
+    key_prefix.empty() ? found(key, entry.usage()) : void(sum += entry.usage());
+    if (++visited < step_keys_ && ++in_prefix < kLargePrefixKeys) return true;
+    if (key_prefix.empty()) {
       continue_behind(from, key);
     } else {
-      from = prefix_end(folder);
-      sum = tree_.usage(folder, from);
+      from = prefix_end(key_prefix);
+      sum = tree_.usage(key_prefix, from);
     }
     step = Step::more;
     return false;
   });
-  if (!folder.empty()) found(folder, sum);
+  if (!key_prefix.empty()) found(key_prefix, sum);
   return step;
 }
 
@@ -255,7 +255,7 @@ bool KeyIndex::restore_one(KeyVersions& entry, const Record& record) {
   const bool first = entry.newest().main == 0;
   if (record.tombstone) {
     if (first) {
-      mark<"mvcc.key_restored_from_tombstone">();
+      coverage_probe<"mvcc.key_restored_from_tombstone">();
       entry.restore_tombstone(record.revision);
       return true;
     }

@@ -63,7 +63,7 @@ class KeyIndex {
   // Both take one step, like visit(). The first finds the rows of a UsageQuery, and the second the keys with more than
   // `revisions`. `from` must begin within the prefix.
   using FoundUsage = absl::FunctionRef<void(std::string_view name, const Usage&)>;
-  Step visit_folders(std::string& from, std::string_view prefix, size_t depth, FoundUsage found) const;
+  Step visit_prefixes(std::string& from, std::string_view prefix, size_t depth, FoundUsage found) const;
   Step visit_revised(std::string& from, std::string_view end, int64_t revisions, FoundUsage found) const;
 
   // One step of a compaction: removes the revisions that aren't needed at `at` or later, and appends those <= `at` that
@@ -111,8 +111,8 @@ class KeyIndex {
   const size_t step_keys_;
   const size_t prefetch_keys_;
   // Either lock allows reading the tree, and a change needs both. Nobody waits for the first while holding the second.
-  mutable FairSharedMutex scan_mutex_;
-  mutable FairSharedMutex mutex_;
+  mutable WriterPriorityMutex scan_mutex_;
+  mutable WriterPriorityMutex mutex_;
   mutable KeyTree tree_;
   mutable absl::flat_hash_map<std::string, Deferred> deferred_ ABSL_GUARDED_BY(mutex_);
   mutable size_t deferred_changes_ ABSL_GUARDED_BY(mutex_) = 0;

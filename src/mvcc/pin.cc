@@ -4,8 +4,8 @@
 #include <chrono>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/pieces.h"
 #include "mvcc/store_core.h"
 
@@ -15,7 +15,7 @@ namespace {
 
 // Not `compacted`: the answer may be that of a write, which has been executed.
 absl::Status revoked() {
-  mark<"mvcc.revoked_pin_read">();
+  coverage_probe<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
                      "the rest of the answer was compacted or replaced by a snapshot before the client read it");
 }
@@ -23,9 +23,9 @@ absl::Status revoked() {
 }  // namespace
 
 // Guards an answer, which its reader and the compactor use from different threads.
-class Pin::Answer {
+class Pin::PinnedResponse {
  public:
-  explicit Answer(std::unique_ptr<PinnedPieces> source) : source_(std::move(source)) {}
+  explicit PinnedResponse(std::unique_ptr<PinnedPieces> source) : source_(std::move(source)) {}
 
   absl::Status read(std::string& out) {
     const MutexLock lock(mutex_);
@@ -50,41 +50,41 @@ class Pin::ProtectedPieces final : public Pieces {
  public:
   explicit ProtectedPieces(std::unique_ptr<PinnedPieces> source)
       : left_(source->size()),
-        memory_bytes_(sizeof *this + sizeof(Answer) + source->memory_bytes()),
-        answer_(std::make_shared<Answer>(std::move(source))) {}
+        memory_bytes_(sizeof *this + sizeof(PinnedResponse) + source->memory_bytes()),
+        response_(std::make_shared<PinnedResponse>(std::move(source))) {}
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override { return memory_bytes_; }  // saved pieces have their own reservation
-  std::weak_ptr<Answer> answer() const { return answer_; }
+  std::weak_ptr<PinnedResponse> response() const { return response_; }
 
  private:
   absl::Status produce(std::string& out) override {
     const size_t before = out.size();
-    RETURN_IF_ERROR(answer_->read(out));
+    RETURN_IF_ERROR(response_->read(out));
     left_ -= out.size() - before;
     return absl::OkStatus();
   }
 
   size_t left_;
   const size_t memory_bytes_;
-  const std::shared_ptr<Answer> answer_;  // shared with the compactor
+  const std::shared_ptr<PinnedResponse> response_;  // shared with the compactor
 };
 
 Pin::Pin(StoreCore& core, Revision revision)
     : revision_(revision), last_read_(core.environment.background.now()), core_(&core) {}
 
-std::unique_ptr<Pieces> Pin::protect(std::unique_ptr<PinnedPieces> answer) {
-  auto pieces = std::make_unique<ProtectedPieces>(std::move(answer));
+std::unique_ptr<Pieces> Pin::protect(std::unique_ptr<PinnedPieces> response) {
+  auto pieces = std::make_unique<ProtectedPieces>(std::move(response));
   const MutexLock lock(mutex_);
-  answers_.push_back(pieces->answer());
+  responses_.push_back(pieces->response());
   return pieces;
 }
 
-std::vector<std::shared_ptr<Pin::Answer>> Pin::answers() {
-  std::vector<std::shared_ptr<Answer>> alive;  // shared with their readers
+std::vector<std::shared_ptr<Pin::PinnedResponse>> Pin::responses() {
+  std::vector<std::shared_ptr<PinnedResponse>> alive;  // shared with their readers
   const MutexLock lock(mutex_);
-  for (const std::weak_ptr<Answer>& weak : answers_)
-    if (auto answer = weak.lock()) alive.push_back(std::move(answer));
+  for (const std::weak_ptr<PinnedResponse>& weak : responses_)
+    if (auto response = weak.lock()) alive.push_back(std::move(response));
   return alive;
 }
 
@@ -104,7 +104,7 @@ Pin::Reader::Reader(Pin& pin, For purpose) : lock_(pin.mutex_), core_(pin.core_)
 
 absl::Status Pin::Reader::status() const {
   if (core_ == nullptr) return revoked();
-  return has_met_damage_ ? backend::damaged_read_error() : absl::OkStatus();
+  return has_seen_corruption_ ? backend::corrupt_read_error() : absl::OkStatus();
 }
 
 const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
@@ -114,7 +114,7 @@ backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(c
 KeyValueView Pin::Reader::get(RevisionPair record) {
   KeyValueView found;
   if (StoreCore::read(view(), record, found)) return found;
-  has_met_damage_ = true;
+  has_seen_corruption_ = true;
   return {};
 }
 
@@ -150,7 +150,7 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
     return true;
   }
   if (keys.size() < thresholds().piece_bytes) return step == KeyIndex::Step::more;
-  mark<"mvcc.index_step_limited_by_key_bytes">();
+  coverage_probe<"mvcc.index_step_limited_by_key_bytes">();
   from.assign(key).push_back('\0');
   return true;
 }
@@ -180,35 +180,36 @@ std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
   return found;
 }
 
-Pins::Clearance Pins::clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options) {
+Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, env::Instant now,
+                                            const StoreOptions& options) {
   constexpr int kPiecesPerCall = 16;
   auto pins = below(at);
   const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
   const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
-  if (!in_grace && waited < delay_max && options.answer_memory != nullptr) {
+  if (!in_grace && waited < delay_max && options.response_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
-      for (const auto& answer : (*pin)->answers())
-        for (; saved < kPiecesPerCall && answer->save(at, *options.answer_memory); ++saved)
+      for (const auto& response : (*pin)->responses())
+        for (; saved < kPiecesPerCall && response->save(at, *options.response_memory); ++saved)
           (*pin)->partly_saved_ = true;
     if (saved != 0) {
-      mark<"mvcc.compaction_saves_answer">();
-      return Clearance::saving;
+      coverage_probe<"mvcc.compaction_saves_answer">();
+      return CompactionClearance::saving;
     }
   }
   // What these have saved may leave room for the others.
   std::ranges::stable_partition(pins, [](const auto& pin) { return pin->partly_saved_; });
-  Clearance clearance = Clearance::clear;
+  CompactionClearance clearance = CompactionClearance::clear;
   for (const auto& pin : pins) {
     if (in_grace || (waited < delay_max && std::min(waited, now - pin->last_read_.load()) < delay_max / 3)) {
-      mark<"mvcc.compaction_waits_for_pin">();
-      clearance = Clearance::waiting;
+      coverage_probe<"mvcc.compaction_waits_for_pin">();
+      clearance = CompactionClearance::waiting;
     } else {
-      mark<"mvcc.pin_revoked_by_compaction">();
+      coverage_probe<"mvcc.pin_revoked_by_compaction">();
       options.compaction_delay_ms.count_action();
       pin->revoke();
-      for (const auto& answer : pin->answers()) answer->discard();
-      if (pin->partly_saved_ && waited < delay_max) return Clearance::saving;
+      for (const auto& response : pin->responses()) response->discard();
+      if (pin->partly_saved_ && waited < delay_max) return CompactionClearance::saving;
     }
   }
   return clearance;

@@ -40,7 +40,7 @@ class Pin {
   void advance(Revision revision) { revision_ = revision; }
 
   // Returns the same bytes as `answer`, and lets compactions call its save(). `answer` must read through this pin.
-  std::unique_ptr<Pieces> protect(std::unique_ptr<PinnedPieces> answer);
+  std::unique_ptr<Pieces> protect(std::unique_ptr<PinnedPieces> response);
 
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
   class Reader {
@@ -48,7 +48,7 @@ class Pin {
     // A compaction waits longer for a pin whose client reads.
     enum class For : uint8_t { client, saving };
     explicit Reader(Pin& pin, For purpose = For::client);
-    // UNAVAILABLE if the pin was revoked. No other method may be called then. backend::damaged_read_error() after
+    // UNAVAILABLE if the pin was revoked. No other method may be called then. backend::corrupt_read_error() after
     // get() has failed.
     absl::Status status() const;
     const Thresholds& thresholds() const;
@@ -78,14 +78,14 @@ class Pin {
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
     int64_t expected_ = 0;
-    bool has_met_damage_ = false;
+    bool has_seen_corruption_ = false;
   };
 
  private:
   friend class Pins;
-  class Answer;
+  class PinnedResponse;
   class ProtectedPieces;
-  std::vector<std::shared_ptr<Answer>> answers();
+  std::vector<std::shared_ptr<PinnedResponse>> responses();
   void revoke();
   bool is_revoked();
 
@@ -94,7 +94,7 @@ class Pin {
   bool partly_saved_ = false;  // only the compactor uses it
   Mutex mutex_;
   StoreCore* core_ ABSL_GUARDED_BY(mutex_);  // null once revoked
-  std::vector<std::weak_ptr<Answer>> answers_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::weak_ptr<PinnedResponse>> responses_ ABSL_GUARDED_BY(mutex_);
 };
 
 // The pins of a store. Thread-safe. Private to mvcc/.
@@ -102,14 +102,14 @@ class Pins {
  public:
   // Returns a pin for the parts of an answer to share.
   std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
-  enum class Clearance : uint8_t {
+  enum class CompactionClearance : uint8_t {
     clear,    // the compaction may start to delete
     saving,   // it must call again, after other tasks
     waiting,  // it must call again later
   };
   // For a compaction at `at` that has waited this long: saves some pieces of older answers, and revokes the pins for
   // which it waits no longer.
-  Clearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
+  CompactionClearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
   bool any();  // without waiting for a reader
   void revoke_all();
 

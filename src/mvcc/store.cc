@@ -36,7 +36,7 @@ ReadTxn::~ReadTxn() { core_.gate.leave(ticket_); }
 absl::StatusOr<RangeSummary> ReadTxn::visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                             PairVisitor visit) {
   if (is_counted_) core_.metrics.ranges.increment();
-  return noting_damage(core_.visit(key, end, options, revision_.value, compacted_.value, visit));
+  return noting_corruption(core_.visit(key, end, options, revision_.value, compacted_.value, visit));
 }
 
 std::shared_ptr<Pin> ReadTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
@@ -53,7 +53,7 @@ Revision WriteTxn::compacted_revision() const { return Revision(core_.compacted.
 absl::StatusOr<RangeSummary> WriteTxn::visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                              PairVisitor visit) {
   ++ranges_;
-  return noting_damage(core_.visit(key, end, options, result_revision().value, core_.compacted.load(), visit));
+  return noting_corruption(core_.visit(key, end, options, result_revision().value, core_.compacted.load(), visit));
 }
 
 std::shared_ptr<Pin> WriteTxn::pin(Revision oldest) { return core_.pins.add(core_, oldest); }
@@ -63,7 +63,7 @@ std::optional<KeyValue> WriteTxn::get_for_change(std::string_view key) {
   std::optional<KeyValue> found;
   if (!visit(key, {}, {}, [&](const KeyValueView& pair) { found = pair.copy(); }).ok())
     core_.backend.stop_for_repair(
-        backend::damage_error("an entry of the log keeps the value or lease of a damaged record"),
+        backend::corruption_error("an entry of the log keeps the value or lease of a damaged record"),
         backend::Engine::NextOpen::refuses);
   return found;
 }
@@ -79,8 +79,8 @@ Revision WriteTxn::put(std::string_view key, std::string_view value, LeaseId lea
                           .mod_revision = Revision(revision.main),
                           .version = (before.existed ? before.version : 0) + 1,
                           .lease = lease};
-  char* room = core_.backend.append({revision, false}, encoded_size(pair));
-  changes_.push_back({encode(pair, room), revision, false});
+  char* space = core_.backend.append({revision, false}, encoded_size(pair));
+  changes_.push_back({encode(pair, space), revision, false});
 
   const LeaseId old = before.existed ? core_.leases.lease_of(key) : LeaseId(0);
   if (old != lease) {
@@ -118,8 +118,8 @@ int64_t WriteTxn::delete_range(std::string_view key, std::string_view end) {
 void WriteTxn::erase(std::string_view key) {
   const RevisionPair revision{begin_revision_.value + 1, static_cast<int64_t>(changes_.size())};
   const KeyValueView stored{.key = key};
-  char* room = core_.backend.append({revision, true}, encoded_size(stored));
-  KeyValueView pair = encode(stored, room);
+  char* space = core_.backend.append({revision, true}, encoded_size(stored));
+  KeyValueView pair = encode(stored, space);
   pair.mod_revision = Revision(revision.main);
   core_.index.tombstone(key, revision);
   changes_.push_back({pair, revision, true});
@@ -158,7 +158,7 @@ absl::StatusOr<std::unique_ptr<Store>> Store::open(backend::Backend& backend, Le
 Store::Store(std::shared_ptr<StoreCore> core) : core_(std::move(core)) {}
 Store::~Store() { core_->stop(); }
 
-bool Store::has_unread_answers() const { return core_->pins.any(); }
+bool Store::has_unread_responses() const { return core_->pins.any(); }
 void Store::retire() { core_->stop_compactions(); }
 
 const KeyIndex& Store::index() const { return core_->index; }

@@ -6,7 +6,7 @@
 // bounded steps (Thresholds::index_step_keys).
 //
 // Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that its StopToken has
-// ended returns the token's status. A read that needs a damaged record returns backend::damaged_read_error().
+// ended returns the token's status. A read that needs a damaged record returns backend::corrupt_read_error().
 //
 // To install a snapshot, open a new Store on the new Backend and destroy the old one when its last reader is done
 // (BKT-16). A store can't be restored in place.
@@ -126,16 +126,16 @@ class TxnRead {
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
   // True if a read of this transaction has failed because of damage. For callers that pass no errors on.
-  bool has_met_damage() const { return has_met_damage_; }
+  bool has_seen_corruption() const { return has_seen_corruption_; }
 
  protected:
-  absl::StatusOr<RangeSummary> noting_damage(absl::StatusOr<RangeSummary> summary) {
-    if (!summary.ok() && backend::is_damaged_read(summary.status())) has_met_damage_ = true;
+  absl::StatusOr<RangeSummary> noting_corruption(absl::StatusOr<RangeSummary> summary) {
+    if (!summary.ok() && backend::is_corrupt_read(summary.status())) has_seen_corruption_ = true;
     return summary;
   }
 
  private:
-  bool has_met_damage_ = false;
+  bool has_seen_corruption_ = false;
 };
 
 // A read transaction: a snapshot of the store. Any thread, but one at a time. Keep it short: it delays the deletions of
@@ -242,7 +242,7 @@ struct StoreOptions {
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
   Thresholds thresholds = {};
   // For large answers that a compaction saves (see Pin); null: none are saved. It must outlive the answers.
-  limits::MemoryBudget* answer_memory = nullptr;
+  limits::MemoryBudget* response_memory = nullptr;
   limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
   // How often new records are added to the index snapshot. A start can't do without the value of a record that isn't in
   // it. 0: only when they are many.
@@ -271,7 +271,7 @@ class Store {
   // --- any thread ---
 
   // True if closing the store would end answers that clients haven't read yet (mvcc/pin.h). Any thread.
-  bool has_unread_answers() const;
+  bool has_unread_responses() const;
   // Ends all background work, for a store that is only kept for such answers.
   void retire();
 

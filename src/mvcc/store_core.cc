@@ -5,8 +5,8 @@
 
 #include "absl/container/flat_hash_map.h"
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
@@ -112,8 +112,8 @@ bool StoreCore::read(backend::ReadView& view, RevisionPair revision, KeyValueVie
   const std::optional<std::string_view> bytes = view.get(revision);
   if (bytes && decode(*bytes, pair)) return true;
   if (view.status().ok())
-    (void)view.report_damage(fmt::format("the record of revision {}.{} is {}", revision.main, revision.sub,
-                                         bytes ? "malformed" : "missing"));
+    (void)view.report_corruption(fmt::format("the record of revision {}.{} is {}", revision.main, revision.sub,
+                                             bytes ? "malformed" : "missing"));
   return false;
 }
 
@@ -225,14 +225,14 @@ absl::Status StoreCore::scan_records(RevisionPair position, int64_t last,
       // A compaction keeps all records of its own revision.
       if (next <= RevisionPair{std::max(complete_after_ + 1, compacted.load()), 0} || mutant("mvcc.scan_ignores_gaps"))
         return true;
-      return view.report_damage(fmt::format("records before revision {}.{} are missing", next.main, next.sub)).ok();
+      return view.report_corruption(fmt::format("records before revision {}.{} are missing", next.main, next.sub)).ok();
     };
     view.scan_revisions(position, {last + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
       going = follows(key.revision) && visit(key, value);
       position = {key.revision.main, key.revision.sub + 1};
       return going && ++records < per_view;
     });
-    if (records == per_view) mark<"mvcc.scan_in_several_views">();
+    if (records == per_view) coverage_probe<"mvcc.scan_in_several_views">();
     if (going && records < per_view && view.status().ok() && position.main <= last) follows({last + 1, 0});
     RETURN_IF_ERROR(view.status());
   }
@@ -245,7 +245,7 @@ absl::Status StoreCore::visit_changes(RevisionPair position, int64_t last,
   RETURN_IF_ERROR(scan_records(position, last, [&](const RevisionKey& key, std::string_view bytes) {
     Change change{.revision = key.revision, .deleted = key.tombstone};
     if (!decode(bytes, change.pair)) {
-      status = backend.view().report_damage(
+      status = backend.view().report_corruption(
           fmt::format("the record of revision {}.{} is malformed", key.revision.main, key.revision.sub));
       return false;
     }
@@ -308,7 +308,7 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   });
   backend.release_pages();
   RETURN_IF_ERROR(scanned);
-  if (!kept.has_found_all()) return backend.view().report_damage("the record of a key is missing");
+  if (!kept.has_found_all()) return backend.view().report_corruption("the record of a key is missing");
   metrics.hash_revision_seconds.observe(
       std::chrono::duration<double>(environment.background.clock().now() - begin).count());
   return HashResult{hash.value(), Revision(oldest), Revision(at), Revision(now)};
@@ -413,7 +413,7 @@ absl::Status StoreCore::restore() {
   if (options.index_snapshot_interval > env::Duration(0))
     post_step_after(options.index_snapshot_interval, &Compactor::request_index_snapshot_regularly);
   if (scheduled > compacted.load()) {
-    mark<"mvcc.compaction_resumed">();
+    coverage_probe<"mvcc.compaction_resumed">();
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});
     finished.store(-2);  // store no hash for the resumed compaction
     return compact(Revision(scheduled), {});

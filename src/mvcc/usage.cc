@@ -54,7 +54,7 @@ absl::StatusOr<UsageReport> report_usage(const KeyIndex& index, const UsageQuery
   };
   if (query.rows == 0) report.total = index.usage(first, end);
   for (std::string from = first;
-       query.rows > 0 && index.visit_folders(from, query.prefix, query.depth, add_row) == KeyIndex::Step::more;)
+       query.rows > 0 && index.visit_prefixes(from, query.prefix, query.depth, add_row) == KeyIndex::Step::more;)
     if (stop.step(kStopSteps)) return stop.status();
   report.rows = rows.take();
   report.other_rows -= std::ssize(report.rows);

@@ -24,7 +24,7 @@ using boost::system::error_code;
 
 constexpr const char* kRefused = "holdfast.net/refused";  // marks the status of a refused connection
 constexpr std::chrono::milliseconds kNextAddressDelay(300);
-constexpr size_t kProxyAnswerBytesMax = 16 * 1024;
+constexpr size_t kProxyResponseBytesMax = 16 * 1024;
 
 // Lets the families take turns, because often all addresses of one are unreachable.
 Addresses interleaved(Addresses addresses) {
@@ -98,9 +98,9 @@ class Dial : public std::enable_shared_from_this<Dial> {
     if (!error) socket.open(remote.protocol(), error);
     if (error) return error;
     // The kernel chooses the local port on connect, so connections to different servers can share one.
-    using PortLater = asio::detail::socket_option::boolean<IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT>;
+    using BindAddressNoPort = asio::detail::socket_option::boolean<IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT>;
     error_code ignored;
-    socket.set_option(PortLater(true), ignored);
+    socket.set_option(BindAddressNoPort(true), ignored);
     socket.bind(tcp::endpoint(address, 0), error);
     return error;
   }
@@ -110,7 +110,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
     if (!error) {
       connected_ = std::move(socket);
       stop_racing();
-      return target_.proxy ? ask_for_tunnel(target_.proxy->connect_request(server())) : finish(absl::OkStatus());
+      return target_.proxy ? request_tunnel(target_.proxy->connect_request(server())) : finish(absl::OkStatus());
     }
     // An address of a family that this machine can't reach says nothing about the server.
     if (!error_ || error == asio::error::connection_refused) error_ = error;
@@ -125,25 +125,25 @@ class Dial : public std::enable_shared_from_this<Dial> {
     next_address_.cancel();
   }
 
-  void ask_for_tunnel(std::string request) {
+  void request_tunnel(std::string request) {
     request_ = std::move(request);
     asio::async_write(connected_, asio::buffer(request_), [self = shared_from_this()](const error_code& error, size_t) {
-      error ? self->fail(error.message()) : self->read_answer_of_proxy();
+      error ? self->fail(error.message()) : self->read_proxy_response();
     });
   }
   // Byte by byte, because the server's first bytes may follow it.
-  void read_answer_of_proxy() {
-    if (answer_.size() > kProxyAnswerBytesMax) return fail("the proxy's answer is too long");
-    if (answer_.ends_with("\r\n\r\n")) {
-      const std::string line = answer_.substr(0, answer_.find('\r'));
+  void read_proxy_response() {
+    if (response_.size() > kProxyResponseBytesMax) return fail("the proxy's answer is too long");
+    if (response_.ends_with("\r\n\r\n")) {
+      const std::string line = response_.substr(0, response_.find('\r'));
       const bool granted =
           line.starts_with("HTTP/1.") && line.compare(std::min<size_t>(8, line.size()), 4, " 200") == 0;
       return granted ? finish(absl::OkStatus()) : fail("the proxy answered " + line);
     }
-    answer_.push_back(0);
-    connected_.async_read_some(asio::buffer(&answer_.back(), 1),
+    response_.push_back(0);
+    connected_.async_read_some(asio::buffer(&response_.back(), 1),
                                [self = shared_from_this()](const error_code& error, size_t) {
-                                 error ? self->fail(error.message()) : self->read_answer_of_proxy();
+                                 error ? self->fail(error.message()) : self->read_proxy_response();
                                });
   }
 
@@ -171,7 +171,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
   size_t failures_ = 0;
   error_code error_;
   StreamSocket connected_;
-  std::string request_, answer_;  // to and from the proxy
+  std::string request_, response_;  // to and from the proxy
 };
 
 }  // namespace

@@ -88,7 +88,7 @@ class Listener::Core final : public Pollable, public std::enable_shared_from_thi
   }
   void choose_again();
   uint16_t port() const { return port_; }
-  void drain(env::Duration patience, Task done);
+  void drain(env::Duration grace_period, Task done);
   void close_all(Task done);
   ListenerStats stats() const;
   // Releases connections that remain after close_all() because the I/O threads had already ended.
@@ -141,7 +141,7 @@ class Listener::Core final : public Pollable, public std::enable_shared_from_thi
   env::Instant minute_end_{};
   env::Duration wait_left_{};  // for tickets, until minute_end_
   env::TimerId pause_timer_ = 0;
-  env::TimerId patience_timer_ = 0;
+  env::TimerId grace_timer_ = 0;
   Task drained_;
 };
 
@@ -372,7 +372,7 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket,
                         .memory = options_.memory},
       std::move(socket));
   connection->set_write_timeout(options_.write_timeout);
-  if (tls_ && options_.plain_text_beside_tls == ListenerOptions::PlainText::served) {
+  if (tls_ && options_.plain_text_on_tls_port == ListenerOptions::PlainText::served) {
     connection->allow_tls(tls_, options_.tls_handshake_timeout);
   } else if (tls_) {
     connection->use_tls(tls_, options_.tls_handshake_timeout);
@@ -431,8 +431,8 @@ void Listener::Core::on_every_thread(std::function<void(Shard&)> act, std::share
     pool_.at(i).post([self = shared_from_this(), act, after, i] { act(self->shards_[i]); });
 }
 
-void Listener::Core::drain(env::Duration patience, Task done) {
-  pool_.at(0).post([self = shared_from_this(), patience, d = std::move(done)]() mutable {
+void Listener::Core::drain(env::Duration grace_period, Task done) {
+  pool_.at(0).post([self = shared_from_this(), grace_period, d = std::move(done)]() mutable {
     if (self->state_ == State::closed) {
       d();
       return;
@@ -440,8 +440,8 @@ void Listener::Core::drain(env::Duration patience, Task done) {
     self->state_ = State::draining;
     self->drained_ = std::move(d);
     self->close_acceptor();
-    self->patience_timer_ = self->pool_.at(0).post_after(patience, [self] {
-      self->patience_timer_ = 0;
+    self->grace_timer_ = self->pool_.at(0).post_after(grace_period, [self] {
+      self->grace_timer_ = 0;
       self->close_all([self] { self->check_drained(); });
     });
     self->on_every_thread(
@@ -457,7 +457,7 @@ void Listener::Core::check_drained() {
   pool_.at(0).post([self = shared_from_this()] {
     if (self->state_ == State::open || self->counters_.open.load() != 0 || !self->drained_) return;
     self->state_ = State::closed;
-    self->pool_.at(0).cancel(std::exchange(self->patience_timer_, 0));
+    self->pool_.at(0).cancel(std::exchange(self->grace_timer_, 0));
     Task done = std::exchange(self->drained_, {});
     done();
   });
@@ -468,7 +468,7 @@ void Listener::Core::close_all(Task done) {
   pool_.at(0).post([self = shared_from_this(), after = std::move(after)] {
     self->state_ = State::closed;
     self->close_acceptor();
-    self->pool_.at(0).cancel(std::exchange(self->patience_timer_, 0));
+    self->pool_.at(0).cancel(std::exchange(self->grace_timer_, 0));
     self->on_every_thread(
         [](Shard& shard) {
           while (!shard.connections.empty()) shard.connections.back()->close_now();
@@ -506,7 +506,7 @@ void Listener::choose_again() { core_->choose_again(); }
 absl::Status Listener::bind() { return core_->prepare(); }
 absl::Status Listener::start(ChooseProtocol choose) { return core_->start(std::move(choose)); }
 uint16_t Listener::port() const { return core_->port(); }
-void Listener::stop(env::Duration patience, Task done) { core_->drain(patience, std::move(done)); }
+void Listener::stop(env::Duration grace_period, Task done) { core_->drain(grace_period, std::move(done)); }
 void Listener::stop_now(Task done) { core_->close_all(std::move(done)); }
 ListenerStats Listener::stats() const { return core_->stats(); }
 

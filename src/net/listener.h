@@ -42,7 +42,7 @@ struct ListenerOptions {
   std::optional<tls::TlsServerOptions> tls;
   // With TLS: whether plain-text clients are served on the same port (HTTP-01). The first byte distinguishes them.
   enum class PlainText : uint8_t { refused, served };
-  PlainText plain_text_beside_tls = PlainText::refused;
+  PlainText plain_text_on_tls_port = PlainText::refused;
   bool reuse_port = false;
   bool reuse_address = true;
   // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles, or only
@@ -97,7 +97,7 @@ class Listener {
   // Stops gracefully: accepts no more connections, sends GOAWAY to HTTP/2 clients (twice, around a ping, like grpc-go)
   // and closes idle connections. `done` runs on an I/O thread when the last call has finished, or after `patience`,
   // when the remaining connections are closed.
-  void stop(env::Duration patience, Task done);
+  void stop(env::Duration grace_period, Task done);
   // Closes all connections at once and cancels open calls. `done` runs when all are closed.
   void stop_now(Task done);
 

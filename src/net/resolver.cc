@@ -146,9 +146,9 @@ class Query : public std::enable_shared_from_this<Query> {
     Interest read, write;
   };
 
-  void ask(const std::string& host, int family, ares_addrinfo_callback on_answer) {
+  void ask(const std::string& host, int family, ares_addrinfo_callback on_response) {
     const ares_addrinfo_hints hints{.ai_family = family, .ai_socktype = SOCK_STREAM};
-    if (!finished_) ares_getaddrinfo(channel_, host.c_str(), nullptr, &hints, on_answer, this);
+    if (!finished_) ares_getaddrinfo(channel_, host.c_str(), nullptr, &hints, on_response, this);
   }
   static void on_one_family(void* self, int status, int timeouts, ares_addrinfo* found) {
     if (found != nullptr && found->nodes != nullptr) return on_addresses(self, status, timeouts, found);
@@ -217,8 +217,8 @@ class Query : public std::enable_shared_from_this<Query> {
       await(socket, &Socket::read, number, ARES_SOCKET_BAD);
       await(socket, &Socket::write, ARES_SOCKET_BAD, number);
     }
-    timeval longest{.tv_sec = 1}, room{};
-    const timeval* next = ares_timeout(channel_, &longest, &room);
+    timeval longest{.tv_sec = 1}, space{};
+    const timeval* next = ares_timeout(channel_, &longest, &space);
     const Clock::time_point retry = now + std::chrono::seconds(next->tv_sec) + std::chrono::microseconds(next->tv_usec);
     timer_.expires_at(std::min(retry, unsplit_host_.empty() ? deadline_ : began_ + kBothFamiliesWait));
     timer_.async_wait([self = shared_from_this()](const error_code& error) {

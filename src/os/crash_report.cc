@@ -30,11 +30,11 @@ CrashState* crash_state = nullptr;
 // Allocates nothing, because the heap may be what is damaged. Drops the line if a full pipe would block it.
 template <class... Arguments>
 void print_line(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
-  constexpr int kPatienceMilliseconds = 40;
+  constexpr int kWriteTimeoutMs = 40;
   std::array<char, 256> line;
   const char* end = fmt::format_to_n(line.data(), line.size(), format, std::forward<Arguments>(arguments)...).out;
   pollfd output{.fd = STDERR_FILENO, .events = POLLOUT};
-  if (poll(&output, 1, kPatienceMilliseconds) != 1) return;
+  if (poll(&output, 1, kWriteTimeoutMs) != 1) return;
   if (write(STDERR_FILENO, line.data(), static_cast<size_t>(end - line.data())) < 0) errno = 0;
 }
 

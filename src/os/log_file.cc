@@ -67,14 +67,14 @@ std::optional<int64_t> day_of_backup(const std::filesystem::path& path, const st
 
 }  // namespace
 
-absl::Status write_all(int descriptor, std::string_view& bytes, std::string_view name, int patience_ms) {
+absl::Status write_all(int descriptor, std::string_view& bytes, std::string_view name, int timeout_ms) {
   while (!bytes.empty()) {
     const ssize_t written = ::write(descriptor, bytes.data(), bytes.size());
     if (written >= 0) {
       bytes.remove_prefix(static_cast<size_t>(written));
     } else if (errno == EAGAIN) {
       pollfd wait{descriptor, POLLOUT, 0};
-      if (::poll(&wait, 1, patience_ms) == 0) return errno_status(EAGAIN, "write", name);
+      if (::poll(&wait, 1, timeout_ms) == 0) return errno_status(EAGAIN, "write", name);
     } else if (errno != EINTR) {
       return errno_status(errno, "write", name);
     }
@@ -126,7 +126,7 @@ bool LogFile::was_moved() const {
          (::stat(path_.c_str(), &named) != 0 || named.st_ino != own.st_ino);
 }
 
-absl::Status LogFile::append(std::string_view& lines, int patience_ms) {
+absl::Status LogFile::append(std::string_view& lines, int timeout_ms) {
   absl::Status rotated;
   if (!is_in_line_ && was_moved()) reopen().IgnoreError();
   while (!lines.empty()) {
@@ -137,7 +137,7 @@ absl::Status LogFile::append(std::string_view& lines, int patience_ms) {
         rotated.Update(rotate(*rotation_));
     }
     const size_t before = part.size();
-    const absl::Status status = write_all(descriptor_, part, path_, patience_ms);
+    const absl::Status status = write_all(descriptor_, part, path_, timeout_ms);
     const size_t written = before - part.size();
     if (written > 0) is_in_line_ = lines[written - 1] != '\n';
     size_ += written;

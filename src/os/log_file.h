@@ -14,8 +14,8 @@
 namespace holdfast::os {
 
 // Writes `bytes`, and removes from them what has been written. Waits for a descriptor that is non-blocking, but
-// fails if it takes nothing for `patience_ms` (-1: no limit).
-absl::Status write_all(int descriptor, std::string_view& bytes, std::string_view name, int patience_ms = -1);
+// fails if it takes nothing for `timeout_ms` (-1: no limit).
+absl::Status write_all(int descriptor, std::string_view& bytes, std::string_view name, int timeout_ms = -1);
 
 struct RotationSettings {
   uint64_t size_bytes_max = 100 << 20;
@@ -38,8 +38,8 @@ class LogFile {
 
   // Writes whole lines, and removes from `lines` what has been written. After an error, the caller may pass the rest
   // again. A failed rotation is an error too, although all is written. If another program has moved the file away,
-  // continues in a new one. `patience_ms` is for a pipe, as in write_all().
-  absl::Status append(std::string_view& lines, int patience_ms = -1);
+  // continues in a new one. `timeout_ms` is for a pipe, as in write_all().
+  absl::Status append(std::string_view& lines, int timeout_ms = -1);
   // Does nothing for pipes and devices.
   absl::Status sync();
 

@@ -50,8 +50,8 @@ std::optional<Cgroup> find_cgroup(const std::string& root, const std::string& co
 
 // Returns the folders of the cgroup and of its ancestors, as far as they are mounted. Lines of /proc/self/mountinfo are
 // "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
-std::vector<std::string> cgroup_folders(const std::string& root, const Cgroup& cgroup) {
-  std::vector<std::string> folders;
+std::vector<std::string> cgroup_directories(const std::string& root, const Cgroup& cgroup) {
+  std::vector<std::string> directories;
   std::ifstream file(root + "/proc/self/mountinfo");
   for (std::string line; std::getline(file, line);) {
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
@@ -62,21 +62,21 @@ std::vector<std::string> cgroup_folders(const std::string& root, const Cgroup& c
     if (!absl::CUnescape(fields[3], &subtree) || !absl::CUnescape(fields[4], &mount_point)) continue;
     if (subtree == "/") subtree.clear();
     if (!(cgroup.path + "/").starts_with(subtree + "/")) continue;
-    folders.push_back(root + mount_point);
+    directories.push_back(root + mount_point);
     for (const auto name : absl::StrSplit(cgroup.path.substr(subtree.size()), '/', absl::SkipEmpty()))
-      folders.push_back(folders.back() + "/" + std::string(name));
+      directories.push_back(directories.back() + "/" + std::string(name));
   }
-  return folders;
+  return directories;
 }
 
 // A quota of "max" (version 2) or -1 (version 1) means none.
-std::optional<size_t> quota_in(const std::string& folder, bool version_1) {
+std::optional<size_t> quota_in(const std::string& directory, bool version_1) {
   int64_t quota = 0, period = 0;
   if (version_1) {
-    std::ifstream(folder + "/cpu.cfs_quota_us") >> quota;
-    std::ifstream(folder + "/cpu.cfs_period_us") >> period;
+    std::ifstream(directory + "/cpu.cfs_quota_us") >> quota;
+    std::ifstream(directory + "/cpu.cfs_period_us") >> period;
   } else {
-    std::ifstream(folder + "/cpu.max") >> quota >> period;
+    std::ifstream(directory + "/cpu.max") >> quota >> period;
   }
   if (quota <= 0 || period <= 0) return std::nullopt;
   return (quota - 1) / period + 1;
@@ -88,8 +88,8 @@ std::optional<size_t> cgroup_cpu_quota(const std::string& root) {
   const std::optional<Cgroup> cgroup = find_cgroup(root, "cpu");
   if (!cgroup) return std::nullopt;
   std::optional<size_t> lowest;
-  for (const std::string& folder : cgroup_folders(root, *cgroup))
-    if (const auto quota = quota_in(folder, cgroup->version_1)) lowest = std::min(*quota, lowest.value_or(*quota));
+  for (const std::string& directory : cgroup_directories(root, *cgroup))
+    if (const auto quota = quota_in(directory, cgroup->version_1)) lowest = std::min(*quota, lowest.value_or(*quota));
   return lowest;
 }
 
@@ -103,9 +103,9 @@ std::optional<uint64_t> cgroup_memory_limit(const std::string& root) {
   const std::optional<Cgroup> cgroup = find_cgroup(root, "memory");
   if (!cgroup) return std::nullopt;
   std::optional<uint64_t> lowest;
-  for (const std::string& folder : cgroup_folders(root, *cgroup)) {
+  for (const std::string& directory : cgroup_directories(root, *cgroup)) {
     uint64_t bytes = 0;  // stays 0 for "max"
-    std::ifstream(folder + (cgroup->version_1 ? "/memory.limit_in_bytes" : "/memory.max")) >> bytes;
+    std::ifstream(directory + (cgroup->version_1 ? "/memory.limit_in_bytes" : "/memory.max")) >> bytes;
     if (bytes != 0) lowest = std::min(bytes, lowest.value_or(bytes));
   }
   return lowest;

@@ -49,7 +49,7 @@ void UrlPicker::unreachable(const DialAddress& address) {
 }
 
 std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                              const DialAddress& address, size_t answer_bytes_max) {
+                                              const DialAddress& address, size_t response_bytes_max) {
   http::HttpClientOptions options;
   options.address = address.name;
   options.port = address.port;
@@ -58,7 +58,7 @@ std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const Trans
   options.host = address.host;
   options.connect_timeout = settings.dial_timeout;
   options.write_timeout = settings.write_timeout;
-  options.max_body_bytes = answer_bytes_max;
+  options.max_body_bytes = response_bytes_max;
   if (address.tls) {
     options.tls = settings.tls;
     if (options.tls->server_name.empty()) options.tls->server_name = address.name;

@@ -47,11 +47,12 @@ class UrlPicker {
 // Creates and destroys the HTTP clients that dial a peer's URL, with the transport's timeouts and certificates.
 
 // Limit for a peer's answer that is buffered as a whole: an error text or a few fields.
-inline constexpr size_t kAnswerBytesMax = 64 * 1024;
+inline constexpr size_t kResponseBytesMax = 64 * 1024;
 
 // Returns a client with one connection, which the first request opens.
 std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                              const DialAddress& address, size_t answer_bytes_max = kAnswerBytesMax);
+                                              const DialAddress& address,
+                                              size_t response_bytes_max = kResponseBytesMax);
 
 // Destroys `client` in a task on `thread`, so it is safe to call this from one of the client's callbacks. Callbacks may
 // still run until then: they must check whether their owner has given up the client.

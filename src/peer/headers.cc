@@ -92,11 +92,11 @@ std::vector<std::string> peer_urls_of(const http::HttpRequest& request) {
   return urls;
 }
 
-std::optional<Introduction> introduced(const http::HttpRequest& request) {
+std::optional<SenderInfo> introduced(const http::HttpRequest& request) {
   const auto from = parse_hex_id(request.field("X-Server-From").value_or(""));
   std::vector<std::string> urls = peer_urls_of(request);
   if (!from || urls.empty()) return std::nullopt;
-  return Introduction{MemberId(*from), std::move(urls)};
+  return SenderInfo{MemberId(*from), std::move(urls)};
 }
 
 std::pair<std::string, std::string> cluster_field(const Identity& self) {

@@ -52,12 +52,12 @@ std::string_view without_newline(std::string_view body);
 std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log);
 
 // The sender's id and peer URLs. They let this member answer a sender that isn't in its member list yet.
-struct Introduction {
+struct SenderInfo {
   MemberId from;
   std::vector<std::string> peer_urls;
 };
 // Returns nothing if the request lacks the id or the URLs.
-std::optional<Introduction> introduced(const http::HttpRequest& request);
+std::optional<SenderInfo> introduced(const http::HttpRequest& request);
 std::vector<std::string> peer_urls_of(const http::HttpRequest& request);
 
 // Builds the peer port's HTTP answers in the format of Go's net/http and etcd's handlers.

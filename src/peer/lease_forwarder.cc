@@ -56,7 +56,7 @@ std::optional<LeaseId> decode_renew_request(std::string_view bytes) {
   return id;
 }
 
-std::string encode_renew_answer(LeaseId id, int64_t ttl) {
+std::string encode_renew_response(LeaseId id, int64_t ttl) {
   std::string out;
   wire::Writer writer(out);
   writer.put_nonzero_int64(2, id.value);
@@ -64,8 +64,8 @@ std::string encode_renew_answer(LeaseId id, int64_t ttl) {
   return out;
 }
 
-std::optional<RenewAnswer> decode_renew_answer(std::string_view bytes) {
-  RenewAnswer answer;
+std::optional<RenewResponse> decode_renew_response(std::string_view bytes) {
+  RenewResponse answer;
   if (!read_fields(bytes, [&](const wire::Field& f) {
         if (is_number(f, 2)) answer.id = LeaseId(f.as_int64());
         if (is_number(f, 3)) answer.ttl = f.as_int64();
@@ -95,7 +95,7 @@ std::optional<LookupRequest> decode_lookup_request(std::string_view bytes) {
   return request;
 }
 
-std::string encode_lookup_answer(LeaseId id, const server::LeaseInfo& info) {
+std::string encode_lookup_response(LeaseId id, const server::LeaseInfo& info) {
   std::string inner, out;
   wire::Writer writer(inner);
   writer.put_bytes(1, {});  // an empty header
@@ -107,10 +107,10 @@ std::string encode_lookup_answer(LeaseId id, const server::LeaseInfo& info) {
   return out;
 }
 
-std::optional<LookupAnswer> decode_lookup_answer(std::string_view bytes) {
+std::optional<LookupResponse> decode_lookup_response(std::string_view bytes) {
   const auto inner = unwrap(bytes);
   if (!inner) return std::nullopt;
-  LookupAnswer answer;
+  LookupResponse answer;
   if (!read_fields(*inner, [&](const wire::Field& f) {
         if (is_number(f, 2)) answer.id = LeaseId(f.as_int64());
         if (is_number(f, 3)) answer.info.ttl = f.as_int64();
@@ -132,7 +132,7 @@ constexpr env::Duration kIdleMax = std::chrono::seconds(30);
 
 absl::Status unreachable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
 
-absl::StatusOr<std::string> read_answer(const absl::Status& status, http::HttpResponse response) {
+absl::StatusOr<std::string> read_response(const absl::Status& status, http::HttpResponse response) {
   if (!status.ok()) return status;
   switch (response.status) {
     case 200:
@@ -158,22 +158,23 @@ void LeaseForwarder::stop() {
   stopped_ = true;
   thread_.cancel(std::exchange(close_timer_, 0));
   for (auto& [url, leader] : std::exchange(leaders_, {})) {
-    for (Request& request : leader.waiting) request.answered(error(EtcdError::stopped));
+    for (Request& request : leader.waiting) request.on_response(error(EtcdError::stopped));
     for (Connection& connection : leader.idle) dispose(thread_, std::move(connection.client));
     for (auto& [client, connection] : leader.busy) dispose(thread_, std::move(connection.client));
   }
 }
 
-void LeaseForwarder::ask(Question question, const char* path, std::string body, Answered answered) {
+void LeaseForwarder::send_request(Question question, const char* path, std::string body, ResponseCallback on_response) {
   Request request{
-      path, std::move(body), thread_.now() + question.patience,
-      [reply_on = question.reply_on, answered = std::move(answered)](absl::StatusOr<std::string> answer) mutable {
-        reply_on->post(
-            [answered = std::move(answered), answer = std::move(answer)]() mutable { answered(std::move(answer)); });
+      path, std::move(body), thread_.now() + question.call_timeout,
+      [reply_on = question.reply_on, on_response = std::move(on_response)](absl::StatusOr<std::string> answer) mutable {
+        reply_on->post([on_response = std::move(on_response), answer = std::move(answer)]() mutable {
+          on_response(std::move(answer));
+        });
       }};
   thread_.post([this, url = std::move(question.url), request = std::move(request)]() mutable {
-    if (stopped_) return request.answered(error(EtcdError::stopped));
-    if (!parse_address(url)) return request.answered(unreachable("no such URL can be dialled"));
+    if (stopped_) return request.on_response(error(EtcdError::stopped));
+    if (!parse_address(url)) return request.on_response(unreachable("no such URL can be dialled"));
     leaders_[url].waiting.push_back(std::move(request));
     send_waiting(url);
     if (close_timer_ == 0) close_timer_ = thread_.post_after(kIdleMax, [this] { close_unused(); });
@@ -190,7 +191,7 @@ void LeaseForwarder::send_waiting(const std::string& url) {
     Request request = std::move(leader.waiting.front());
     leader.waiting.pop_front();
     if (late) {
-      request.answered(make_status(absl::StatusCode::kDeadlineExceeded, "i/o timeout"));
+      request.on_response(make_status(absl::StatusCode::kDeadlineExceeded, "i/o timeout"));
     } else {
       send(url, leader, std::move(request));
     }
@@ -222,9 +223,9 @@ void LeaseForwarder::send(const std::string& url, Leader& leader, Request reques
                 .fields = {{"Content-Type", "application/protobuf"}},
                 .body = std::move(request.body),
                 .timeout = std::max<env::Duration>(request.deadline - sent, std::chrono::milliseconds(1))},
-               [this, url, client, sent, answered = std::move(request.answered)](const absl::Status& status,
-                                                                                 http::HttpResponse response) mutable {
-                 answered(read_answer(status, std::move(response)));
+               [this, url, client, sent, on_response = std::move(request.on_response)](
+                   const absl::Status& status, http::HttpResponse response) mutable {
+                 on_response(read_response(status, std::move(response)));
                  if (stopped_) return;
                  Leader& asked = leaders_.at(url);
                  asked.idle.push_back(std::move(asked.busy.extract(client).mapped()));
@@ -247,25 +248,25 @@ void LeaseForwarder::close_unused() {
 
 void LeaseForwarder::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {
   const LeaseId id = question.id;
-  ask(std::move(question), kLeasesPath, encode_renew_request(id),
-      [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
-        if (!body.ok()) return done(body.status());
-        const auto answer = decode_renew_answer(*body);
-        if (!answer || answer->id != id) return done(unreachable("lease: renew id mismatch"));
-        done(answer->ttl);
-      });
+  send_request(std::move(question), kLeasesPath, encode_renew_request(id),
+               [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
+                 if (!body.ok()) return done(body.status());
+                 const auto answer = decode_renew_response(*body);
+                 if (!answer || answer->id != id) return done(unreachable("lease: renew id mismatch"));
+                 done(answer->ttl);
+               });
 }
 
 void LeaseForwarder::time_to_live(Question question, server::LeaseKeys keys,
                                   UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) {
   const LeaseId id = question.id;
-  ask(std::move(question), kLeasesInternalPath, encode_lookup_request({id, keys}),
-      [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
-        if (!body.ok()) return done(body.status());
-        auto answer = decode_lookup_answer(*body);
-        if (!answer || answer->id != id) return done(unreachable("lease: TTL id mismatch"));
-        done(std::move(answer->info));
-      });
+  send_request(std::move(question), kLeasesInternalPath, encode_lookup_request({id, keys}),
+               [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
+                 if (!body.ok()) return done(body.status());
+                 auto answer = decode_lookup_response(*body);
+                 if (!answer || answer->id != id) return done(unreachable("lease: TTL id mismatch"));
+                 done(std::move(answer->info));
+               });
 }
 
 namespace {
@@ -287,7 +288,7 @@ bool is_acceptable(http::HttpExchange& exchange) {
 }
 
 // The status matters to the sender: it retries after most errors, but 404 is final.
-void answer_error(http::HttpExchange& exchange, const absl::Status& status, int otherwise) {
+void respond_with_error(http::HttpExchange& exchange, const absl::Status& status, int otherwise) {
   if (is(status, EtcdError::lease_not_found)) return reply_plain_error(exchange, 404, "lease not found");
   if (is(status, EtcdError::timeout_wait_applied_index)) return reply_plain_error(exchange, 408, kApplyTimeout);
   reply_plain_error(exchange, otherwise, message(status));
@@ -298,8 +299,8 @@ void renew(server::LeaseRequests& leases, const http::HttpExchangeRef& exchange)
   const auto id = decode_renew_request(exchange->request().body);
   if (!id) return reply_plain_error(*exchange, 400, "error unmarshalling request");
   leases.renew_for_peer(exchange->executor(), *id, [exchange, id = *id](const absl::StatusOr<int64_t>& ttl) {
-    if (!ttl.ok()) return answer_error(*exchange, ttl.status(), 400);
-    answer(*exchange, encode_renew_answer(id, *ttl));
+    if (!ttl.ok()) return respond_with_error(*exchange, ttl.status(), 400);
+    answer(*exchange, encode_renew_response(id, *ttl));
   });
 }
 
@@ -309,8 +310,8 @@ void look_up(server::LeaseRequests& leases, const http::HttpExchangeRef& exchang
   if (!request) return reply_plain_error(*exchange, 400, "error unmarshalling request");
   leases.time_to_live_for_peer(exchange->executor(), request->id, request->keys,
                                [exchange, id = request->id](const absl::StatusOr<server::LeaseInfo>& info) {
-                                 if (!info.ok()) return answer_error(*exchange, info.status(), 500);
-                                 answer(*exchange, encode_lookup_answer(id, *info));
+                                 if (!info.ok()) return respond_with_error(*exchange, info.status(), 500);
+                                 answer(*exchange, encode_lookup_response(id, *info));
                                });
 }
 

@@ -34,12 +34,12 @@ inline constexpr std::string_view kApplyTimeout = "waiting for node to catch up 
 // etcdserverpb.LeaseKeepAliveRequest and LeaseKeepAliveResponse, without a header.
 std::string encode_renew_request(LeaseId id);
 std::optional<LeaseId> decode_renew_request(std::string_view bytes);
-std::string encode_renew_answer(LeaseId id, int64_t ttl);
-struct RenewAnswer {
+std::string encode_renew_response(LeaseId id, int64_t ttl);
+struct RenewResponse {
   LeaseId id;
   int64_t ttl = 0;
 };
-std::optional<RenewAnswer> decode_renew_answer(std::string_view bytes);
+std::optional<RenewResponse> decode_renew_response(std::string_view bytes);
 
 struct LookupRequest {
   LeaseId id;
@@ -47,12 +47,12 @@ struct LookupRequest {
 };
 std::string encode_lookup_request(const LookupRequest& request);
 std::optional<LookupRequest> decode_lookup_request(std::string_view bytes);
-std::string encode_lookup_answer(LeaseId id, const server::LeaseInfo& info);
-struct LookupAnswer {
+std::string encode_lookup_response(LeaseId id, const server::LeaseInfo& info);
+struct LookupResponse {
   LeaseId id;
   server::LeaseInfo info;
 };
-std::optional<LookupAnswer> decode_lookup_answer(std::string_view bytes);
+std::optional<LookupResponse> decode_lookup_response(std::string_view bytes);
 
 // Forwards lease renewals and look-ups to the leader, over its peer port (LEA-10, PEERH-04, PEERH-05; etcd
 // leasehttp.RenewHTTP, TimeToLiveHTTP). Doesn't follow redirects (RAFT-29). renew() and time_to_live() may be called on
@@ -72,12 +72,13 @@ class LeaseForwarder final : public server::LeaderLessor {
                     UniqueFunction<void(absl::StatusOr<server::LeaseInfo>)> done) override;
 
  private:
-  using Answered = UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of an answer with status 200
+  using ResponseCallback =
+      UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of an answer with status 200
   struct Request {
     const char* path;
     std::string body;
     env::Instant deadline;
-    Answered answered;
+    ResponseCallback on_response;
   };
   struct Connection {
     std::unique_ptr<http::HttpClient> client;
@@ -93,7 +94,7 @@ class LeaseForwarder final : public server::LeaderLessor {
   };
 
   // Posts `body` to `path` on the I/O thread and calls `answered` on the question's `reply_on`.
-  void ask(Question question, const char* path, std::string body, Answered answered);
+  void send_request(Question question, const char* path, std::string body, ResponseCallback on_response);
   void send_waiting(const std::string& url);
   // Adds an idle connection, and returns false if that isn't allowed or not worth it.
   bool connect(Leader& leader, const std::string& url);

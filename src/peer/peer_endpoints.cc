@@ -35,7 +35,7 @@ std::string hash_request_json(Revision revision) {
   return json + '}';
 }
 
-std::string hash_answer_json(const mvcc::HashResult& hash) {
+std::string hash_response_json(const mvcc::HashResult& hash) {
   std::string json = "{\"header\":{";
   append_nonzero(json, "revision", hash.current_revision.value);
   json += '}';
@@ -54,7 +54,7 @@ std::optional<Revision> parse_hash_request(std::string_view json) {
   return ok && reader.at_end() ? std::optional(revision) : std::nullopt;
 }
 
-std::optional<mvcc::HashResult> parse_hash_answer(std::string_view json) {
+std::optional<mvcc::HashResult> parse_hash_response(std::string_view json) {
   mvcc::HashResult hash;
   uint64_t crc = 0;
   json::JsonReader reader(json);
@@ -78,7 +78,7 @@ constexpr std::string_view kJson = "application/json";
 // Timeout of GET /downgrade/enabled. A joining member sends this request and takes no answer as "no". It may be the
 // very member that this one needs for its quorum: with etcd's 7 s the leader would have stepped down before it joins. A
 // read index round is repeated after the same time.
-constexpr env::Duration kDowngradeAnswerMax = std::chrono::milliseconds(500);
+constexpr env::Duration kDowngradeResponseMax = std::chrono::milliseconds(500);
 }  // namespace
 
 PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max)
@@ -109,8 +109,8 @@ void PeerEndpoints::handle(http::HttpExchangeRef exchange) {
   }
   // Like Go's ServeMux, use the longest folder that has a handler.
   for (size_t slash = path.rfind('/'); slash != std::string_view::npos && slash > 0; slash = path.rfind('/', slash - 1))
-    if (const auto folder = handlers_.find(path.substr(0, slash + 1)); folder != handlers_.end())
-      return folder->second(std::move(exchange));
+    if (const auto path_prefix = handlers_.find(path.substr(0, slash + 1)); path_prefix != handlers_.end())
+      return path_prefix->second(std::move(exchange));
   http::HttpReply(std::move(exchange), {}).not_found();
 }
 
@@ -159,7 +159,7 @@ void PeerEndpoints::serve_downgrade_enabled(http::HttpExchangeRef exchange) {
   if (!exchange->peer().may_start_request(exchange->request_bytes()))
     return reply_error(*exchange, self(), 429, text(EtcdError::too_many_requests));
   const consensus::CallContext context{
-      .reply_on = &thread, .deadline = thread.now() + kDowngradeAnswerMax, .client = exchange.get()};
+      .reply_on = &thread, .deadline = thread.now() + kDowngradeResponseMax, .client = exchange.get()};
   parts_->reader.wait_read(context, [this, exchange](const absl::Status& status) {
     const std::string_view why = is(status, EtcdError::timeout) ? "context deadline exceeded" : message(status);
     if (!status.ok()) return reply_error(*exchange, self(), 500, fmt::format("failed linearized read: {}", why));
@@ -177,16 +177,17 @@ void PeerEndpoints::serve_hash_kv(http::HttpExchangeRef exchange) {
   const std::string& body = exchange->request().body;
   const auto revision = body.size() <= kBodyBytesMax ? parse_hash_request(body) : std::nullopt;
   if (!revision) return reply_plain_error(*exchange, 400, "error unmarshalling request");
-  hashes_.join(
-      revision->value, {.reply_on = &exchange->executor()}, *exchange,
-      [this, exchange, revision](const absl::StatusOr<mvcc::HashResult>& hash) {
-        if (exchange->cancelled()) return;
-        if (!hash.ok()) {
-          log_.warn("failed to get hashKV", {{"requested-revision", *revision}, {"error", message(hash.status())}});
-          return reply_plain_error(*exchange, 400, message(hash.status()));
-        }
-        exchange->respond(200, {{"Content-Type", std::string(kJson)}, cluster_field(self())}, hash_answer_json(*hash));
-      });
+  hashes_.join(revision->value, {.reply_on = &exchange->executor()}, *exchange,
+               [this, exchange, revision](const absl::StatusOr<mvcc::HashResult>& hash) {
+                 if (exchange->cancelled()) return;
+                 if (!hash.ok()) {
+                   log_.warn("failed to get hashKV",
+                             {{"requested-revision", *revision}, {"error", message(hash.status())}});
+                   return reply_plain_error(*exchange, 400, message(hash.status()));
+                 }
+                 exchange->respond(200, {{"Content-Type", std::string(kJson)}, cluster_field(self())},
+                                   hash_response_json(*hash));
+               });
 }
 
 namespace {

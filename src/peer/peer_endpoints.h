@@ -25,7 +25,7 @@
 #include "peer/headers.h"
 #include "peer/raft_endpoints.h"
 #include "server/membership_changes.h"
-#include "server/shared_runs.h"
+#include "server/single_flight.h"
 #include "startup/auto_finder.h"
 
 namespace holdfast::peer {
@@ -36,10 +36,10 @@ namespace holdfast::peer {
 inline constexpr const char* kHashKvPath = "/members/hashkv";
 
 std::string hash_request_json(Revision revision);
-std::string hash_answer_json(const mvcc::HashResult& hash);
+std::string hash_response_json(const mvcc::HashResult& hash);
 // Both return nothing if the JSON is invalid. Members before 3.6 don't send the hash's revision: it is 0 then.
 std::optional<Revision> parse_hash_request(std::string_view json);
-std::optional<mvcc::HashResult> parse_hash_answer(std::string_view json);
+std::optional<mvcc::HashResult> parse_hash_response(std::string_view json);
 
 // Used on the transport's thread only, except before the port is served.
 class PeerEndpoints final : public http::HttpHandler {
@@ -74,7 +74,7 @@ class PeerEndpoints final : public http::HttpHandler {
   RaftEndpoints raft_;
   std::map<std::string, Handler, std::less<>> handlers_;
   std::optional<Parts> parts_;
-  server::SharedRuns<absl::StatusOr<mvcc::HashResult>> hashes_{
+  server::SingleFlight<absl::StatusOr<mvcc::HashResult>> hashes_{
       [this](int64_t revision, env::Executor& reply_on, auto done) {
         parts_->operations.hash_kv(reply_on, Revision(revision), std::move(done));
       }};

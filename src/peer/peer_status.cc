@@ -206,12 +206,12 @@ void Prober::probe() {
   request.timeout = interval;
   probe_->client->send(std::move(request), [probe = probe_, address = *address, asked = environment_.thread.now()](
                                                const absl::Status& status, const http::HttpResponse& response) {
-    if (probe->prober) probe->prober->on_answer(address, asked, status, response);
+    if (probe->prober) probe->prober->on_response(address, asked, status, response);
   });
 }
 
-void Prober::on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
-                       const http::HttpResponse& response) {
+void Prober::on_response(const DialAddress& address, env::Instant asked, const absl::Status& status,
+                         const http::HttpResponse& response) {
   std::optional<int64_t> their_time;
   if (!status.ok()) {
     error_ = message(status);

@@ -112,8 +112,8 @@ class Prober {
   struct Probe;  // shared with the pending answer's callback
 
   void probe();
-  void on_answer(const DialAddress& address, env::Instant asked, const absl::Status& status,
-                 const http::HttpResponse& response);
+  void on_response(const DialAddress& address, env::Instant asked, const absl::Status& status,
+                   const http::HttpResponse& response);
   void report();
 
   const TransportEnvironment& environment_;

@@ -129,8 +129,8 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
     return reply_error(*exchange, self, 412, *why, version);
 
   const size_t slash = path.rfind('/');
-  const std::string_view folder = path.substr(0, slash), name = path.substr(slash + 1);
-  if (folder != stream_path(StreamType::msgapp) && folder != stream_path(StreamType::message))
+  const std::string_view path_prefix = path.substr(0, slash), name = path.substr(slash + 1);
+  if (path_prefix != stream_path(StreamType::msgapp) && path_prefix != stream_path(StreamType::message))
     return reply_error(*exchange, self, 404, "invalid path", version);
   const auto id = parse_hex_id(name);
   if (!id) {
@@ -160,7 +160,7 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
                                                                     {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 412, "to field mismatch", version);
   }
-  peer->attach(folder == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message,
+  peer->attach(path_prefix == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message,
                std::move(exchange));
 }
 

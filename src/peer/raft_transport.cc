@@ -15,8 +15,8 @@ constexpr size_t kRemotesMax = 64;
 constexpr size_t kDispatchedBytesMax = 32 << 10;
 }  // namespace
 
-struct RaftTransport::Standing {
-  Standing(const TransportEnvironment& environment, MemberId id)
+struct RaftTransport::PeerStats {
+  PeerStats(const TransportEnvironment& environment, MemberId id)
       : series(environment.metrics, environment.self.member, id),
         status(environment.thread.clock(), environment.log, series, id) {}
   PeerSeries series;
@@ -92,8 +92,8 @@ std::string RaftTransport::series_name(MemberId from) const {
 void RaftTransport::add(MemberId id, const std::vector<std::string>& urls) {
   {
     MutexLock lock(mutex_);
-    auto& standing = standings_[id];
-    if (!standing) standing = std::make_unique<Standing>(*environment_, id);
+    auto& standing = peer_stats_[id];
+    if (!standing) standing = std::make_unique<PeerStats>(*environment_, id);
   }
   parts_.thread.post([this, id, urls] { add_now(id, urls); });
 }
@@ -101,10 +101,10 @@ void RaftTransport::add(MemberId id, const std::vector<std::string>& urls) {
 void RaftTransport::add_now(MemberId id, const std::vector<std::string>& urls) {
   if (stopped_ || peers_.contains(id)) return;
   remotes_.erase(id);
-  Standing* standing = nullptr;
+  PeerStats* standing = nullptr;
   {
     MutexLock lock(mutex_);
-    standing = standings_.at(id).get();
+    standing = peer_stats_.at(id).get();
   }
   parts_.log.info("starting remote peer", {{"remote-peer-id", id}});
   peers_[id] = std::make_unique<Peer>(*environment_, id, urls, standing->series, standing->status);
@@ -135,7 +135,7 @@ void RaftTransport::remove_now(MemberId id) {
     return;
   }
   MutexLock lock(mutex_);
-  standings_.at(id)->status.forget();
+  peer_stats_.at(id)->status.forget();
   parts_.log.info("removed remote peer", {{"local-member-id", self_.member}, {"removed-remote-peer-id", id}});
 }
 
@@ -158,8 +158,8 @@ void RaftTransport::update(MemberId id, const std::vector<std::string>& urls) {
 
 env::Instant RaftTransport::active_since(MemberId id) const {
   MutexLock lock(mutex_);
-  const auto found = standings_.find(id);
-  return found == standings_.end() ? env::Instant{} : found->second->status.active_since();
+  const auto found = peer_stats_.find(id);
+  return found == peer_stats_.end() ? env::Instant{} : found->second->status.active_since();
 }
 
 }  // namespace holdfast::peer

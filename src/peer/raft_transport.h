@@ -55,7 +55,7 @@ class RaftTransport final : public consensus::Peers {
  private:
   // Metrics and status of a peer, which other threads read. Kept when the peer is removed, so that its counters
   // continue if it comes back.
-  struct Standing;
+  struct PeerStats;
 
   void send_now(std::vector<raft::Message> messages);
   void add_now(MemberId id, const std::vector<std::string>& urls);
@@ -67,7 +67,7 @@ class RaftTransport final : public consensus::Peers {
   std::unique_ptr<TransportEnvironment> environment_;
 
   mutable Mutex mutex_;  // the entries are atomic
-  std::map<MemberId, std::unique_ptr<Standing>> standings_ ABSL_GUARDED_BY(mutex_);
+  std::map<MemberId, std::unique_ptr<PeerStats>> peer_stats_ ABSL_GUARDED_BY(mutex_);
 
   // Used on the I/O thread only:
   std::map<MemberId, std::unique_ptr<Peer>> peers_;

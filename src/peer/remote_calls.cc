@@ -33,16 +33,18 @@ absl::Status check_ok(const absl::StatusOr<http::HttpResponse>& response) {
 
 }  // namespace
 
-void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max) {
+void RemoteCalls::send_request(const Request& request, http::HttpClientRequest http, ResponseCallback respond,
+                               size_t bytes_max) {
   struct Call {
     std::unique_ptr<http::HttpClient> client;
-    Answer answer;
+    ResponseCallback respond;
     env::Executor* reply_on;
     void finish(absl::StatusOr<http::HttpResponse> result) {
-      reply_on->post([answer = std::move(answer), result = std::move(result)]() mutable { answer(std::move(result)); });
+      reply_on->post(
+          [respond = std::move(respond), result = std::move(result)]() mutable { respond(std::move(result)); });
     }
   };
-  auto call = std::make_shared<Call>(Call{nullptr, std::move(answer), request.reply_on});  // shared by the two tasks
+  auto call = std::make_shared<Call>(Call{nullptr, std::move(respond), request.reply_on});  // shared by the two tasks
   const auto address = parse_address(request.url);
   if (!address) return call->finish(unavailable(fmt::format("cannot dial {}", request.url)));
   http.timeout = request.timeout;
@@ -57,7 +59,7 @@ void RemoteCalls::ask(const Request& request, http::HttpClientRequest http, Answ
 }
 
 void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
-  ask(request, get("/members"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+  send_request(request, get("/members"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
     auto members = membership::parse_members(response->body);
     if (!members) return done(unavailable("failed to unmarshal cluster response"));
@@ -68,7 +70,7 @@ void RemoteCalls::get_members(const Request& request, Done<Membership> done) {
 }
 
 void RemoteCalls::get_versions(const Request& request, Done<Versions> done) {
-  ask(request, get("/version"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+  send_request(request, get("/version"), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
     auto versions = parse_versions(response->body);
     if (!versions) return done(unavailable("failed to unmarshal version response"));
@@ -81,22 +83,24 @@ void RemoteCalls::get_status(const Request& request, const std::vector<std::stri
                              Done<cluster::MemberStatus> done) {
   http::HttpClientRequest http = get(kStatusPath);
   if (!own_urls.empty()) http.fields.emplace_back("X-Peerurls", fmt::format("{}", fmt::join(own_urls, ",")));
-  ask(request, std::move(http),
-      [this, request, done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
-        if (response.ok() && response->status == 404) return done(absl::UnimplementedError("it doesn't run Holdfast"));
-        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-        auto status = cluster::parse_member_status(response->body);
-        if (!status) return done(unavailable("its status is malformed"));
-        if (status->is_running() && status->server_version.empty())
-          return complete_old_status(request, *std::move(status), std::move(done));
-        done(*std::move(status));
-      });
+  send_request(request, std::move(http),
+               [this, request, done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+                 if (response.ok() && response->status == 404)
+                   return done(absl::UnimplementedError("it doesn't run Holdfast"));
+                 if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+                 auto status = cluster::parse_member_status(response->body);
+                 if (!status) return done(unavailable("its status is malformed"));
+                 if (status->is_running() && status->server_version.empty())
+                   return complete_old_status(request, *std::move(status), std::move(done));
+                 done(*std::move(status));
+               });
 }
 
 // Holdfast 0.1.0 reports part of its status only in the headers of /version.
 void RemoteCalls::complete_old_status(const Request& request, cluster::MemberStatus status,
                                       Done<cluster::MemberStatus> done) {
-  ask(request, get("/version"),
+  send_request(
+      request, get("/version"),
       [status = std::move(status), done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
         if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
         status.has_slow_disk = response->field(kSlowDiskField) == "true";
@@ -107,15 +111,15 @@ void RemoteCalls::complete_old_status(const Request& request, cluster::MemberSta
 }
 
 void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
-  ask(request, get("/downgrade/enabled"),
-      [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
-        if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-        std::string_view body = response->body;
-        while (body.ends_with('\n')) body.remove_suffix(1);
-        if (body != "true" && body != "false")
-          return done(unavailable(fmt::format("unexpected answer {}", response->body)));
-        done(body == "true");
-      });
+  send_request(request, get("/downgrade/enabled"),
+               [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+                 if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
+                 std::string_view body = response->body;
+                 while (body.ends_with('\n')) body.remove_suffix(1);
+                 if (body != "true" && body != "false")
+                   return done(unavailable(fmt::format("unexpected answer {}", response->body)));
+                 done(body == "true");
+               });
 }
 
 void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) {
@@ -123,22 +127,22 @@ void RemoteCalls::get_hash(const Request& request, ClusterId cluster, Revision r
   http.fields.emplace_back("Content-Type", "application/json");
   http.fields.emplace_back("X-Etcd-Cluster-Id", hex_id(cluster.value));
   http.body = hash_request_json(revision);
-  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+  send_request(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (!response.ok()) return done(response.status());
     const auto says = [&](std::string_view words) { return response->body.find(words) != std::string::npos; };
     if (response->status == 400 && says(text(EtcdError::compacted))) return done(error(EtcdError::compacted));
     if (response->status == 400 && says(text(EtcdError::future_rev))) return done(error(EtcdError::future_rev));
     if (response->status == 412 && says(kClusterIdMismatch)) return done(error(EtcdError::cluster_id_mismatch));
     if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
-    const auto hash = parse_hash_answer(response->body);
+    const auto hash = parse_hash_response(response->body);
     if (!hash) return done(unavailable("failed to unmarshal hashKV response"));
     done(*hash);
   });
 }
 
-void RemoteCalls::ask_for_repair(const Request& request, std::string body, Done<std::string> done) {
+void RemoteCalls::request_repair(const Request& request, std::string body, Done<std::string> done) {
   constexpr size_t kRepairBytesMax = 128 << 20;  // for a record, with a very large --max-request-bytes
-  ask(
+  send_request(
       request, {.method = "POST", .target = kRepairPath, .body = std::move(body)},
       [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
         if (absl::Status s = check_ok(response); !s.ok()) return done(std::move(s));
@@ -153,7 +157,7 @@ void RemoteCalls::promote(const Request& request, MemberId id, const std::string
   http.method = "POST";
   http.target = fmt::format("/members/promote/{}", id.value);
   if (!token.empty()) http.fields.emplace_back("Authorization", token);
-  ask(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
+  send_request(request, std::move(http), [done = std::move(done)](absl::StatusOr<http::HttpResponse> response) mutable {
     if (!response.ok()) return done(response.status());
     const std::string& body = response->body;
     const auto unknown = [&] {

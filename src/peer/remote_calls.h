@@ -25,15 +25,16 @@ class RemoteCalls final : public cluster::RemoteCluster {
                   Done<cluster::MemberStatus> done) override;
   void is_downgrading(const Request& request, Done<bool> done) override;
   void get_hash(const Request& request, ClusterId cluster, Revision revision, Done<mvcc::HashResult> done) override;
-  void ask_for_repair(const Request& request, std::string body, Done<std::string> done) override;
+  void request_repair(const Request& request, std::string body, Done<std::string> done) override;
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override;
 
   // Sends any request to a member. Calls `answer` on `request.reply_on` with the response, whatever its status code, or
   // with UNAVAILABLE.
-  using Answer = UniqueFunction<void(absl::StatusOr<http::HttpResponse>)>;
-  static constexpr size_t kAnswerBytesUsual = 4 << 20;  // enough for any member list
-  void ask(const Request& request, http::HttpClientRequest http, Answer answer, size_t bytes_max = kAnswerBytesUsual);
+  using ResponseCallback = UniqueFunction<void(absl::StatusOr<http::HttpResponse>)>;
+  static constexpr size_t kDefaultResponseBytesMax = 4 << 20;  // enough for any member list
+  void send_request(const Request& request, http::HttpClientRequest http, ResponseCallback respond,
+                    size_t bytes_max = kDefaultResponseBytesMax);
 
  private:
   void complete_old_status(const Request& request, cluster::MemberStatus status, Done<cluster::MemberStatus> done);

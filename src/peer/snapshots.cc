@@ -22,7 +22,7 @@ constexpr size_t kSnapshotOutboxBytes = 1024 * 1024;
 // forever.
 constexpr env::Duration kStallMax = std::chrono::seconds(60);
 // Time between the last byte and the answer: the peer syncs the whole file first.
-constexpr env::Duration kAnswerMax = std::chrono::minutes(10);
+constexpr env::Duration kResponseMax = std::chrono::minutes(10);
 }  // namespace
 
 class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
@@ -63,7 +63,7 @@ class SnapshotUpload::Transfer : public std::enable_shared_from_this<Transfer> {
   uint64_t sent_bytes_ = 0;
   bool reading_ = false;
   bool ended_ = false;
-  env::TimerId answer_timer_ = 0;
+  env::TimerId response_timer_ = 0;
 };
 
 void SnapshotUpload::Transfer::start(const DialAddress& address) {
@@ -119,8 +119,8 @@ void SnapshotUpload::Transfer::on_piece(absl::StatusOr<std::string> piece) {
     ended_ = true;
     body_.reset();
     client_->end();
-    answer_timer_ = environment_.thread.post_after(kAnswerMax, [self = shared_from_this()] {
-      self->answer_timer_ = 0;
+    response_timer_ = environment_.thread.post_after(kResponseMax, [self = shared_from_this()] {
+      self->response_timer_ = 0;
       if (self->sender_) self->finish(make_status(absl::StatusCode::kDeadlineExceeded, "i/o timeout"));
     });
     return;
@@ -139,7 +139,7 @@ void SnapshotUpload::Transfer::finish(const absl::Status& outcome) {
 void SnapshotUpload::Transfer::give_up() {
   sender_ = nullptr;
   body_.reset();
-  environment_.thread.cancel(std::exchange(answer_timer_, 0));
+  environment_.thread.cancel(std::exchange(response_timer_, 0));
   dispose(environment_.thread, std::move(client_));
 }
 

@@ -83,7 +83,7 @@ void Inbox::deliver(std::vector<raft::Message> messages) {
 
 bool Inbox::full() const { return backlog_->messages > kInboxMessagesMax || backlog_->bytes > kInboxBytesMax; }
 
-void Inbox::when_room(Task resume) { backlog_->waiting.push_back(std::move(resume)); }
+void Inbox::on_capacity(Task resume) { backlog_->waiting.push_back(std::move(resume)); }
 
 namespace {
 
@@ -304,17 +304,17 @@ void StreamReader::on_piece(std::string_view bytes) {
   const absl::Status fed = decoder_->feed(bytes, messages);
   parts_.inbox.deliver(std::move(messages));
   if (!fed.ok()) return lost("read", message(fed));
-  if (parts_.inbox.full()) wait_for_room();
+  if (parts_.inbox.full()) wait_for_capacity();
 }
 
-void StreamReader::wait_for_room() {
+void StreamReader::wait_for_capacity() {
   if (std::exchange(paused_, true)) return;
   dial_->client->pause();
-  parts_.inbox.when_room([dial = dial_] {
+  parts_.inbox.on_capacity([dial = dial_] {
     StreamReader* reader = dial->reader;
     if (!reader) return;
     reader->paused_ = false;
-    if (reader->parts_.inbox.full()) return reader->wait_for_room();
+    if (reader->parts_.inbox.full()) return reader->wait_for_capacity();
     reader->heard_at_ = reader->environment_.thread.now();
     dial->client->resume();
   });

@@ -33,7 +33,7 @@ class Inbox {
   bool full() const;
   // Runs `resume` once, on the transport's thread, when raft has processed some messages. full() may still be true:
   // check it again.
-  void when_room(Task resume);
+  void on_capacity(Task resume);
 
  private:
   struct Backlog;
@@ -124,7 +124,7 @@ class StreamReader {
   void lost(std::string_view action, std::string_view reason);
   void drop_dial();
   void watch_silence();
-  void wait_for_room();
+  void wait_for_capacity();
 
   const TransportEnvironment& environment_;
   const MemberId remote_;

@@ -16,7 +16,7 @@ namespace {
 constexpr size_t kPendingRenewalsMax = 4096;
 constexpr size_t kRenewalBytes = 128;  // about what each of them occupies
 // A long round passes its answers on at this interval. That takes a pass over its streams.
-constexpr env::Duration kAnswerInterval = std::chrono::milliseconds(50);
+constexpr env::Duration kResponseInterval = std::chrono::milliseconds(50);
 // Another member is asked if one answers nothing for this long. An election usually takes less.
 constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
 constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
@@ -44,9 +44,9 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
   }
   bool waits_for(int64_t lease) const { return std::count(leases_.begin(), leases_.end(), lease) > 0; }
   // Sends the round's answers, up to the first that is missing.
-  void answer(const std::map<int64_t, std::string>& answers) {
-    for (; in_round_ > 0 && answers.contains(leases_.front()); --in_round_, leases_.pop_front())
-      upstream_.write(*call_, {answers.at(leases_.front())});
+  void respond(const std::map<int64_t, std::string>& responses) {
+    for (; in_round_ > 0 && responses.contains(leases_.front()); --in_round_, leases_.pop_front())
+      upstream_.write(*call_, {responses.at(leases_.front())});
     update();
   }
   void finish(const absl::Status& status) {
@@ -106,7 +106,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
 
   void begin_round() {
     in_round_ = std::exchange(waiting_, {});
-    next_answers_ = executor().now() + kAnswerInterval;
+    next_responses_ = executor().now() + kResponseInterval;
     std::set<int64_t> sent;
     for (const auto& [number, session] : in_round_)
       for (const int64_t lease : session->enter_round())
@@ -131,13 +131,13 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
     const auto asked = std::find(unanswered_.begin(), unanswered_.end(), response.id());
     if (asked == unanswered_.end()) return;
     unanswered_.erase(asked);
-    answers_[response.id()] = message;
+    responses_[response.id()] = message;
     if (unanswered_.empty()) return end_round({});
     set_timer(kRenewalTimeout, &Renewer::repeat_round);
-    if (executor().now() < next_answers_) return;
-    next_answers_ = executor().now() + kAnswerInterval;
+    if (executor().now() < next_responses_) return;
+    next_responses_ = executor().now() + kResponseInterval;
     const auto keep = shared_from_this();
-    for (const auto& [number, session] : Sessions(in_round_)) session->answer(answers_);
+    for (const auto& [number, session] : Sessions(in_round_)) session->respond(responses_);
   }
 
   void on_end(const absl::Status& status, Sent) override {
@@ -162,17 +162,17 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
 
   void end_round(env::Duration pause) {
     set_timer(pause, &Renewer::begin_round);
-    const auto answers = std::exchange(answers_, {});
-    for (const auto& [number, session] : std::exchange(in_round_, {})) session->answer(answers);
+    const auto responses = std::exchange(responses_, {});
+    for (const auto& [number, session] : std::exchange(in_round_, {})) session->respond(responses);
   }
 
   KeepAliveProxy& proxy_;
   const ClientIdentity caller_;
   std::shared_ptr<client::TransportCall> stream_;  // shared with the client
   Sessions sessions_, in_round_, waiting_;
-  std::deque<int64_t> unanswered_;          // in the order of sending
-  std::map<int64_t, std::string> answers_;  // of this round, by lease
-  env::Instant next_answers_;
+  std::deque<int64_t> unanswered_;            // in the order of sending
+  std::map<int64_t, std::string> responses_;  // of this round, by lease
+  env::Instant next_responses_;
   env::TimerId timer_ = 0;  // 0 only if no round is running or due
 };
 

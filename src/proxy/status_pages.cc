@@ -84,7 +84,7 @@ class StatusPages::HealthCheck final : public client::Watcher::Listener,
 
   void finish(std::string_view reason) {
     cancel();
-    for (const http::HttpReply& reply : std::exchange(waiting_, {})) gateway::answer_health(reply, reason);
+    for (const http::HttpReply& reply : std::exchange(waiting_, {})) gateway::respond_with_health(reply, reason);
   }
 
   const std::string key_;
@@ -118,7 +118,7 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   if (!enqueue(waiting_for_member_, reply)) return;
   const std::vector<std::string>& endpoints = upstream_.client.endpoints();
   auto member = client::parse_endpoint(endpoints[member_index_ % endpoints.size()], cluster_);
-  if (!member.ok()) return answer_member_metrics(member.status(), {});
+  if (!member.ok()) return respond_with_member_metrics(member.status(), {});
   if (member->tls) member->tls->protocols = tls::TlsClientOptions::Protocols::http1;
   http::HttpClientOptions options{.address = member->address,
                                   .port = member->port,
@@ -128,11 +128,11 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   member_ = std::make_unique<http::HttpClient>(reply.exchange().executor(), std::move(options));
   member_->send({.target = "/metrics", .timeout = kMemberMetricsTimeout},
                 [this](const absl::Status& status, const http::HttpResponse& response) {
-                  answer_member_metrics(status, response);
+                  respond_with_member_metrics(status, response);
                 });
 }
 
-void StatusPages::answer_member_metrics(const absl::Status& status, const http::HttpResponse& response) {
+void StatusPages::respond_with_member_metrics(const absl::Status& status, const http::HttpResponse& response) {
   const auto replies = std::exchange(waiting_for_member_, {});
   if (status.ok() && response.status == 200) {
     const std::string page = without_prefixes_and_clients(response.body);

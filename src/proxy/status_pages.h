@@ -27,7 +27,7 @@ class StatusPages final : public http::HttpHandler {
  private:
   class HealthCheck;
   void get_member_metrics(const http::HttpReply& reply);
-  void answer_member_metrics(const absl::Status& status, const http::HttpResponse& response);
+  void respond_with_member_metrics(const absl::Status& status, const http::HttpResponse& response);
 
   const Upstream& upstream_;
   const client::Options cluster_;

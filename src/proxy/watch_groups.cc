@@ -50,13 +50,13 @@ WatchGroups::Subscriber::Subscriber(const ClientIdentity& caller, const pb::Watc
 // Invariant: it will send all events from first_ on, and no subscriber needs an earlier one.
 class WatchGroups::Group final : public client::Watcher::Listener, public std::enable_shared_from_this<Group> {
  public:
-  Group(WatchGroups& groups, const Subscriber& founder)
+  Group(WatchGroups& groups, const Subscriber& first_subscriber)
       : groups_(groups),
         number_(++groups.last_number_),
-        caller_(founder.caller_),
-        selection_(founder.selection_),
+        caller_(first_subscriber.caller_),
+        selection_(first_subscriber.selection_),
         stream_(groups.streams_.try_emplace(caller_, groups.upstream_.client, caller_.options()).first->second),
-        first_(founder.next_) {}
+        first_(first_subscriber.next_) {}
 
   const ClientIdentity& caller() const { return caller_; }
 

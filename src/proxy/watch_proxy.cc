@@ -139,7 +139,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
 
   void send(const pb::WatchResponse& response) { proxy_.upstream_.write(*call_, {client::serialize_small(response)}); }
   bool is_full() const {
-    return call_->is_full(kQueuedEventBytesMax) && call_->outbox_room() != grpc::OutboxRoom::spare;
+    return call_->is_full(kQueuedEventBytesMax) && call_->outbox_capacity() != grpc::OutboxCapacity::spare;
   }
 
   void fail(const absl::Status& status) {

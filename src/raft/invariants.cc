@@ -24,7 +24,7 @@ absl::Status ConfigurationHistory::check(const Raft& raft) {
                                            raft.id().value, at.value, member.holds.value));
   // Founders have their configuration before they apply the entries that contain it.
   if (raft.log().applied() > Index(0)) member.holds = at;
-  if (at <= founding_ || at == raft.configured_by_snapshot()) return absl::OkStatus();
+  if (at <= bootstrap_index_ || at == raft.configured_by_snapshot()) return absl::OkStatus();
   const ConfState now = conf_state(raft.tracker().config);
   const auto& [entry, known] = *after_.emplace(at, now).first;
   if (equivalent(known, now)) return absl::OkStatus();
@@ -223,7 +223,7 @@ absl::Status ClusterInvariants::check(const Raft& raft) {
 
 absl::Status ClusterInvariants::check_leader(const Raft& raft, const Member& before) {
   if (raft.lead() != kNone) {
-    const auto [at, fresh] = reigns_.emplace(raft.term(), Reign{raft.lead()});
+    const auto [at, fresh] = leader_terms_.emplace(raft.term(), LeaderTerm{raft.lead()});
     if (at->second.leader != raft.lead()) {
       return broken(raft, "Election Safety: both {:x} and {:x} lead the term", at->second.leader.value,
                     raft.lead().value);
@@ -231,7 +231,7 @@ absl::Status ClusterInvariants::check_leader(const Raft& raft, const Member& bef
   }
   if (raft.state() != StateType::leader) return absl::OkStatus();
   if (before.state == StateType::leader && before.term == raft.term()) return absl::OkStatus();
-  if (std::exchange(reigns_[raft.term()].begun, true))
+  if (std::exchange(leader_terms_[raft.term()].begun, true))
     return broken(raft, "Election Safety: it leads term {} for the second time", raft.term().value);
   // Leader Completeness: it is enough to check the last entry that was committed in an earlier term, because it implies
   // all entries before it.

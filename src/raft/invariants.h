@@ -22,7 +22,7 @@ class ConfigurationHistory {
  public:
   // `founding`: index of the last entry that adds a founding member. Configurations up to it are not compared: founders
   // know each other before they apply these entries, while other members learn of them one by one.
-  explicit ConfigurationHistory(Index founding) : founding_(founding) {}
+  explicit ConfigurationHistory(Index bootstrap_index) : bootstrap_index_(bootstrap_index) {}
 
   // Call it after each step of a member. Returns an error if a rule is broken.
   absl::Status check(const Raft& raft);
@@ -34,7 +34,7 @@ class ConfigurationHistory {
     Index seen;   // raft.configured_at() at the last check
     Index holds;  // its configuration contains all changes up to here
   };
-  const Index founding_;
+  const Index bootstrap_index_;
   std::map<MemberId, Member> members_;
   std::map<Index, ConfState> after_;
 };
@@ -117,11 +117,11 @@ class ClusterInvariants {
   absl::Status check_committed(const Raft& raft, Member& member);
   absl::Status compare(const Raft& raft, Index index, Committed entry);
 
-  struct Reign {
+  struct LeaderTerm {
     MemberId leader;
     bool begun = false;  // the member itself was seen as leader, not only named by others
   };
-  std::map<Term, Reign> reigns_;
+  std::map<Term, LeaderTerm> leader_terms_;
   std::map<MemberId, Member> members_;
   // entries_[i] was committed at first_ + i.
   Index first_{1};

@@ -218,7 +218,7 @@ void Raft::handle_heartbeat_response(const Message& m, Progress& progress) {
   if (config_.read_only_option != ReadOnlyOption::safe || m.context.empty()) return;
   leader_->read_only.receive_ack(m.from, m.context.view());
   for (const ReadOnly::Request& request : leader_->read_only.advance(tracker_.config.voters))
-    answer_read(request.message, request.index);
+    respond_to_read(request.message, request.index);
 }
 
 void Raft::handle_snapshot_status(const Message& m, Progress& progress) {

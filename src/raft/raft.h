@@ -165,7 +165,7 @@ class Raft {
   void handle_read_index(Message message);
   void start_read(Message message);
   void release_pending_reads();
-  void answer_read(const Message& request, Index index);
+  void respond_to_read(const Message& request, Index index);
 
   // follower.cc
   StepResult step_follower(Message& message);

@@ -59,7 +59,7 @@ bool Raft::committed_in_current_term() const { return log_.term_or_zero(log_.com
 void Raft::handle_read_index(Message message) {
   // This node is the only voter, so there can't be another leader.
   if (tracker_.singleton()) {
-    answer_read(message, log_.committed());
+    respond_to_read(message, log_.committed());
     return;
   }
   // Before its first commit, a leader doesn't know the commit index of earlier leaders.
@@ -73,7 +73,7 @@ void Raft::handle_read_index(Message message) {
 void Raft::start_read(Message message) {
   switch (config_.read_only_option) {
     case ReadOnlyOption::safe: {
-      if (mutant("raft.read_by_deposed_leader")) return answer_read(message, log_.committed());
+      if (mutant("raft.read_by_deposed_leader")) return respond_to_read(message, log_.committed());
       ReadOnly& reads = leader_->read_only;
       if (!reads.add_request(log_.committed(), std::move(message))) return;
       reads.receive_ack(id_, reads.heartbeat_context().view());
@@ -81,7 +81,7 @@ void Raft::start_read(Message message) {
       return;
     }
     case ReadOnlyOption::lease_based:
-      answer_read(message, log_.committed());
+      respond_to_read(message, log_.committed());
       return;
   }
 }
@@ -97,7 +97,7 @@ void Raft::release_pending_reads() {
   for (Message& message : reads) start_read(std::move(message));
 }
 
-void Raft::answer_read(const Message& request, Index index) {
+void Raft::respond_to_read(const Message& request, Index index) {
   if (request.from == kNone || request.from == id_) {
     outbox_.read_states.push_back({index, request.entries.empty() ? SharedBytes() : request.entries[0].data});
     return;

@@ -129,7 +129,7 @@ class CachedKeys {
     if (request.keys_only()) copy.clear_value();
   }
 
-  mutable FairSharedMutex mutex_;
+  mutable WriterPriorityMutex mutex_;
   std::map<std::string, mvccpb::KeyValue> keys_ ABSL_GUARDED_BY(mutex_);
   std::deque<Change> history_ ABSL_GUARDED_BY(mutex_);
   pb::ResponseHeader header_ ABSL_GUARDED_BY(mutex_);

@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
-#include "datadir/data_owner.h"
+#include "datadir/cluster_identity.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 #include "membership/v2_store.h"
@@ -15,7 +15,7 @@ namespace {
 
 using backend::Bucket;
 
-struct Founding {
+struct BootstrapState {
   wal::Metadata self;
   membership::RaftCluster cluster;
   membership::RecordChanges records;  // member records
@@ -23,35 +23,38 @@ struct Founding {
   raft::SnapshotMetadata at;          // index and term of the last entry
 };
 
-Founding found(const cluster::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
+BootstrapState found(const cluster::MemberConfig& config, const std::vector<membership::MemberRecord>& members) {
   std::vector<MemberId> ids;
   ids.reserve(members.size());
   for (const membership::MemberRecord& member : members) ids.push_back(member.id);
-  Founding founding;
-  founding.self.cluster_id = membership::cluster_id(ids);
-  founding.cluster = *membership::RaftCluster::from_records(founding.self.cluster_id, {});
+  BootstrapState bootstrap_state;
+  bootstrap_state.self.cluster_id = membership::cluster_id(ids);
+  bootstrap_state.cluster = *membership::RaftCluster::from_records(bootstrap_state.self.cluster_id, {});
   for (const membership::MemberRecord& member : members) {
-    if (member.name == config.name) founding.self.node_id = member.id;
-    founding.cluster.add(member, founding.records);
+    if (member.name == config.name) bootstrap_state.self.node_id = member.id;
+    bootstrap_state.cluster.add(member, bootstrap_state.records);
   }
-  founding.entries = membership::founding_entries(members);
-  founding.at.term = founding.entries.back().term;
-  founding.at.index = founding.entries.back().index;
-  founding.at.conf_state = founding.cluster.conf_state();
-  return founding;
+  bootstrap_state.entries = membership::bootstrap_entries(members);
+  bootstrap_state.at.term = bootstrap_state.entries.back().term;
+  bootstrap_state.at.index = bootstrap_state.entries.back().index;
+  bootstrap_state.at.conf_state = bootstrap_state.cluster.conf_state();
+  return bootstrap_state;
 }
 
 absl::Status write_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
-                       const Founding& founding) {
+                       const BootstrapState& bootstrap_state) {
   RETURN_IF_ERROR(environment.files.create_directories(config.wal_path()));
-  const raft::HardState state{founding.at.term, founding.at.conf_state.voters.front(), founding.at.index};
-  auto log = wal::Wal::create(environment, {}, config.wal_path(), wal::encode(founding.self), state, founding.entries);
+  const raft::HardState state{bootstrap_state.at.term, bootstrap_state.at.conf_state.voters.front(),
+                              bootstrap_state.at.index};
+  auto log = wal::Wal::create(environment, {}, config.wal_path(), wal::encode(bootstrap_state.self), state,
+                              bootstrap_state.entries);
   if (!log.ok()) return log.status();
   wal::Snapshotter snapshotter(environment, config.snap_dir());
-  const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(founding.cluster)), founding.at};
+  const raft::Snapshot snapshot{SharedBytes(membership::to_v2_store_json(bootstrap_state.cluster)), bootstrap_state.at};
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
-  RETURN_IF_ERROR((*log)->save_snapshot({founding.at.index, founding.at.term, founding.at.conf_state}));
-  RETURN_IF_ERROR(datadir::store_cluster_of_database(environment.files, config, founding.self.cluster_id));
+  RETURN_IF_ERROR(
+      (*log)->save_snapshot({bootstrap_state.at.index, bootstrap_state.at.term, bootstrap_state.at.conf_state}));
+  RETURN_IF_ERROR(datadir::store_cluster_of_database(environment.files, config, bootstrap_state.self.cluster_id));
   return (*log)->close();
 }
 
@@ -67,17 +70,17 @@ std::vector<std::string> keys_of(backend::Engine& database, Bucket bucket) {
   return keys;
 }
 
-absl::Status write_database(backend::Engine& database, const Founding& founding, Revision revision) {
+absl::Status write_database(backend::Engine& database, const BootstrapState& bootstrap_state, Revision revision) {
   const std::vector<std::string> members = keys_of(database, Bucket::members);
   const std::vector<std::string> removed = keys_of(database, Bucket::members_removed);
   const absl::Status status = database.commit([&](backend::Engine::Writer& writer) {
     for (const std::string& key : members) writer.erase(Bucket::members, key);
     for (const std::string& key : removed) writer.erase(Bucket::members_removed, key);
-    for (const membership::RecordChange& record : founding.records)
+    for (const membership::RecordChange& record : bootstrap_state.records)
       writer.put(Bucket::members, record.key, record.value.value_or(""));
     std::string index, term;
-    wire::append_be64(index, founding.at.index.value);
-    wire::append_be64(term, founding.at.term.value);
+    wire::append_be64(index, bootstrap_state.at.index.value);
+    wire::append_be64(term, bootstrap_state.at.term.value);
     writer.put(Bucket::meta, backend::kConsistentIndexKey, index);
     writer.put(Bucket::meta, backend::kTermKey, term);
     if (revision) raise_revision(writer, revision);
@@ -91,7 +94,7 @@ absl::Status write_database(backend::Engine& database, const Founding& founding,
 
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision) {
-  const auto members = membership::founding_members(config.initial_cluster, config.initial_cluster_token);
+  const auto members = membership::bootstrap_members(config.initial_cluster, config.initial_cluster_token);
   RETURN_IF_ERROR(members.status());
   return create_cluster(environment, config, database, revision, *members);
 }
@@ -100,10 +103,10 @@ absl::Status create_cluster(const wal::WalEnvironment& environment, const cluste
                             backend::Engine& database, Revision revision,
                             const std::vector<membership::MemberRecord>& members) {
   CHECK(!members.empty());
-  const Founding founding = found(config, members);
-  RETURN_IF_ERROR(write_database(database, founding, revision));
+  const BootstrapState bootstrap_state = found(config, members);
+  RETURN_IF_ERROR(write_database(database, bootstrap_state, revision));
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
-  return write_log(environment, config, founding);
+  return write_log(environment, config, bootstrap_state);
 }
 
 void raise_revision(backend::Engine::Writer& writer, Revision revision) {

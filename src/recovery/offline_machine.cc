@@ -6,7 +6,7 @@
 namespace holdfast::recovery {
 
 namespace {
-absl::Status no_room() { return absl::ResourceExhaustedError("the disk has no room for the new database"); }
+absl::Status out_of_space() { return absl::ResourceExhaustedError("the disk has no room for the new database"); }
 }  // namespace
 
 env::TimerId OfflineMachine::TaskQueue::post_at(env::Instant when, Task task) {
@@ -49,7 +49,7 @@ OfflineMachine::~OfflineMachine() = default;
 absl::Status OfflineMachine::run_tasks() {
   do tasks_.run();
   while (compactions_ == Compactions::at_once && background_.run());
-  return backend_->waits_for_space() ? no_room() : absl::OkStatus();
+  return backend_->waits_for_space() ? out_of_space() : absl::OkStatus();
 }
 
 absl::Status OfflineMachine::apply(const raft::Entry& entry) {
@@ -71,7 +71,7 @@ absl::Status OfflineMachine::close() {
   bool committed = false;
   backend_->close([&committed] { committed = true; });
   tasks_.run();
-  return committed ? absl::OkStatus() : no_room();
+  return committed ? absl::OkStatus() : out_of_space();
 }
 
 }  // namespace holdfast::recovery

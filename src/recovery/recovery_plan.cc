@@ -65,10 +65,10 @@ struct Candidate {
 
   // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, one that agrees with the other copies wins, then the one that loses least to damage, and then an undamaged directory.
   auto rank() const {
-    const DamageHandling* damage = database != nullptr ? database->damage.get() : nullptr;
-    const auto losses = damage != nullptr ? std::ssize(damage->dropped) : 0;
+    const CorruptionHandling* corruption = database != nullptr ? database->corruption.get() : nullptr;
+    const auto losses = corruption != nullptr ? std::ssize(corruption->dropped) : 0;
     const bool is_outvoted = database != nullptr && database->outvoted > 0;
-    return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, damage == nullptr, database == log,
+    return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, corruption == nullptr, database == log,
                       database != nullptr);
   }
 };
@@ -213,15 +213,15 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
   return Survivor{paths, *std::move(data), open_backend, *lacks_entries};
 }
 
-absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
-                                         DamageOptions options) {
-  const auto handling = std::make_shared<DamageHandling>();  // shared by the survivor and its function
+absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
+                                         CorruptionOptions options) {
+  const auto handling = std::make_shared<CorruptionHandling>();  // shared by the survivor and its function
   auto survivor =
       examine(environment, paths,
               [&files = environment.files, options = std::move(options), handling](const std::string& path) {
-                return open_damaged_database(files, path, options, *handling);
+                return open_corrupt_database(files, path, options, *handling);
               });
-  if (survivor.ok()) survivor->damage = handling;
+  if (survivor.ok()) survivor->corruption = handling;
   return survivor;
 }
 
@@ -232,7 +232,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
     const datadir::DataCheck& data = survivor.data;
     if (!data.database.ok() || survivors.size() < 2) continue;
     // The reader of a damaged database lists what it drops, and must run only once more.
-    if (survivor.damage != nullptr) continue;
+    if (survivor.corruption != nullptr) continue;
     auto file = data.bbolt_file.empty() ? survivor.open_backend(data.backend_file)
                                         : backend::open_database_file(files, data.bbolt_file);
     survivor.data.database = file.status();
@@ -260,7 +260,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   }
 }
 
-Restart judge_restart(const std::vector<Survivor>& survivors) {
+Restart evaluate_restart(const std::vector<Survivor>& survivors) {
   std::map<const Survivor*, Index> commits;  // the last entry of each that is known to be committed
   Index highest;
   for (const Survivor& each : survivors) {
@@ -279,8 +279,8 @@ Restart judge_restart(const std::vector<Survivor>& survivors) {
     const auto may_be_newer = [&](const Survivor& other) {
       return other.data.identity.node_id == id && (!other.data.log.ok() || progress(&other) > progress(&each));
     };
-    if (each.data.can_start() && each.damage == nullptr && each.outvoted + each.disputed == 0 && !each.lacks_entries &&
-        std::ranges::none_of(survivors, may_be_newer))
+    if (each.data.can_start() && each.corruption == nullptr && each.outvoted + each.disputed == 0 &&
+        !each.lacks_entries && std::ranges::none_of(survivors, may_be_newer))
       restart.usable[id] = &each;
   }
   for (const auto& [id, each] : restart.usable)

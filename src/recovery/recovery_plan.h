@@ -10,7 +10,7 @@
 
 #include "absl/status/statusor.h"
 #include "datadir/data_check.h"
-#include "recovery/damaged_database.h"
+#include "recovery/corrupt_database.h"
 
 namespace holdfast::recovery {
 
@@ -20,8 +20,8 @@ struct Survivor {
   datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // it has that marker, so its member doesn't vote
-  // Null unless the database can only be read with examine_damaged(). Shared with `open_backend`.
-  std::shared_ptr<DamageHandling> damage = nullptr;
+  // Null unless the database can only be read with examine_corrupt(). Shared with `open_backend`.
+  std::shared_ptr<CorruptionHandling> corruption = nullptr;
   // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as many
   // with checksums, say otherwise.
   uint64_t outvoted = 0, disputed = 0;
@@ -33,10 +33,10 @@ struct Survivor {
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend);
 
-// Examines a survivor once more whose database has failed, and reads that with open_damaged_database(). The errors are
+// Examines a survivor once more whose database has failed, and reads that with open_corrupt_database(). The errors are
 // the same.
-absl::StatusOr<Survivor> examine_damaged(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
-                                         DamageOptions options);
+absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
+                                         CorruptionOptions options);
 
 // Compares the records of keys that several usable databases have. One that can't be read gets its error. Returns the
 // number of records that were compared.
@@ -50,7 +50,7 @@ struct Restart {
   // knows to be committed. Raft never lets that happen, so some of them are older copies. Usually empty.
   std::vector<const Survivor*> outdated_majority;
 };
-Restart judge_restart(const std::vector<Survivor>& survivors);
+Restart evaluate_restart(const std::vector<Survivor>& survivors);
 
 struct DroppedEntry {
   const Survivor* found_in;

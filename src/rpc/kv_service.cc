@@ -107,7 +107,7 @@ void range(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef ca
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
   const limits::Requester& client = *call;
-  rpc.services.kv.range(*context, *request, client, rpc.replies.of_answer(std::move(call)));
+  rpc.services.kv.range(*context, *request, client, rpc.replies.of_response(std::move(call)));
 }
 
 void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call) {
@@ -117,7 +117,7 @@ void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call
     return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
-  rpc.services.kv.put(*context, *request, rpc.replies.of_answer(std::move(call)));
+  rpc.services.kv.put(*context, *request, rpc.replies.of_response(std::move(call)));
 }
 
 }  // namespace
@@ -133,14 +133,14 @@ void register_kv(grpc::GrpcServer& server, const Rpc& rpc) {
       server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const std::string_view bytes = call->request();
-        rpc.services.kv.delete_range(context, *request, bytes, rpc.replies.of_answer(std::move(call)));
+        rpc.services.kv.delete_range(context, *request, bytes, rpc.replies.of_response(std::move(call)));
       });
   register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
                                  [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                    const std::string_view bytes = call->request();
                                    const limits::Requester& client = *call;
                                    rpc.services.kv.txn(context, std::move(request), bytes, client,
-                                                       rpc.replies.of_answer(std::move(call)));
+                                                       rpc.replies.of_response(std::move(call)));
                                  });
   register_unary<pb::CompactionRequest>(server, rpc, "/etcdserverpb.KV/Compact", OnLearner::refused,
                                         [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {

@@ -78,7 +78,8 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   }
 
   void handle(const v3lockpb::UnlockRequest& request) {
-    ask(client::op::erase(request.key()).request_delete_range(),
+    send_request(
+        client::op::erase(request.key()).request_delete_range(),
         [this](const pb::DeleteRangeResponse& deleted) { answer(v3lockpb::UnlockResponse(), deleted.header()); });
   }
 
@@ -97,27 +98,27 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   void handle(const epb::ProclaimRequest& request) {
     if (!request.has_leader()) return fail(error(EtcdError::missing_leader_field));
     with_lease(request.leader().lease(), [this, request] {
-      ask(client::proclamation(request.leader().key(), request.leader().rev(), lease_, request.value()),
-          [this](const pb::TxnResponse& txn) {
-            if (!txn.succeeded()) return fail(error(EtcdError::election_not_leader));
-            answer(epb::ProclaimResponse(), txn.header());
-          });
+      send_request(client::proclamation(request.leader().key(), request.leader().rev(), lease_, request.value()),
+                   [this](const pb::TxnResponse& txn) {
+                     if (!txn.succeeded()) return fail(error(EtcdError::election_not_leader));
+                     answer(epb::ProclaimResponse(), txn.header());
+                   });
     });
   }
 
   void handle(const epb::ResignRequest& request) {
     if (!request.has_leader()) return fail(error(EtcdError::missing_leader_field));
-    ask(client::resignation(request.leader().key(), request.leader().rev()),
-        [this](const pb::TxnResponse& txn) { answer(epb::ResignResponse(), txn.header()); });
+    send_request(client::resignation(request.leader().key(), request.leader().rev()),
+                 [this](const pb::TxnResponse& txn) { answer(epb::ResignResponse(), txn.header()); });
   }
 
   void handle(const epb::LeaderRequest& request) {
-    ask(client::first_created(request.name() + "/"), [this](const pb::RangeResponse& found) {
+    send_request(client::first_created(request.name() + "/"), [this](const pb::RangeResponse& found) {
       if (found.kvs_size() == 0) return fail(error(EtcdError::election_no_leader));
       epb::LeaderResponse response;
       *response.mutable_kv() = found.kvs(0);
       *response.mutable_header() = found.header();
-      rpc_.replies.answer_read(*call_, apply::serialize(response));
+      rpc_.replies.respond_to_read(*call_, apply::serialize(response));
       destroy_later();
     });
   }
@@ -141,7 +142,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
     if (lease != 0) return next();
     pb::LeaseGrantRequest request;
     request.set_ttl(kSessionTtlSeconds);
-    ask(request, [this, next = std::move(next)](const pb::LeaseGrantResponse& granted) mutable {
+    send_request(request, [this, next = std::move(next)](const pb::LeaseGrantResponse& granted) mutable {
       lease_ = granted.id();
       next();
     });
@@ -149,7 +150,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
 
   // Passes the response to `next`, or answers with the error.
   template <class Request, class Next>
-  void ask(const Request& request, Next next) {
+  void send_request(const Request& request, Next next) {
     steps_.call(request, [this, next = std::move(next)](const absl::Status& status,
                                                         client::ResponseTo<Request>& response) mutable {
       if (!status.ok()) return fail(status);

@@ -188,10 +188,10 @@ void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext&
                                       });
 }
 
-// Registers a method whose calls wait for a server::SharedRuns. They keep their requests even if they are cancelled, so
+// Registers a method whose calls wait for a server::SingleFlight. They keep their requests even if they are cancelled, so
 // those must be small. Only padding can make them large.
 template <class Request, class Run>
-void register_shared_run(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Run run) {
+void register_single_flight(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Run run) {
   constexpr size_t kRequestBytesMax = 4096;
   register_unary<Request>(server, rpc, path, OnLearner::refused,
                           [&rpc, run](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
@@ -214,13 +214,13 @@ void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc) {
                                     [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                                       rpc.services.maintenance.status(context, rpc.replies.of_bytes(std::move(call)));
                                     });
-  register_shared_run<pb::HashRequest>(server, rpc, "/etcdserverpb.Maintenance/Hash",
-                                       [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-                                         const limits::Requester& client = *call;
-                                         rpc.services.maintenance.hash(context, client,
-                                                                       rpc.replies.of_bytes(std::move(call)));
-                                       });
-  register_shared_run<pb::HashKVRequest>(
+  register_single_flight<pb::HashRequest>(server, rpc, "/etcdserverpb.Maintenance/Hash",
+                                          [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
+                                            const limits::Requester& client = *call;
+                                            rpc.services.maintenance.hash(context, client,
+                                                                          rpc.replies.of_bytes(std::move(call)));
+                                          });
+  register_single_flight<pb::HashKVRequest>(
       server, rpc, "/etcdserverpb.Maintenance/HashKV",
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const limits::Requester& client = *call;
@@ -230,10 +230,10 @@ void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc) {
   server.register_stream(
       "/etcdserverpb.Maintenance/Snapshot", grpc::MethodKind::server_stream,
       rpc.gate.after_login([&rpc](grpc::StreamCallRef call) { return open_snapshot(rpc, std::move(call)); }));
-  register_shared_run<pb::DefragmentRequest>(server, rpc, "/etcdserverpb.Maintenance/Defragment",
-                                             [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-                                               defragment(rpc, std::move(call), context);
-                                             });
+  register_single_flight<pb::DefragmentRequest>(server, rpc, "/etcdserverpb.Maintenance/Defragment",
+                                                [&rpc](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
+                                                  defragment(rpc, std::move(call), context);
+                                                });
   register_unary<pb::MoveLeaderRequest>(server, rpc, "/etcdserverpb.Maintenance/MoveLeader", OnLearner::refused,
                                         [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                           rpc.services.maintenance.move_leader(context, MemberId(request->targetid()),

@@ -69,7 +69,7 @@ void export_row(const monitor::Traffic::Row& row, const std::string& by, env::Me
   metrics.gauge(name + "_slow_watchers", "Watchers that are behind.", labels).set(row.gauges.slow_watchers);
 }
 
-absl::StatusOr<holdfastpb::DecodeResponse> answer_decode(const holdfastpb::DecodeRequest& request, limits::StopToken&) {
+absl::StatusOr<holdfastpb::DecodeResponse> handle_decode(const holdfastpb::DecodeRequest& request, limits::StopToken&) {
   constexpr size_t kTextBytesMax = 256 << 10;
   monitor::DecodedValue decoded = monitor::decode_value(
       request.key(), request.value(), request.shows_secrets() ? monitor::Secrets::shown : monitor::Secrets::hidden,
@@ -135,8 +135,8 @@ void MonitorService::survey(env::Executor& thread, monitor::Traffic::Found found
 }
 
 template <class Request, class Read>
-void MonitorService::answer_by_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
-                                      std::unique_ptr<Request> request, Read read) {
+void MonitorService::respond_via_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
+                                        std::unique_ptr<Request> request, Read read) {
   struct Waiting {
     api::CallContext context;
     const limits::Requester& client;
@@ -161,8 +161,8 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
                 parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
             !status.ok())
           return parts_.rpc.replies.answer(*call, status);
-        answer_by_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
-          return monitor::answer_usage(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
+        respond_via_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
+          return monitor::build_usage_response(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
         });
       });
   register_unary<holdfastpb::DecodeRequest>(
@@ -170,7 +170,7 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
       [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         if (const absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
           return parts_.rpc.replies.answer(*call, status);
-        answer_by_reader(call, context, std::move(request), answer_decode);
+        respond_via_reader(call, context, std::move(request), handle_decode);
       });
 }
 
@@ -235,15 +235,16 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       });
 }
 
-void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
+void MonitorService::query_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
   const cluster::MemberStatus self = parts_.status();
   std::vector<cluster::Participant> others = cluster::list_participants(self.wanted, self.members);
   std::erase_if(others, [&](const cluster::Participant& each) { return each.member == self.id; });
   std::vector<std::vector<std::string>> urls;
   urls.reserve(others.size());
   for (const cluster::Participant& each : others) urls.push_back(each.urls);
-  cluster::StatusSurvey{thread, &parts_.remote, kContactTimeout}.ask(
-      std::move(urls), [this, others, done = std::move(done)](const cluster::StatusSurvey::Answers& answers) mutable {
+  cluster::StatusSurvey{thread, &parts_.remote, kContactTimeout}.query(
+      std::move(urls),
+      [this, others, done = std::move(done)](const cluster::StatusSurvey::Responses& responses) mutable {
         holdfastpb::PeersResponse response;
         response.set_status(cluster::to_json(parts_.status()));
         for (size_t i = 0; i < others.size(); ++i) {
@@ -251,10 +252,10 @@ void MonitorService::ask_peers(env::Executor& thread, UniqueFunction<void(absl::
           peer.set_name(others[i].name);
           for (const std::string& url : others[i].urls) peer.add_peer_urls(url);
           peer.set_member_id(others[i].member.value);
-          if (answers[i].ok())
-            peer.set_status(cluster::to_json(*answers[i]));
-          else if (!absl::IsUnimplemented(answers[i].status()))
-            peer.set_error(std::string(message(answers[i].status())));
+          if (responses[i].ok())
+            peer.set_status(cluster::to_json(*responses[i]));
+          else if (!absl::IsUnimplemented(responses[i].status()))
+            peer.set_error(std::string(message(responses[i].status())));
         }
         done(apply::serialize_small(response));
       });
@@ -326,8 +327,8 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
 MonitorService::Contacts MonitorService::contacts() {
   const MutexLock lock(mutex_);
   const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();
-  if (age >= kContactInterval && !asking_) {
-    asking_ = true;
+  if (age >= kContactInterval && !querying_) {
+    querying_ = true;
     refresh_contacts();
   }
   return age < kContactAgeMax ? *contacts_ : Contacts();
@@ -336,17 +337,17 @@ MonitorService::Contacts MonitorService::contacts() {
 void MonitorService::refresh_contacts() {
   auto others = parts_.member.cluster()->members_except(parts_.member.member_id());
   const cluster::StatusSurvey survey{parts_.first_thread, &parts_.remote, kContactTimeout};
-  survey.ask_members(
-      others, [this, others, committed = parts_.member.committed()](cluster::MemberStatuses statuses) mutable {
-        std::erase_if(others, [&](const auto& member) { return !cluster::runs_etcd(statuses.at(member.id)); });
-        const cluster::VersionSurvey versions{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout,
-                                              LogLevel::debug};
-        versions.ask(others, [this, committed, statuses = std::move(statuses)](cluster::MemberVersions etcd_versions) {
-          const MutexLock lock(mutex_);
-          contacts_ = {parts_.first_thread.now(), statuses, std::move(etcd_versions), committed};
-          asking_ = false;
-        });
-      });
+  survey.query_members(others, [this, others,
+                                committed = parts_.member.committed()](cluster::MemberStatuses statuses) mutable {
+    std::erase_if(others, [&](const auto& member) { return !cluster::runs_etcd(statuses.at(member.id)); });
+    const cluster::VersionSurvey versions{parts_.first_thread, &parts_.remote, parts_.log, kContactTimeout,
+                                          LogLevel::debug};
+    versions.query(others, [this, committed, statuses = std::move(statuses)](cluster::MemberVersions etcd_versions) {
+      const MutexLock lock(mutex_);
+      contacts_ = {parts_.first_thread.now(), statuses, std::move(etcd_versions), committed};
+      querying_ = false;
+    });
+  });
 }
 
 void MonitorService::top(grpc::UnaryCall& call) {

@@ -22,7 +22,7 @@
 #include "rpc/rpc.h"
 #include "rpc/watch_service.h"
 #include "server/long_reads.h"
-#include "server/shared_runs.h"
+#include "server/single_flight.h"
 
 namespace holdfastpb {
 class InspectResponse;
@@ -72,8 +72,8 @@ class MonitorService {
 
   void register_readers(grpc::GrpcServer& server);
   template <class Request, class Read>
-  void answer_by_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
-                        std::unique_ptr<Request> request, Read read);
+  void respond_via_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
+                          std::unique_ptr<Request> request, Read read);
   void survey(env::Executor& thread, monitor::Traffic::Found found);
   void overview(grpc::UnaryCall& call);
   void add_members(holdfastpb::OverviewResponse& response);
@@ -83,18 +83,18 @@ class MonitorService {
   void inspect(grpc::UnaryCallRef call);
   void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);
 
-  void ask_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done);
+  void query_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
   const Parts parts_;
   // Each run gives an encoded PeersResponse.
-  server::SharedRuns<absl::StatusOr<std::string>> peers_{
-      [this](int64_t, env::Executor& reply_on, auto done) { ask_peers(reply_on, std::move(done)); }};
-  server::SharedRuns<absl::StatusOr<consensus::MemberOperations::StateHashes>> state_hashes_;
+  server::SingleFlight<absl::StatusOr<std::string>> peers_{
+      [this](int64_t, env::Executor& reply_on, auto done) { query_peers(reply_on, std::move(done)); }};
+  server::SingleFlight<absl::StatusOr<consensus::MemberOperations::StateHashes>> state_hashes_;
   std::atomic<int> inspections_{0};  // running or waiting
 
   Mutex mutex_;
   std::optional<Contacts> contacts_ ABSL_GUARDED_BY(mutex_);
-  bool asking_ ABSL_GUARDED_BY(mutex_) = false;
+  bool querying_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 // Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. Names come and go, so `metrics` must be a new

@@ -60,32 +60,32 @@ class Replies {
   }
 
   // Answers a call that only reads. If the answer is large and the client has many unread ones, the call runs again later.
-  void answer_read(grpc::UnaryCall& call, absl::StatusOr<std::string> response) const {
-    if (!response.ok()) return answer_or_repeat(call, response.status());
+  void respond_to_read(grpc::UnaryCall& call, absl::StatusOr<std::string> response) const {
+    if (!response.ok()) return respond_or_retry(call, response.status());
     log_if_slow(call, *response);
     call.finish(grpc::OutMessage{.head = *std::move(response), .repeatable = true});
   }
 
   // Answers an error, or repeats a read that was held back.
-  void answer_or_repeat(grpc::UnaryCall& call, const absl::Status& status) const {
+  void respond_or_retry(grpc::UnaryCall& call, const absl::Status& status) const {
     if (!limits::is_held_back(status) || !call.repeat_if_held_back()) answer(call, status);
   }
 
   // Returns a callback for the services that answers `call`.
   auto of_bytes(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
-      if (!response.ok()) return answer_or_repeat(*call, response.status());
+      if (!response.ok()) return respond_or_retry(*call, response.status());
       answer(*call, *std::move(response));
     };
   }
   auto of_read(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
-      answer_read(*call, std::move(response));
+      respond_to_read(*call, std::move(response));
     };
   }
-  auto of_answer(grpc::UnaryCallRef call) const {
-    return [this, call = std::move(call)](absl::StatusOr<api::Answer>&& response) {
-      if (!response.ok()) return answer_or_repeat(*call, response.status());
+  auto of_response(grpc::UnaryCallRef call) const {
+    return [this, call = std::move(call)](absl::StatusOr<api::EncodedResponse>&& response) {
+      if (!response.ok()) return respond_or_retry(*call, response.status());
       if (response->pieces == nullptr) return answer(*call, std::move(response->bytes));
       log_if_slow(*call, response->bytes, response->pieces.get());
       call->finish(grpc::OutMessage{.pieces = std::move(response->pieces)});

@@ -133,8 +133,8 @@ class WatchSession : public grpc::StreamSession, public watch::WatchSink {
     call_->write(grpc::OutMessage{.pieces = std::move(response)});
   }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
-  bool is_short_of_memory() const override { return call_->outbox_room() == grpc::OutboxRoom::none; }
-  bool has_spare_room() const override { return call_->outbox_room() == grpc::OutboxRoom::spare; }
+  bool is_short_of_memory() const override { return call_->outbox_capacity() == grpc::OutboxCapacity::none; }
+  bool has_spare_space() const override { return call_->outbox_capacity() == grpc::OutboxCapacity::spare; }
   std::string_view client() const override { return call_->peer().address; }
 
  private:

@@ -106,9 +106,10 @@ absl::StatusOr<AccessKey> CredentialChain::find(const std::string& region) {
   if (!key.id.empty() || !key.secret.empty()) return key;
 
   if (const std::string path = variable_("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); !path.empty())
-    return ask_container("http://169.254.170.2" + path);
-  if (const std::string url = variable_("AWS_CONTAINER_CREDENTIALS_FULL_URI"); !url.empty()) return ask_container(url);
-  absl::StatusOr<AccessKey> found = ask_instance();
+    return query_container("http://169.254.170.2" + path);
+  if (const std::string url = variable_("AWS_CONTAINER_CREDENTIALS_FULL_URI"); !url.empty())
+    return query_container(url);
+  absl::StatusOr<AccessKey> found = query_instance();
   if (found.ok() || absl::IsCancelled(found.status())) return found;
   return failed_precondition(
       fmt::format("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE (EC2's "
@@ -121,13 +122,13 @@ absl::StatusOr<std::string> CredentialChain::fetch(const std::string& url, http:
   RETURN_IF_ERROR(to.status());
   request.target = to->path + (to->path.empty() || url.ends_with('/') ? "/" : "");
   request.timeout = request.timeout.value_or(std::chrono::seconds(10));
-  auto answer = http_.send(*to, std::move(request));
-  RETURN_IF_ERROR(answer.status());
-  if (answer->status == 200) return std::string(trim(answer->body));
-  const std::string reason = parse_xml(answer->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
-  return make_status(answer->status >= 500 || answer->status == 429 ? absl::StatusCode::kUnavailable
-                                                                    : absl::StatusCode::kFailedPrecondition,
-                     fmt::format("{} answers HTTP {} {}", to->authority(), answer->status, abbreviate(reason, 300)));
+  auto response = http_.send(*to, std::move(request));
+  RETURN_IF_ERROR(response.status());
+  if (response->status == 200) return std::string(trim(response->body));
+  const std::string reason = parse_xml(response->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
+  return make_status(response->status >= 500 || response->status == 429 ? absl::StatusCode::kUnavailable
+                                                                        : absl::StatusCode::kFailedPrecondition,
+                     fmt::format("{} answers HTTP {} {}", to->authority(), response->status, abbreviate(reason, 300)));
 }
 
 absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, const std::string& token_file,
@@ -144,17 +145,17 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
              {"Version", "2011-06-15"},
              {"WebIdentityToken", std::string(trim(*token))}};
   if (!role.empty()) form["RoleArn"] = role;
-  const auto answer = fetch(url, {.method = "POST",
-                                  .fields = {{"content-type", "application/x-www-form-urlencoded"}},
-                                  .body = encode_query(form)});
-  RETURN_IF_ERROR(answer.status());
-  const XmlTexts texts = parse_xml(*answer).value_or(XmlTexts());
+  const auto response = fetch(url, {.method = "POST",
+                                    .fields = {{"content-type", "application/x-www-form-urlencoded"}},
+                                    .body = encode_query(form)});
+  RETURN_IF_ERROR(response.status());
+  const XmlTexts texts = parse_xml(*response).value_or(XmlTexts());
   const std::string at = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
   return AccessKey{texts.first(at + "AccessKeyId"), texts.first(at + "SecretAccessKey"),
                    texts.first(at + "SessionToken")};
 }
 
-absl::StatusOr<AccessKey> CredentialChain::ask_container(const std::string& url) {
+absl::StatusOr<AccessKey> CredentialChain::query_container(const std::string& url) {
   const std::string file = variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
   const absl::StatusOr<std::string> token =
       file.empty() ? variable_("AWS_CONTAINER_AUTHORIZATION_TOKEN") : env::read_file(files_, file, kFileBytesMax);
@@ -164,7 +165,7 @@ absl::StatusOr<AccessKey> CredentialChain::ask_container(const std::string& url)
   return parse_json_key(fetch(url, std::move(request)));
 }
 
-absl::StatusOr<AccessKey> CredentialChain::ask_instance() {
+absl::StatusOr<AccessKey> CredentialChain::query_instance() {
   if (ascii_lower(variable_("AWS_EC2_METADATA_DISABLED")) == "true") return failed_precondition("disabled");
   std::string url(trim(variable_("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"));
   if (url.empty()) url = "http://169.254.169.254";

@@ -52,8 +52,8 @@ class CredentialChain {
   absl::StatusOr<AccessKey> find(const std::string& region);
   absl::StatusOr<AccessKey> assume_role(const std::string& role, const std::string& token_file,
                                         const std::string& region);
-  absl::StatusOr<AccessKey> ask_container(const std::string& url);
-  absl::StatusOr<AccessKey> ask_instance();
+  absl::StatusOr<AccessKey> query_container(const std::string& url);
+  absl::StatusOr<AccessKey> query_instance();
   absl::StatusOr<std::string> fetch(const std::string& url, http::HttpClientRequest request);
 
   env::FileSystem& files_;

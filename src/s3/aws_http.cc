@@ -162,7 +162,7 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
   MutexLock lock(mutex_);
   const bool is_last = std::exchange(allows_last_, false);
   if (cancelled_ && !is_last) return absl::CancelledError("stopped");
-  answered_ = false;
+  responded_ = false;
   thread_.at(0).post(
       [this, is_last, number = ++requests_, options = std::move(options), request = std::move(request)]() mutable {
         const std::string origin = (options.tls ? "https://" : "http://") + options.host;
@@ -170,19 +170,19 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
           client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
         client_->send(std::move(request), [this, number](const absl::Status& status, http::HttpResponse response) {
           if (!status.ok()) origin_.clear();  // the next client reads the CA again
-          const MutexLock answer_lock(mutex_);
+          const MutexLock response_lock(mutex_);
           if (number != requests_) return;
-          answer_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
-          answered_ = true;
+          response_ = status.ok() ? absl::StatusOr<http::HttpResponse>(std::move(response)) : status;
+          responded_ = true;
           changed_.notify_all();
         });
       });
-  while (!answered_ && !cancelled_) changed_.wait(lock);
+  while (!responded_ && !cancelled_) changed_.wait(lock);
   if (is_last)
     changed_.wait_for(lock, std::chrono::seconds(1),
-                      [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return answered_; });
-  if (!answered_) return absl::CancelledError("stopped");
-  return std::move(answer_);
+                      [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return responded_; });
+  if (!responded_) return absl::CancelledError("stopped");
+  return std::move(response_);
 }
 
 void BlockingHttp::wait(env::Duration time) {

@@ -65,8 +65,8 @@ class BlockingHttp {
   bool cancelled_ ABSL_GUARDED_BY(mutex_) = false;
   bool allows_last_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t requests_ ABSL_GUARDED_BY(mutex_) = 0;
-  bool answered_ ABSL_GUARDED_BY(mutex_) = false;
-  absl::StatusOr<http::HttpResponse> answer_ ABSL_GUARDED_BY(mutex_);
+  bool responded_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::StatusOr<http::HttpResponse> response_ ABSL_GUARDED_BY(mutex_);
   net::IoPool thread_;
   // Used on that thread.
   std::string origin_;

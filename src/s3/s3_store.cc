@@ -49,20 +49,20 @@ class S3Store final : public backup::ObjectStore {
   }
 
   absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override {
-    auto answer = call({.key = url_.prefix + name,
-                        .fields = {{"range", fmt::format("bytes={}-{}", offset, offset + size - 1)}},
-                        .answer_bytes = size});
-    RETURN_IF_ERROR(answer.status());
-    if (answer->status == 416) return "";
-    if (answer->status == 200) answer->body.erase(0, offset);  // the whole object
-    answer->body.resize(std::min(answer->body.size(), size));
-    return std::move(answer->body);
+    auto response = call({.key = url_.prefix + name,
+                          .fields = {{"range", fmt::format("bytes={}-{}", offset, offset + size - 1)}},
+                          .response_bytes = size});
+    RETURN_IF_ERROR(response.status());
+    if (response->status == 416) return "";
+    if (response->status == 200) response->body.erase(0, offset);  // the whole object
+    response->body.resize(std::min(response->body.size(), size));
+    return std::move(response->body);
   }
 
-  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override {
-    const std::string prefix = url_.prefix + folder;
+  absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override {
+    const std::string prefix = url_.prefix + directory;
     Request request{.query = {{"list-type", "2"}, {"delimiter", "/"}, {"max-keys", "1000"}, {"prefix", prefix}},
-                    .answer_bytes = 1 << 20};
+                    .response_bytes = 1 << 20};
     std::set<std::string> names;
     for (size_t pages = 0; pages < kPagesMax && names.size() < kNamesMax; ++pages) {
       const absl::StatusOr<XmlTexts> page = call_for(request, "/ListBucketResult");
@@ -92,7 +92,7 @@ class S3Store final : public backup::ObjectStore {
     Query query = {};
     http::HttpFields fields = {};
     std::string_view body = {};
-    size_t answer_bytes = 0;  // for the timeout
+    size_t response_bytes = 0;  // for the timeout
   };
 
   // An object that fits into one part is sent with one request.
@@ -107,10 +107,10 @@ class S3Store final : public backup::ObjectStore {
 
     absl::Status write(std::string_view bytes) override {
       while (!bytes.empty()) {
-        const size_t room = (parts_ < kEqualParts ? kPartBytes : kLatePartBytes) - buffer_.size();
-        if (room == 0) RETURN_IF_ERROR(send_part());
-        buffer_ += bytes.substr(0, room);
-        bytes.remove_prefix(std::min(room, bytes.size()));
+        const size_t free_bytes = (parts_ < kEqualParts ? kPartBytes : kLatePartBytes) - buffer_.size();
+        if (free_bytes == 0) RETURN_IF_ERROR(send_part());
+        buffer_ += bytes.substr(0, free_bytes);
+        bytes.remove_prefix(std::min(free_bytes, bytes.size()));
       }
       return absl::OkStatus();
     }
@@ -142,10 +142,10 @@ class S3Store final : public backup::ObjectStore {
         id_ = begun->first(element);
         if (id_.empty()) return failed_precondition("S3 has begun an upload without an ID");
       }
-      const auto answer =
+      const auto response =
           store_.call({"PUT", key_, {{"partNumber", std::to_string(++parts_)}, {"uploadId", id_}}, {}, buffer_});
-      RETURN_IF_ERROR(answer.status());
-      const std::string tag(answer->field("etag").value_or(""));
+      RETURN_IF_ERROR(response.status());
+      const std::string tag(response->field("etag").value_or(""));
       part_list_ += fmt::format("<Part><PartNumber>{}</PartNumber><ETag>{}</ETag></Part>", parts_,
                                 absl::StrReplaceAll(tag, {{"&", "&amp;"}, {"<", "&lt;"}}));
       buffer_.clear();
@@ -164,9 +164,9 @@ class S3Store final : public backup::ObjectStore {
 
   // A proxy's page must not pass for an empty listing or a finished upload.
   absl::StatusOr<XmlTexts> call_for(const Request& request, const std::string& element) {
-    const auto answer = call(request);
-    RETURN_IF_ERROR(answer.status());
-    std::optional<XmlTexts> texts = parse_xml(answer->body);
+    const auto response = call(request);
+    RETURN_IF_ERROR(response.status());
+    std::optional<XmlTexts> texts = parse_xml(response->body);
     if (texts && texts->contains(element)) return *std::move(texts);
     return failure(absl::StatusCode::kFailedPrecondition, request, "the answer isn't one of S3; check the endpoint");
   }
@@ -174,8 +174,8 @@ class S3Store final : public backup::ObjectStore {
   absl::StatusOr<http::HttpResponse> call(const Request& request) {
     env::Duration pause = kFirstPause;
     for (int attempts = 1;; ++attempts, pause *= 2) {
-      absl::StatusOr<http::HttpResponse> answer = attempt(request);
-      if (!absl::IsUnavailable(answer.status()) || attempts == kAttempts) return answer;
+      absl::StatusOr<http::HttpResponse> response = attempt(request);
+      if (!absl::IsUnavailable(response.status()) || attempts == kAttempts) return response;
       http_.wait(pause / 2 + env::Duration(random_.next() % static_cast<uint64_t>(pause.count())));
     }
   }
@@ -193,7 +193,7 @@ class S3Store final : public backup::ObjectStore {
     http::HttpClientRequest sent{
         request.method, request.query.empty() ? to.path : to.path + "?" + encode_query(request.query), request.fields,
         std::string(request.body),
-        kRequestTimeout + std::chrono::seconds((request.body.size() + request.answer_bytes) / kBytesPerSecondMin)};
+        kRequestTimeout + std::chrono::seconds((request.body.size() + request.response_bytes) / kBytesPerSecondMin)};
     sent.fields.emplace_back("host", to.authority());
     // A bucket with Object Lock demands this field.
     if (std::string md5(16, '\0'); request.method == "PUT" && EVP_Digest(sent.body.data(), sent.body.size(),
@@ -201,24 +201,24 @@ class S3Store final : public backup::ObjectStore {
                                                                          nullptr, EVP_md5(), nullptr) == 1)
       sent.fields.emplace_back("content-md5", absl::Base64Escape(md5));
     sign(sent, *key, url_.region, clock_.unix_nanoseconds());
-    absl::StatusOr<http::HttpResponse> answer = http_.send(to, std::move(sent));
-    if (absl::IsCancelled(answer.status())) return answer;
-    if (!answer.ok())
+    absl::StatusOr<http::HttpResponse> response = http_.send(to, std::move(sent));
+    if (absl::IsCancelled(response.status())) return response;
+    if (!response.ok())
       return failure(absl::StatusCode::kUnavailable, request,
-                     fmt::format("{}: {}", to.authority(), message(answer.status())));
-    RETURN_IF_ERROR(check_answer(request, *answer));
-    return answer;
+                     fmt::format("{}: {}", to.authority(), message(response.status())));
+    RETURN_IF_ERROR(check_response(request, *response));
+    return response;
   }
 
-  absl::Status check_answer(const Request& request, const http::HttpResponse& answer) {
+  absl::Status check_response(const Request& request, const http::HttpResponse& response) {
     using Code = absl::StatusCode;
-    const int status = answer.status;
+    const int status = response.status;
     const bool is_success = status / 100 == 2;
     if (request.method == "GET" && (is_success || status == 416)) return absl::OkStatus();
-    const XmlTexts texts = parse_xml(answer.body).value_or(XmlTexts());
+    const XmlTexts texts = parse_xml(response.body).value_or(XmlTexts());
     if (is_success && !texts.contains("/Error")) return absl::OkStatus();
     const std::string name = texts.first("/Error/Code");
-    const std::string region(answer.field("x-amz-bucket-region").value_or(texts.first("/Error/Region")));
+    const std::string region(response.field("x-amz-bucket-region").value_or(texts.first("/Error/Region")));
     if (status == 400 || status == 403) credentials_.forget();
     Code code = Code::kFailedPrecondition;
     if (status == 412 || name == "PreconditionFailed") {

@@ -84,7 +84,7 @@ bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
   if (is_refused_by_alarm(txn) || count_copies(txn) != 0 || !api::find_overlaps(txn, flat_reads_).empty()) return true;
   const uint64_t compares = count_value_compares(txn);
   if ((compares == 0 && !keeps_a_lease(txn)) || apply::is_txn_read_only(txn)) return false;
-  return compares > flat_copies_ || !has_sound_values_in_memory(txn);
+  return compares > flat_copies_ || !has_valid_values_in_memory(txn);
 }
 
 // The alarm CORRUPT comes first (MNT-03).
@@ -100,7 +100,7 @@ absl::Status CostlyWrites::read_needed_values(const pb::TxnRequest& txn, limits:
   return apply::read_needed_values(read, txn, stop);
 }
 
-bool CostlyWrites::has_sound_values_in_memory(const pb::TxnRequest& txn) const {
+bool CostlyWrites::has_valid_values_in_memory(const pb::TxnRequest& txn) const {
   limits::StopToken stop(limits::kOwnRequest, kInlineSteps);
   stop.forbid_blocking();
   return read_needed_values(txn, stop).ok();
@@ -143,7 +143,7 @@ absl::Status CostlyWrites::check_alarm_and_permission(const Write& write) const 
 void CostlyWrites::check_cost(const WritePtr& write) {
   write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
   if (write->copies <= flat_copies_ && write->overlaps.empty() && count_value_compares(*write->txn) <= flat_copies_ &&
-      has_sound_values_in_memory(*write->txn))
+      has_valid_values_in_memory(*write->txn))
     return wait_for_turn(write);
   parts_.readers.run(
       write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
@@ -193,7 +193,7 @@ absl::Status CostlyWrites::measure(const Write& write) const {
   if (write.client.gone()) return error(EtcdError::canceled);  // its weight may be incomplete
   limits::StopToken stop(limits::kOwnRequest, kReaderSteps);
   const absl::Status status = read_needed_values(*write.txn, stop);
-  return backend::is_damaged_read(status) ? status : absl::OkStatus();
+  return backend::is_corrupt_read(status) ? status : absl::OkStatus();
 }
 
 void CostlyWrites::wait_for_turn(const WritePtr& write) {

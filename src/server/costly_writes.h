@@ -58,7 +58,7 @@ class CostlyWrites {
 
   bool is_refused_by_alarm(const etcdserverpb::TxnRequest& txn) const;
   absl::Status read_needed_values(const etcdserverpb::TxnRequest& txn, limits::StopToken& stop) const;
-  bool has_sound_values_in_memory(const etcdserverpb::TxnRequest& txn) const;
+  bool has_valid_values_in_memory(const etcdserverpb::TxnRequest& txn) const;
   void check_caller(const WritePtr& write);
   absl::Status check_alarm_and_permission(const Write& write) const;
   void check_cost(const WritePtr& write);

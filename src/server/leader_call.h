@@ -32,7 +32,7 @@ struct LeaderCall {
   // Called before each request. An error ends the call. May be empty.
   std::function<absl::Status()> check;
   // Sends the request to one URL.
-  std::function<void(const std::string& url, env::Duration timeout, Done done)> ask;
+  std::function<void(const std::string& url, env::Duration timeout, Done done)> send_request;
   // Returns true if the error is the leader's answer. Any other error means that the leader couldn't be reached or
   // didn't know, and the request is sent again.
   std::function<bool(const absl::Status&)> is_final;
@@ -80,10 +80,12 @@ struct LeaderCall {
     }
     if (call.check)
       if (absl::Status status = call.check(); !status.ok()) return running->done(std::move(status));
-    call.ask(leader->peer_urls[running->next_url++], call.deadline - now, [running](absl::StatusOr<T> answer) {
-      if (answer.ok() || running->call.is_final(answer.status())) return running->done(std::move(answer));
-      next(running);
-    });
+    call.send_request(leader->peer_urls[running->next_url++], call.deadline - now,
+                      [running](absl::StatusOr<T> response) {
+                        if (response.ok() || running->call.is_final(response.status()))
+                          return running->done(std::move(response));
+                        next(running);
+                      });
   }
 };
 

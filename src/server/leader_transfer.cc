@@ -107,8 +107,8 @@ void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason 
   if (voters.empty()) return done(error(EtcdError::unhealthy));
   const bool is_urgent = reason == cluster::StepDownReason::shutdown || reason == cluster::StepDownReason::slow_disk;
   const cluster::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
-  survey.ask_members(voters, [this, &executor, reason, voters, applied = parts_.member.applied(),
-                              done = std::move(done)](const cluster::MemberStatuses& statuses) mutable {
+  survey.query_members(voters, [this, &executor, reason, voters, applied = parts_.member.applied(),
+                                done = std::move(done)](const cluster::MemberStatuses& statuses) mutable {
     if (!leads()) return done(absl::OkStatus());
     std::vector<cluster::SuccessorCandidate> candidates;
     candidates.reserve(voters.size());

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "api/checks.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/wire.h"
 #include "server/leader_call.h"
 #include "server/long_reads.h"
@@ -107,15 +107,15 @@ void LeaseRequests::renew_here(RenewalRef renewal) {
 // LEA-08, TRP-27: the lease's revocation may already be proposed. A renewal now would revive a lease that is about to
 // be deleted, so this waits for the outcome.
 void LeaseRequests::renew_expired(RenewalRef renewal) {
-  mark<"server.expired_lease_renewed">();
+  coverage_probe<"server.expired_lease_renewed">();
   const LeaseId id = renewal->id;
   env::Executor& reply_on = *renewal->context.reply_on;
-  parts_.lessor.wait_for_revocation(id, reply_on,
-                                    [this, renewal = std::move(renewal)](apply::GuardedLessor::Fate fate) mutable {
-                                      if (fate == apply::GuardedLessor::Fate::revoked)
-                                        return renewal->done(error(EtcdError::lease_not_found));
-                                      not_primary(std::move(renewal));
-                                    });
+  parts_.lessor.wait_for_revocation(
+      id, reply_on, [this, renewal = std::move(renewal)](apply::GuardedLessor::RevocationOutcome fate) mutable {
+        if (fate == apply::GuardedLessor::RevocationOutcome::revoked)
+          return renewal->done(error(EtcdError::lease_not_found));
+        not_primary(std::move(renewal));
+      });
 }
 
 void LeaseRequests::reset_checkpoint(RenewalRef renewal) {
@@ -160,7 +160,7 @@ void LeaseRequests::forward(RenewalRef renewal) {
       .deadline = deadline,
       .election_timeout = options_.election_timeout,
       .check = [this, request] { return check_renew(request->context.caller, request->id); },
-      .ask =
+      .send_request =
           [this, request](const std::string& url, env::Duration timeout, RenewDone done) {
             parts_.leader.renew({url, request->id, request->context.reply_on, timeout}, std::move(done));
           },
@@ -231,12 +231,12 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
 }
 
 void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done) {
-  auto answer = [done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
+  auto response = [done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));
   };
   look_up_here(
-      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(answer)}));
+      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response)}));
 }
 
 void LeaseRequests::forward(LookupRef lookup) {
@@ -251,7 +251,7 @@ void LeaseRequests::forward(LookupRef lookup) {
       .executor = executor,
       .deadline = deadline,
       .election_timeout = options_.election_timeout,
-      .ask =
+      .send_request =
           [this, request](const std::string& url, env::Duration timeout, InfoDone done) {
             parts_.leader.time_to_live({url, request->id, request->context.reply_on, timeout}, request->keys,
                                        std::move(done));

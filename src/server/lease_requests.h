@@ -51,7 +51,7 @@ class LeaderLessor {
     std::string url;
     LeaseId id;
     env::Executor* reply_on;
-    env::Duration patience;
+    env::Duration call_timeout;
   };
   // Returns the granted TTL in seconds.
   virtual void renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) = 0;

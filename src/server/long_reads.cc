@@ -4,7 +4,7 @@
 #include <atomic>
 
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/mutex.h"
 #include "limits/fair_queue.h"
 
@@ -98,7 +98,7 @@ bool LongReads::has_many_waiting(const limits::Requester& client) const {
 }
 
 void LongReads::post(Length length, const limits::Requester& client, Task task) {
-  if (length == Length::longest) mark<"server.longest_read">();
+  if (length == Length::longest) coverage_probe<"server.longest_read">();
   env::Executor* idle = nullptr;
   size_t index = 0;
   {

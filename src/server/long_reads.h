@@ -12,7 +12,7 @@
 #include <utility>
 #include <vector>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/task.h"
 #include "base/thresholds.h"
 #include "env/executor.h"
@@ -35,19 +35,19 @@ class LongReads {
   void execute(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     // A client may send hundreds of long reads at once. Only the first few get time on its I/O thread.
     if (has_many_waiting(waiting->client)) {
-      mark<"server.many_reads_waiting">();
+      coverage_probe<"server.many_reads_waiting">();
       return retry_on_reader(Length::medium, std::move(waiting), read, finish);
     }
     limits::StopToken stop(waiting->client, has_threads() ? short_steps_ : limits::StopToken::kNoBudget);
     if (has_threads()) stop.forbid_blocking();
-    auto answer = read(*waiting, stop);
-    if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(answer));
+    auto response = read(*waiting, stop);
+    if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(response));
     execute_on_reader(std::move(waiting), read, finish);
   }
   // The same for a read that has stopped on the calling thread already. Only if has_threads().
   template <class Waiting, class Read, class Finish>
   void execute_on_reader(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
-    mark<"server.read_moves_to_reader">();
+    coverage_probe<"server.read_moves_to_reader">();
     retry_on_reader(Length::medium, std::move(waiting), read, finish);
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().
@@ -71,12 +71,12 @@ class LongReads {
     const limits::Requester& client = waiting->client;
     post(length, client, [this, length, read, finish, waiting = std::move(waiting)]() mutable {
       limits::StopToken stop(waiting->client, length == Length::medium ? medium_steps_ : limits::StopToken::kNoBudget);
-      auto answer = read(*waiting, stop);
+      auto response = read(*waiting, stop);
       if (stop.reason() == limits::StopReason::budget_spent)
         return retry_on_reader(Length::longest, std::move(waiting), read, finish);
-      env::Executor& asked_on = *waiting->context.reply_on;
-      asked_on.post([finish, waiting = std::move(waiting), answer = std::move(answer)]() mutable {
-        finish(*waiting, std::move(answer));
+      env::Executor& caller_executor = *waiting->context.reply_on;
+      caller_executor.post([finish, waiting = std::move(waiting), response = std::move(response)]() mutable {
+        finish(*waiting, std::move(response));
       });
     });
   }

@@ -216,7 +216,7 @@ void MembershipChanges::promote_here(const consensus::CallContext& context, Memb
     return done(std::move(status));
   parts_.applied.wait(*context.reply_on, [this, context, id, done = std::move(done)](absl::Status applied) mutable {
     if (!applied.ok()) return done(std::move(applied));
-    parts_.raft.ask_match(
+    parts_.raft.query_match_index(
         id, *context.reply_on,
         [this, context, id, done = std::move(done)](absl::StatusOr<consensus::RaftControl::Match> match) mutable {
           if (!match.ok()) return done(match.status());
@@ -248,12 +248,13 @@ void MembershipChanges::promote(const consensus::CallContext& context, MemberId 
               .increment();
           return done(std::move(members));
         }
-        ask_leader(context, id, std::move(token), std::move(done));
+        forward_to_leader(context, id, std::move(token), std::move(done));
       });
 }
 
 // FWD-01, FWD-02.
-void MembershipChanges::ask_leader(consensus::CallContext context, MemberId id, std::string token, MembersDone done) {
+void MembershipChanges::forward_to_leader(consensus::CallContext context, MemberId id, std::string token,
+                                          MembersDone done) {
   env::Executor& executor = *context.reply_on;
   context.deadline = std::min(context.deadline, executor.now() + options_.request_timeout);
   const env::Instant deadline = context.deadline;
@@ -263,7 +264,7 @@ void MembershipChanges::ask_leader(consensus::CallContext context, MemberId id, 
       .executor = executor,
       .deadline = deadline,
       .election_timeout = options_.election_timeout,
-      .ask =
+      .send_request =
           [this, &executor, id, token = std::move(token)](const std::string& url, env::Duration timeout,
                                                           MembersDone done) {
             if (parts_.remote == nullptr) return done(error(EtcdError::no_leader));

@@ -70,7 +70,7 @@ class MembershipChanges {
   absl::Status is_ready(MemberId id, const consensus::RaftControl::Match& match) const;
   absl::Status may_promote(MemberId id) const;
   void promote_here(const consensus::CallContext& context, MemberId id, MembersDone done);
-  void ask_leader(consensus::CallContext context, MemberId id, std::string token, MembersDone done);
+  void forward_to_leader(consensus::CallContext context, MemberId id, std::string token, MembersDone done);
   void configure(const consensus::CallContext& context, raft::ConfChange change, MembersDone done);
   size_t connected_since(env::Instant since, const std::vector<MemberId>& voters) const;
   Members members() const;

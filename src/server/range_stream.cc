@@ -6,8 +6,8 @@
 #include "apply/range.h"
 #include "apply/range_pieces.h"
 #include "apply/serialize.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/wire.h"
 #include "mvcc/store.h"
 #include "rpc.pb.h"
@@ -107,7 +107,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   const size_t bytes_max = txn.thresholds().stream_chunk_bytes;
   std::string pairs;
   // A growing string would leave as much again with the allocator, in blocks of all sizes.
-  if (sent_ != 0) pairs.reserve(bytes_max + kPieceBytesUsual);
+  if (sent_ != 0) pairs.reserve(bytes_max + kDefaultPieceBytes);
   auto read = append_pairs(pairs, txn,
                            {.key = next_key_,
                             .range_end = range_end_,
@@ -128,7 +128,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   sent_ += read->pairs;
   if (read->more) next_key_ = read->next_key;
   if (read->more && sent_ != total_limit_) {
-    if (read->cut) mark<"server.stream_chunk_cut">();
+    if (read->cut) coverage_probe<"server.stream_chunk_cut">();
     if (!read->cut) choose_next_limit(static_cast<int64_t>(pairs.size()));
     if (total_limit_ > 0) chunk_limit_ = std::min(chunk_limit_, total_limit_ - sent_);
     return wrap(std::move(pairs));

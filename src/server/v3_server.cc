@@ -3,8 +3,8 @@
 #include "api/checks.h"
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "google/protobuf/descriptor.h"
 #include "google/protobuf/message.h"
 #include "mvcc/store.h"
@@ -68,11 +68,11 @@ absl::Status V3Server::may_watch(const auth::Caller& who, std::string_view key, 
 
 // --- quota ---
 
-void V3Server::refuse_for_room(const api::CallContext& context, consensus::ProposalDone done) {
+void V3Server::refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done) {
   const MemberId self = parts_.member.member_id();
   for (const apply::Alarm& alarm : parts_.member.alarms())
     if (alarm.member == self && alarm.type == apply::AlarmType::nospace) return fail(done, error(EtcdError::no_space));
-  mark<"server.quota_exceeded_before_proposal">();
+  coverage_probe<"server.quota_exceeded_before_proposal">();
   pb::AlarmRequest raise;
   raise.set_memberid(self.value);
   raise.set_action(pb::AlarmRequest::ACTIVATE);
@@ -87,10 +87,10 @@ void V3Server::refuse_for_room(const api::CallContext& context, consensus::Propo
 
 // --- writes ---
 
-void V3Server::put(const api::CallContext& context, const api::PutView& request, api::AnswerDone&& answered) {
+void V3Server::put(const api::CallContext& context, const api::PutView& request, api::ResponseDone&& on_response) {
   consensus::ProposalDone done =
-      request.prev_kv ? answer_large<pb::PutResponse>(std::move(answered)) : answer_put(std::move(answered));
-  if (!has_room(api::put_cost(request.key, request.value))) return refuse_for_room(context, std::move(done));
+      request.prev_kv ? respond_large<pb::PutResponse>(std::move(on_response)) : respond_to_put(std::move(on_response));
+  if (!has_capacity(api::put_cost(request.key, request.value))) return refuse_with_no_space(context, std::move(done));
   if (absl::Status status = api::check_put_request(request); !status.ok()) return fail(done, std::move(status));
   if (request.ignore_value || request.ignore_lease || member().lacks_space())
     return costly_writes_.propose_put(context, request, std::move(done));
@@ -98,10 +98,10 @@ void V3Server::put(const api::CallContext& context, const api::PutView& request,
 }
 
 // Only for a response that is just a header.
-consensus::ProposalDone V3Server::answer_put(api::AnswerDone&& done) const {
+consensus::ProposalDone V3Server::respond_to_put(api::ResponseDone&& done) const {
   return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (!result->status.ok()) return done(std::move(result->status));
-    absl::StatusOr<api::Answer> answer = api::Answer();
+    absl::StatusOr<api::EncodedResponse> answer = api::EncodedResponse();
     answer->bytes.reserve(kHeaderBytesMax);
     append_header(answer->bytes, result->revision);
     done(std::move(answer));
@@ -109,10 +109,10 @@ consensus::ProposalDone V3Server::answer_put(api::AnswerDone&& done) const {
 }
 
 void V3Server::delete_range(const api::CallContext& context, const pb::DeleteRangeRequest& request,
-                            std::string_view bytes, api::AnswerDone&& done) {
+                            std::string_view bytes, api::ResponseDone&& done) {
   if (absl::Status status = api::check_delete_request(request); !status.ok()) return done(std::move(status));
   parts_.proposer.propose(context, api::Command::delete_range, bytes,
-                          answer_large<pb::DeleteRangeResponse>(std::move(done)));
+                          respond_large<pb::DeleteRangeResponse>(std::move(done)));
 }
 
 void V3Server::compact(const api::CallContext& context, const pb::CompactionRequest& request, std::string_view bytes,

@@ -37,7 +37,7 @@
 #include "server/lease_requests.h"
 #include "server/long_reads.h"
 #include "server/membership_changes.h"
-#include "server/shared_runs.h"
+#include "server/single_flight.h"
 
 namespace holdfast::server {
 
@@ -81,14 +81,14 @@ class V3Server final : public api::Kv,
 
   // Kv
   void range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
-             api::AnswerDone&& done) override;
+             api::ResponseDone&& done) override;
   void range_stream(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
                     StreamOpened opened) override;
-  void put(const api::CallContext& context, const api::PutView& request, api::AnswerDone&& done) override;
+  void put(const api::CallContext& context, const api::PutView& request, api::ResponseDone&& done) override;
   void delete_range(const api::CallContext& context, const etcdserverpb::DeleteRangeRequest& request,
-                    std::string_view bytes, api::AnswerDone&& done) override;
+                    std::string_view bytes, api::ResponseDone&& done) override;
   void txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request, std::string_view bytes,
-           const limits::Requester& client, api::AnswerDone&& done) override;
+           const limits::Requester& client, api::ResponseDone&& done) override;
   // With `physical`, answers when the old revisions are deleted and the deletion is durable (KV-29).
   void compact(const api::CallContext& context, const etcdserverpb::CompactionRequest& request, std::string_view bytes,
                api::Done done) override;
@@ -121,7 +121,7 @@ class V3Server final : public api::Kv,
   void alarm(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
              api::Done done) override;
   void status(const api::CallContext& context, api::Done done) override;
-  // Equal calls of these four share a run, and calls whose client has gone are dropped before it begins (SharedRuns).
+  // Equal calls of these four share a run, and calls whose client has gone are dropped before it begins (SingleFlight).
   void hash(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
   void hash_kv(const api::CallContext& context, const limits::Requester& client, Revision revision,
                api::Done done) override;
@@ -154,28 +154,28 @@ class V3Server final : public api::Kv,
   // Return callbacks that encode the result of a proposal: any response, or one that may be large.
   consensus::ProposalDone answer(api::Done done) const;
   template <class Response>
-  consensus::ProposalDone answer_large(api::AnswerDone done) const;
-  consensus::ProposalDone answer_put(api::AnswerDone&& done) const;
+  consensus::ProposalDone respond_large(api::ResponseDone done) const;
+  consensus::ProposalDone respond_to_put(api::ResponseDone&& done) const;
   template <class Response>
-  MembershipChanges::MembersDone answer_with_members(api::Done done) const;
+  MembershipChanges::MembersDone respond_with_members(api::Done done) const;
   absl::StatusOr<std::string> encode(apply::Result& result) const;
   std::string header() const;
 
   void start_range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
-                   Authorization authorization, api::AnswerDone&& done);
+                   Authorization authorization, api::ResponseDone&& done);
   // Reads on the caller's executor, or on one for long reads if it takes long (LongReads). `done` always runs on the
   // caller's.
   void execute(std::unique_ptr<WaitingRange> waiting);
   void execute(std::unique_ptr<WaitingTxn> waiting);
-  absl::StatusOr<api::Answer> read_range(const api::CallContext& context, const api::RangeView& request,
-                                         limits::StopToken& stop, Authorization authorization) const;
-  absl::StatusOr<api::Answer> encode_range(const api::RangeView& request, limits::StopToken& stop) const;
-  absl::StatusOr<api::Answer> encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                  limits::StopToken& stop) const;
-  absl::StatusOr<api::Answer> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                            limits::StopToken& stop) const;
-  void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::Answer>&& answer,
-                    api::AnswerDone& done) const;
+  absl::StatusOr<api::EncodedResponse> read_range(const api::CallContext& context, const api::RangeView& request,
+                                                  limits::StopToken& stop, Authorization authorization) const;
+  absl::StatusOr<api::EncodedResponse> encode_range(const api::RangeView& request, limits::StopToken& stop) const;
+  absl::StatusOr<api::EncodedResponse> encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
+                                                           limits::StopToken& stop) const;
+  absl::StatusOr<api::EncodedResponse> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
+                                                     limits::StopToken& stop) const;
+  void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::EncodedResponse>&& answer,
+                    api::ResponseDone& done) const;
   std::unique_ptr<apply::Result> read_txn(const api::CallContext& context, const etcdserverpb::TxnRequest& request,
                                           limits::StopToken& stop) const;
   void finish_txn(const etcdserverpb::TxnRequest& request, env::Instant started, std::unique_ptr<apply::Result> result,
@@ -192,10 +192,10 @@ class V3Server final : public api::Kv,
 
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
-  bool has_room(int64_t cost_bytes) const { return quota_.has_room(parts_.member.quota_size(), cost_bytes); }
+  bool has_capacity(int64_t cost_bytes) const { return quota_.has_capacity(parts_.member.quota_size(), cost_bytes); }
   void audit_action(const api::CallContext& context, std::string_view method) const;
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
-  void refuse_for_room(const api::CallContext& context, consensus::ProposalDone done);
+  void refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done);
 
   const Parts parts_;
   const Options options_;
@@ -203,10 +203,10 @@ class V3Server final : public api::Kv,
   std::unique_ptr<Metrics> metrics_;
   CostlyWrites costly_writes_;
   limits::ClientQuota snapshots_;
-  SharedRuns<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;
-  SharedRuns<absl::StatusOr<mvcc::HashResult>> kv_hashes_;
-  SharedRuns<absl::Status> defragmentations_;
-  SharedRuns<absl::StatusOr<consensus::MemberOperations::ReadSnapshot>> opened_snapshots_;
+  SingleFlight<absl::StatusOr<consensus::MemberOperations::BackendHash>> hashes_;
+  SingleFlight<absl::StatusOr<mvcc::HashResult>> kv_hashes_;
+  SingleFlight<absl::Status> defragmentations_;
+  SingleFlight<absl::StatusOr<consensus::MemberOperations::ReadSnapshot>> opened_snapshots_;
 };
 
 }  // namespace holdfast::server

@@ -12,7 +12,7 @@ namespace holdfast::server {
 namespace pb = etcdserverpb;
 
 template <class Response>
-MembershipChanges::MembersDone V3Server::answer_with_members(api::Done done) const {
+MembershipChanges::MembersDone V3Server::respond_with_members(api::Done done) const {
   return [this, done = std::move(done)](absl::StatusOr<MembershipChanges::Members> members) mutable {
     if (!members.ok()) return done(members.status());
     Response response;
@@ -54,18 +54,18 @@ void V3Server::member_add(const api::CallContext& context, const pb::MemberAddRe
 }
 
 void V3Server::member_remove(const api::CallContext& context, MemberId id, api::Done done) {
-  parts_.cluster.membership.remove(context, id, answer_with_members<pb::MemberRemoveResponse>(std::move(done)));
+  parts_.cluster.membership.remove(context, id, respond_with_members<pb::MemberRemoveResponse>(std::move(done)));
 }
 
 void V3Server::member_update(const api::CallContext& context, const pb::MemberUpdateRequest& request, api::Done done) {
   const auto& urls = request.peerurls();
   parts_.cluster.membership.update(context, MemberId(request.id()), {urls.begin(), urls.end()},
-                                   answer_with_members<pb::MemberUpdateResponse>(std::move(done)));
+                                   respond_with_members<pb::MemberUpdateResponse>(std::move(done)));
 }
 
 void V3Server::member_promote(const api::CallContext& context, MemberId id, std::string token, api::Done done) {
   parts_.cluster.membership.promote(context, id, std::move(token),
-                                    answer_with_members<pb::MemberPromoteResponse>(std::move(done)));
+                                    respond_with_members<pb::MemberPromoteResponse>(std::move(done)));
 }
 
 }  // namespace holdfast::server

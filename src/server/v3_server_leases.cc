@@ -34,7 +34,7 @@ absl::StatusOr<std::string> encode_time_to_live(std::string response, LeaseId id
   writer.put_nonzero_int64(4, info->granted_ttl);
   size_t size = response.size();
   for (const std::string& key : info->keys) size += 1 + wire::varint_size(key.size()) + key.size();
-  if (size > apply::kMessageBytesMax) return apply::answer_too_large(size);
+  if (size > apply::kMessageBytesMax) return apply::response_too_large(size);
   response.reserve(size);
   for (const std::string& key : info->keys) writer.put_bytes(5, key);
   return response;
@@ -44,7 +44,7 @@ absl::StatusOr<std::string> encode_time_to_live(std::string response, LeaseId id
 
 void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantRequest& request, std::string_view bytes,
                      api::Done done) {
-  if (!has_room(api::kLeaseCostBytes)) return refuse_for_room(context, answer(std::move(done)));
+  if (!has_capacity(api::kLeaseCostBytes)) return refuse_with_no_space(context, answer(std::move(done)));
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
     return done(std::move(status));
   if (request.id() != 0) {

@@ -3,7 +3,7 @@
 
 #include "apply/alarm_store.h"
 #include "apply/serialize.h"
-#include "backend/damage.h"
+#include "backend/corruption.h"
 #include "base/errors.h"
 #include "consensus/snapshot.h"
 #include "fmt/format.h"
@@ -21,7 +21,7 @@ namespace {
 
 // A backup goes to one member, and etcdctl would repeat an unavailable one for ever.
 absl::Status for_backup(const absl::Status& status) {
-  return backend::is_damaged_read(status) ? absl::DataLossError(status.message()) : status;
+  return backend::is_corrupt_read(status) ? absl::DataLossError(status.message()) : status;
 }
 
 class OpenedSnapshot final : public api::DatabaseSnapshot {
@@ -51,7 +51,7 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
     const std::vector<apply::Alarm> alarms = member_.alarms();
     const bool no_space = std::ranges::count(alarms, apply::Alarm{member_.member_id(), apply::AlarmType::nospace}) != 0;
     const bool is_short =
-        no_space || member_.disk_full() || !quota_.has_room(size, 1) || size - size_at_start_ > kGrowthMax;
+        no_space || member_.disk_full() || !quota_.has_capacity(size, 1) || size - size_at_start_ > kGrowthMax;
     return is_short ? Pressure::short_of_space : Pressure::none;
   }
 
@@ -65,7 +65,7 @@ class OpenedSnapshot final : public api::DatabaseSnapshot {
 };
 
 // Returns a callback for a response without fields, not even a header (GEN-06).
-auto answer_without_fields(api::Done done) {
+auto respond_without_fields(api::Done done) {
   return [done = std::move(done)](absl::Status status) mutable {
     if (!status.ok()) return done(std::move(status));
     done(std::string());
@@ -162,7 +162,7 @@ void V3Server::defragment(const api::CallContext& context, const limits::Request
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
   audit_action(context, "/etcdserverpb.Maintenance/Defragment");
-  defragmentations_.join(kSameRun, context, client, answer_without_fields(std::move(done)));
+  defragmentations_.join(kSameRun, context, client, respond_without_fields(std::move(done)));
 }
 
 void V3Server::start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done) {
@@ -196,7 +196,7 @@ void V3Server::snapshot(const api::CallContext& context, const limits::Requester
 }
 
 void V3Server::move_leader(const api::CallContext& context, MemberId to, api::Done done) {
-  parts_.cluster.transfer.move(context, to, answer_without_fields(std::move(done)));
+  parts_.cluster.transfer.move(context, to, respond_without_fields(std::move(done)));
 }
 
 void V3Server::downgrade(const api::CallContext& context, const pb::DowngradeRequest& request, api::Done done) {

@@ -20,11 +20,11 @@ inline void fail(consensus::ProposalDone& done, absl::Status status) {
 }
 
 template <class Response>
-consensus::ProposalDone V3Server::answer_large(api::AnswerDone done) const {
+consensus::ProposalDone V3Server::respond_large(api::ResponseDone done) const {
   return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (!result->status.ok()) return done(std::move(result->status));
     fill_header(*result->as<Response>().mutable_header(), member());
-    done(apply::serialize_answer(*result->response, std::move(result->left_out)));
+    done(apply::serialize_response(*result->response, std::move(result->left_out)));
   };
 }
 

@@ -10,8 +10,8 @@
 #include "apply/range.h"
 #include "apply/range_pieces.h"
 #include "apply/serialize.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
@@ -27,7 +27,7 @@ namespace {
 namespace pb = etcdserverpb;
 
 // The buffer's initial size. It is enough for most reads of one key.
-constexpr size_t kUsualAnswerBytes = 512;
+constexpr size_t kUsualResponseBytes = 512;
 
 // True if the store's own order and content are what the request wants, without sorting or filtering.
 bool in_key_order(const api::RangeView& request) {
@@ -36,9 +36,9 @@ bool in_key_order(const api::RangeView& request) {
 }
 
 // Completes an answer of which `begun` has the header and the pairs that `read` describes.
-absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
-                                               api::RangeView request, limits::StopToken& stop) {
-  mark<"server.range_continues_in_pieces">();
+absl::StatusOr<api::EncodedResponse> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
+                                                        api::RangeView request, limits::StopToken& stop) {
+  coverage_probe<"server.range_continues_in_pieces">();
   request.key = read.next_key;
   if (request.limit > 0) request.limit -= read.pairs;
   auto rest = apply::select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, &stop);
@@ -49,8 +49,8 @@ absl::StatusOr<api::Answer> continue_in_pieces(std::string begun, const EncodedR
   pieces->append(std::move(begun));
   pieces->append(std::move(rest->pairs));
   pieces->append(end);
-  if (pieces->size() > apply::kMessageBytesMax) return apply::answer_too_large(pieces->size());
-  return api::Answer{std::move(end), std::move(pieces)};
+  if (pieces->size() > apply::kMessageBytesMax) return apply::response_too_large(pieces->size());
+  return api::EncodedResponse{std::move(end), std::move(pieces)};
 }
 
 // Reads the chunks on a reader thread, if there is one. A chunk may be large, and the last one counts all further keys.
@@ -76,7 +76,7 @@ class ChunkStream final : public api::ResponseStream {
 std::string loggable_response(apply::Result& result) {
   const auto& response = result.as<pb::TxnResponse>();
   size_t size = response.ByteSizeLong();
-  for (const apply::LeftOut& each : result.left_out) size += each.pairs->size();
+  for (const apply::DeferredPairs& each : result.left_out) size += each.pairs->size();
   if (!result.left_out.empty()) return fmt::format("size:{}", size);
   std::string counts;
   for (const pb::ResponseOp& op : response.responses())
@@ -94,7 +94,7 @@ struct V3Server::WaitingRange {
   const limits::Requester& client;
   Authorization authorization;
   env::Instant started;
-  api::AnswerDone done;
+  api::ResponseDone done;
 };
 
 // A read-only transaction that waits in the same way.
@@ -107,7 +107,7 @@ struct V3Server::WaitingTxn {
 };
 
 void V3Server::range(const api::CallContext& context, const api::RangeView& request, const limits::Requester& client,
-                     api::AnswerDone&& done) {
+                     api::ResponseDone&& done) {
   if (absl::Status status = api::check_range_request(request); !status.ok()) return done(std::move(status));
   start_range(context, request, client, Authorization::caller, std::move(done));
 }
@@ -117,12 +117,13 @@ void V3Server::health_read(const api::CallContext& context, api::Consistency con
   request.keys_only = true;
   request.limit = 1;
   request.serializable = consistency == api::Consistency::local;
-  start_range(context, request, limits::kOwnRequest, Authorization::root,
-              [done = std::move(done)](absl::StatusOr<api::Answer>&& answer) mutable { done(answer.status()); });
+  start_range(
+      context, request, limits::kOwnRequest, Authorization::root,
+      [done = std::move(done)](absl::StatusOr<api::EncodedResponse>&& response) mutable { done(response.status()); });
 }
 
 void V3Server::start_range(const api::CallContext& context, const api::RangeView& request,
-                           const limits::Requester& client, Authorization authorization, api::AnswerDone&& done) {
+                           const limits::Requester& client, Authorization authorization, api::ResponseDone&& done) {
   const env::Instant started = parts_.clock.now();
   // A health check must wait for raft, because it finds out whether raft still works.
   const bool at_once = authorization == Authorization::caller && parts_.reader.can_read_now();
@@ -130,9 +131,9 @@ void V3Server::start_range(const api::CallContext& context, const api::RangeView
   if ((request.serializable || at_once) && request.range_end.empty()) {
     limits::StopToken stop(client);
     if (parts_.readers.has_threads()) stop.forbid_blocking();
-    auto answer = read_range(context, request, stop, authorization);
+    auto response = read_range(context, request, stop, authorization);
     if (stop.reason() != limits::StopReason::budget_spent)
-      return finish_range(request, started, std::move(answer), done);
+      return finish_range(request, started, std::move(response), done);
   }
   auto waiting =
       std::make_unique<WaitingRange>(WaitingRange{context, request, client, authorization, started, std::move(done)});
@@ -147,70 +148,72 @@ void V3Server::execute(std::unique_ptr<WaitingRange> waiting) {
   const auto read = [this](WaitingRange& w, limits::StopToken& stop) {
     return read_range(w.context, w.request, stop, w.authorization);
   };
-  const auto finish = [this](WaitingRange& w, absl::StatusOr<api::Answer>&& answer) {
-    finish_range(w.request, w.started, std::move(answer), w.done);
+  const auto finish = [this](WaitingRange& w, absl::StatusOr<api::EncodedResponse>&& response) {
+    finish_range(w.request, w.started, std::move(response), w.done);
   };
   if (!waiting->request.range_end.empty()) return parts_.readers.execute(std::move(waiting), read, finish);
   // A read of one key is never long, and it is the most frequent read.
   limits::StopToken stop(waiting->client);
   if (parts_.readers.has_threads()) stop.forbid_blocking();
-  auto answer = read(*waiting, stop);
-  if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(answer));
+  auto response = read(*waiting, stop);
+  if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(response));
   parts_.readers.execute_on_reader(std::move(waiting), read, finish);
 }
 
-absl::StatusOr<api::Answer> V3Server::read_range(const api::CallContext& context, const api::RangeView& request,
-                                                 limits::StopToken& stop, Authorization authorization) const {
+absl::StatusOr<api::EncodedResponse> V3Server::read_range(const api::CallContext& context,
+                                                          const api::RangeView& request, limits::StopToken& stop,
+                                                          Authorization authorization) const {
   if (authorization == Authorization::root) return encode_range(request, stop);
   RETURN_IF_ERROR(parts_.permissions.may_range(context.caller, request.key, request.range_end));
-  auto answer = encode_range(request, stop);
+  auto response = encode_range(request, stop);
   // KV-14: the permissions may have changed during the read.
   RETURN_IF_ERROR(parts_.permissions.check_revision(context.caller));
-  return answer;
+  return response;
 }
 
-absl::StatusOr<api::Answer> V3Server::encode_range(const api::RangeView& request, limits::StopToken& stop) const {
+absl::StatusOr<api::EncodedResponse> V3Server::encode_range(const api::RangeView& request,
+                                                            limits::StopToken& stop) const {
   const env::Instant began = parts_.clock.now();
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
-  auto answer = in_key_order(request) ? encode_in_key_order(txn, request, stop) : encode_sorted(txn, request, stop);
-  metrics_->store_range.observe(parts_.clock.now() - began, answer.ok());
-  return answer;
+  auto response = in_key_order(request) ? encode_in_key_order(txn, request, stop) : encode_sorted(txn, request, stop);
+  metrics_->store_range.observe(parts_.clock.now() - began, response.ok());
+  return response;
 }
 
-absl::StatusOr<api::Answer> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                          limits::StopToken& stop) const {
+absl::StatusOr<api::EncodedResponse> V3Server::encode_in_key_order(mvcc::ReadTxn& txn, const api::RangeView& request,
+                                                                   limits::StopToken& stop) const {
   std::string out;
-  out.reserve(kUsualAnswerBytes);
+  out.reserve(kUsualResponseBytes);
   append_header(out, txn.revision());
   const auto read =
-      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.answer_copied_bytes, .stop = &stop});
+      append_pairs(out, txn, request, {.bytes_max = options_.thresholds.response_copied_bytes, .stop = &stop});
   if (!read.ok()) return read.status();
   if (read->cut) return continue_in_pieces(std::move(out), *read, txn, request, stop);
   append_more_and_count(out, read->more, read->count);
-  return api::Answer{std::move(out)};
+  return api::EncodedResponse{std::move(out)};
 }
 
-absl::StatusOr<api::Answer> V3Server::encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
-                                                    limits::StopToken& stop) const {
+absl::StatusOr<api::EncodedResponse> V3Server::encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
+                                                             limits::StopToken& stop) const {
   pb::RangeResponse response;
-  apply::LeftOutPairs left_out;
-  apply::AnswerRoom room{&left_out};
-  absl::Status status = apply::execute_range(txn, request, &stop, response, &room);
+  apply::DeferredPairsList left_out;
+  apply::ResponseBudget response_budget{&left_out};
+  absl::Status status = apply::execute_range(txn, request, &stop, response, &response_budget);
   if (!status.ok()) return status;
   fill_identity(*response.mutable_header(), parts_.member);
-  return apply::serialize_answer(response, std::move(left_out));
+  return apply::serialize_response(response, std::move(left_out));
 }
 
-void V3Server::finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::Answer>&& answer,
-                            api::AnswerDone& done) const {
+void V3Server::finish_range(const api::RangeView& request, env::Instant started,
+                            absl::StatusOr<api::EncodedResponse>&& response, api::ResponseDone& done) const {
   const env::Duration took = parts_.clock.now() - started;
-  metrics_->range.observe(took, answer.ok());
+  metrics_->range.observe(took, response.ok());
   if (took > options_.warning_apply_duration) {
     warn_of_slow_read(took, "read-only range ", api::loggable(request),
-                      answer.ok() ? fmt::format("size:{}", answer->size()) : "", answer.status());
+                      response.ok() ? fmt::format("size:{}", response->size()) : "", response.status());
   }
-  done(std::move(answer));
+  done(std::move(response));
 }
 
 void V3Server::warn_of_slow_read(env::Duration took, std::string_view prefix, const std::string& request,
@@ -255,9 +258,9 @@ void V3Server::range_stream(const api::CallContext& context, const api::RangeVie
 // --- txn ---
 
 void V3Server::txn(const api::CallContext& context, std::unique_ptr<pb::TxnRequest> request, std::string_view bytes,
-                   const limits::Requester& client, api::AnswerDone&& answered) {
-  consensus::ProposalDone done = answer_large<pb::TxnResponse>(std::move(answered));
-  if (!has_room(api::cost(*request))) return refuse_for_room(context, std::move(done));
+                   const limits::Requester& client, api::ResponseDone&& on_response) {
+  consensus::ProposalDone done = respond_large<pb::TxnResponse>(std::move(on_response));
+  if (!has_capacity(api::cost(*request))) return refuse_with_no_space(context, std::move(done));
   if (absl::Status status = api::check_txn_request(*request, options_.max_txn_ops); !status.ok())
     return fail(done, std::move(status));
   if (costly_writes_.is_costly(*request))

@@ -5,8 +5,8 @@
 #include <utility>
 
 #include "absl/strings/str_replace.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
@@ -27,9 +27,9 @@ constexpr env::Duration kCallRemembered = std::chrono::seconds(10);
 constexpr env::Duration kRetryInterval = std::chrono::seconds(30);
 constexpr size_t kCallersMax = 16, kUrlBytesMax = 300, kReasonBytesMax = 4000;
 
-Prospect waiting(std::string reason) { return {.waits_for = std::move(reason)}; }
+BootstrapDecision waiting(std::string reason) { return {.waits_for = std::move(reason)}; }
 
-Prospect join(const cluster::MemberStatus& self, const cluster::MemberStatus& other) {
+BootstrapDecision join(const cluster::MemberStatus& self, const cluster::MemberStatus& other) {
   NullLogger quiet;
   if (!other.cluster_version.empty() &&
       !is_compatible({{other.id, cluster::RemoteCluster::Versions{.cluster = other.cluster_version}}},
@@ -40,7 +40,7 @@ Prospect join(const cluster::MemberStatus& self, const cluster::MemberStatus& ot
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
   // Before the first election, its records are those of the founding entries. With these entries, this member can be
   // elected if the first founder is lost.
-  if (other.term == Term(1) && membership::founded_cluster_id(other.members) == other.cluster)
+  if (other.term == Term(1) && membership::bootstrap_cluster_id(other.members) == other.cluster)
     return {.origin = std::move(origin)};
   origin.kind = cluster::ClusterOrigin::Kind::joined;
   origin.remotes = other.members;
@@ -63,8 +63,8 @@ std::string wait_for_leader(const cluster::MemberStatus& self, const cluster::Me
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
 }
 
-Prospect find_among_running(const cluster::MemberStatus& self,
-                            const std::vector<const cluster::MemberStatus*>& running) {
+BootstrapDecision find_among_running(const cluster::MemberStatus& self,
+                                     const std::vector<const cluster::MemberStatus*>& running) {
   const cluster::MemberStatus& first = *running.front();
   for (const cluster::MemberStatus* other : running) {
     if (first.leader && !other->leader && other->cluster != first.cluster) continue;  // it may never get one
@@ -91,8 +91,8 @@ Prospect find_among_running(const cluster::MemberStatus& self,
           : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
 }
 
-Prospect find_in_own_cluster(const cluster::MemberStatus& self, const datadir::DataOwner& owner,
-                             std::vector<const cluster::MemberStatus*> running) {
+BootstrapDecision find_in_own_cluster(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
+                                      std::vector<const cluster::MemberStatus*> running) {
   // The member that knows most comes first.
   std::ranges::stable_sort(running, std::greater(), [](const cluster::MemberStatus* other) {
     return std::pair(static_cast<bool>(other->leader), other->applied);
@@ -100,14 +100,14 @@ Prospect find_in_own_cluster(const cluster::MemberStatus& self, const datadir::D
   const cluster::MemberStatus& first = *running.front();
   std::erase_if(running, [&](const cluster::MemberStatus* other) { return !owner.matches(*other); });
   if (running.empty()) return waiting(owner.explain_mismatch(first));
-  Prospect prospect = find_among_running(self, running);
+  BootstrapDecision prospect = find_among_running(self, running);
   prospect.is_own_cluster = true;
   return prospect;
 }
 
 // Returns why `other` can't be a founder together with this member, or an empty text.
-std::string objection_to(const cluster::MemberStatus& self, const std::string& name,
-                         const absl::StatusOr<cluster::MemberStatus>& other) {
+std::string rejection_reason(const cluster::MemberStatus& self, const std::string& name,
+                             const absl::StatusOr<cluster::MemberStatus>& other) {
   if (absl::IsUnimplemented(other.status()))
     return fmt::format(
         "{} runs etcd (or its URL is a client port), and only a member with --initial-cluster-state=auto adds others",
@@ -125,21 +125,21 @@ std::string objection_to(const cluster::MemberStatus& self, const std::string& n
 
 }  // namespace
 
-void ask_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
-                 UniqueFunction<void(NamedStatuses)> done) {
+void query_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
+                   UniqueFunction<void(NamedStatuses)> done) {
   std::vector<std::vector<std::string>> urls;
   urls.reserve(machines.size());
   for (const auto& [name, each] : machines) urls.push_back(each);
-  survey.ask(std::move(urls),
-             [machines = std::move(machines), done = std::move(done)](cluster::StatusSurvey::Answers answers) mutable {
-               NamedStatuses statuses;
-               for (const auto& [name, each] : machines) statuses.emplace(name, std::move(answers[statuses.size()]));
-               done(std::move(statuses));
-             });
+  survey.query(std::move(urls), [machines = std::move(machines),
+                                 done = std::move(done)](cluster::StatusSurvey::Responses responses) mutable {
+    NamedStatuses statuses;
+    for (const auto& [name, each] : machines) statuses.emplace(name, std::move(responses[statuses.size()]));
+    done(std::move(statuses));
+  });
 }
 
-Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwner& owner,
-                       const NamedStatuses& others) {
+BootstrapDecision decide_bootstrap(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
+                                   const NamedStatuses& others) {
   std::vector<const cluster::MemberStatus*> running;
   for (const auto& [name, other] : others)
     if (other.ok() && other->is_running()) running.push_back(&*other);
@@ -148,7 +148,7 @@ Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwn
   cluster::ClusterOrigin origin{.self = self.id};
   std::vector<std::string> objections;
   for (const auto& [name, other] : others)
-    if (std::string objection = objection_to(self, name, other); !objection.empty()) {
+    if (std::string objection = rejection_reason(self, name, other); !objection.empty()) {
       if (!other.ok() && mutant("startup.silence_means_empty")) continue;
       objections.push_back(std::move(objection));
     }
@@ -161,14 +161,14 @@ Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwn
     origin.members.push_back({.id = id, .peer_urls = urls, .name = name});
   }
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
-  origin.cluster = membership::founded_cluster_id(origin.members);
+  origin.cluster = membership::bootstrap_cluster_id(origin.members);
   if (!self.restores.empty() && !self.wanted.empty() && self.wanted.begin()->first != self.name)
     return waiting(fmt::format("all members are empty, and {} will restore the backup", self.wanted.begin()->first));
   return {.origin = std::move(origin), .is_first = true};
 }
 
 AutoFinder::AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable,
-                       datadir::DataOwner owner)
+                       datadir::ClusterIdentity owner)
     : parts_(std::move(parts)),
       config_(config),
       unusable_(std::move(unusable)),
@@ -198,7 +198,7 @@ void AutoFinder::find(ClusterFinder::Done done) {
     done_ = std::move(done);
     began_ = leader_seen_ = parts_.executor.now();
     if (absl::Status status = prepare({}); !status.ok()) return done_(std::move(status));
-    ask();
+    query();
   });
 }
 
@@ -206,11 +206,11 @@ void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
   parts_.executor.post([this, done = std::move(done)]() mutable {
     membership::InitialCluster asked = status().wanted;
     asked.erase(config_.name);
-    ask_by_name(
+    query_by_name(
         {parts_.executor, &parts_.remote, config_.request_timeout()}, std::move(asked),
         [this, done = std::move(done)](const NamedStatuses& others) mutable {
           for (const auto& [name, other] : others)
-            if (const std::string objection = objection_to(status(), name, other); !objection.empty())
+            if (const std::string objection = rejection_reason(status(), name, other); !objection.empty())
               return done(failed_precondition("the other members have changed during the restore: " + objection));
           done(absl::OkStatus());
         });
@@ -220,11 +220,11 @@ void AutoFinder::confirm_empty(UniqueFunction<void(absl::Status)> done) {
 absl::Status AutoFinder::prepare(MemberId refused) {
   const absl::StatusOr<MemberId> id = datadir::next_id(parts_.files, parts_.random, config_, refused);
   RETURN_IF_ERROR(id.status());
-  const absl::StatusOr<std::string> folder = datadir::find_data_set_aside(parts_.files, config_);
-  RETURN_IF_ERROR(folder.status());
-  lost_data_ = !unusable_.ok()   ? fmt::format("this member's data can't be used: {}", message(unusable_))
-               : folder->empty() ? ""
-                                 : "this member's data was set aside in " + *folder;
+  const absl::StatusOr<std::string> directory = datadir::find_data_set_aside(parts_.files, config_);
+  RETURN_IF_ERROR(directory.status());
+  lost_data_ = !unusable_.ok()      ? fmt::format("this member's data can't be used: {}", message(unusable_))
+               : directory->empty() ? ""
+                                    : "this member's data was set aside in " + *directory;
   const MutexLock lock(mutex_);
   status_.id = *id;
   status_.state = lost_data_.empty() ? State::empty : State::unusable;
@@ -239,7 +239,7 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   if (list == checked_) return absl::OkStatus();
   cluster::MemberConfig listed = config_;
   listed.initial_cluster = list;
-  if (const absl::Status status = verify_founding(parts_.names, listed); !status.ok())
+  if (const absl::Status status = verify_bootstrap(parts_.names, listed); !status.ok())
     return config_.read_members_file
                ? failed_precondition(absl::StrReplaceAll(status.message(), {{"--initial-cluster", "--members-file"}}))
                : status;
@@ -247,7 +247,7 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   return absl::OkStatus();
 }
 
-void AutoFinder::ask() {
+void AutoFinder::query() {
   wanted_.reload();
   membership::InitialCluster asked = wanted_.list();
   const absl::Status entry = check_own_entry(asked);
@@ -265,8 +265,8 @@ void AutoFinder::ask() {
   }
   asked.erase(config_.name);
   if (asked.empty() && absl::IsDataLoss(unusable_) && !config_.read_members_file) return done_(unusable_);
-  ask_by_name({parts_.executor, &parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
-              [this](const NamedStatuses& others) { conclude(others); });
+  query_by_name({parts_.executor, &parts_.remote, std::max(kTimeoutMin, config_.election_timeout())}, std::move(asked),
+                [this](const NamedStatuses& others) { conclude(others); });
 }
 
 void AutoFinder::conclude(const NamedStatuses& others) {
@@ -277,28 +277,28 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && datadir::check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", datadir::kNeedsNewId));
   const cluster::MemberStatus self = status();
-  Prospect prospect = find_prospect(self, owner_, others);
+  BootstrapDecision prospect = decide_bootstrap(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
   const std::optional<cluster::ClusterOrigin> before = std::exchange(candidate_, prospect.origin);
   if (prospect.needs_new_id) {
-    mark<"startup.next_id_refused">();
+    coverage_probe<"startup.next_id_refused">();
     if (absl::Status status = prepare(self.id); !status.ok()) return done_(std::move(status));
     return wait("this member has chosen another ID");
   }
   if (!prospect.origin) return wait(std::move(prospect.waits_for));
-  if (prospect.is_first && !may_found(*prospect.origin, before))
+  if (prospect.is_first && !may_bootstrap(*prospect.origin, before))
     return wait("all members are empty, and will found a cluster unless one calls");
   cluster::ClusterOrigin origin = *std::move(prospect.origin);
   if (prospect.is_first && !self.restores.empty()) {
     std::erase_if(origin.members, [&](const MemberRecord& member) { return member.id != self.id; });
-    origin.cluster = membership::founded_cluster_id(origin.members);
+    origin.cluster = membership::bootstrap_cluster_id(origin.members);
   }
   finish(std::move(origin));
 }
 
 // Two equal rounds show that there was a moment at which all were empty. The answers of one round may be of any age.
-bool AutoFinder::may_found(const cluster::ClusterOrigin& origin,
-                           const std::optional<cluster::ClusterOrigin>& before) const {
+bool AutoFinder::may_bootstrap(const cluster::ClusterOrigin& origin,
+                               const std::optional<cluster::ClusterOrigin>& before) const {
   const MutexLock lock(mutex_);
   return before && before->members == origin.members && callers_.empty() && wanted_.file_error().ok() &&
          parts_.executor.now() - began_ >= kListening;
@@ -321,7 +321,7 @@ void AutoFinder::wait(std::string reason) {
       parts_.log.write(level, "waiting for a cluster", {{"reason", reason}}, __FILE__, __LINE__);
     next_warning_ = now + kReminderInterval;
   }
-  parts_.executor.post_after(kRoundPause, [this] { ask(); });
+  parts_.executor.post_after(kRoundPause, [this] { query(); });
 }
 
 void AutoFinder::finish(cluster::ClusterOrigin origin) {
@@ -331,17 +331,18 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
     status_.waits_for.clear();
   }
   if (!unusable_.ok()) {
-    mark<"startup.data_set_aside">();
-    const absl::StatusOr<std::string> folder = datadir::set_data_aside(parts_.files, config_, origin.self);
-    if (!folder.ok())
-      return done_(make_status(folder.status().code(),
+    coverage_probe<"startup.data_set_aside">();
+    const absl::StatusOr<std::string> directory = datadir::set_data_aside(parts_.files, config_, origin.self);
+    if (!directory.ok())
+      return done_(make_status(directory.status().code(),
                                fmt::format("the unusable data in {} can't be set aside; move it away: {}",
-                                           config_.member_dir(), message(folder.status()))));
+                                           config_.member_dir(), message(directory.status()))));
     parts_.log.warn("set the unusable data aside; it can be deleted when this member is healthy",
-                    {{"folder", *folder}, {"error", message(unusable_)}});
+                    {{"folder", *directory}, {"error", message(unusable_)}});
   }
-  parts_.log.info(origin.kind == cluster::ClusterOrigin::Kind::founded ? "founding a cluster" : "joining the cluster",
-                  {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
+  parts_.log.info(
+      origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "founding a cluster" : "joining the cluster",
+      {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
   done_(std::move(origin));
 }
 

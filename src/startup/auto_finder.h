@@ -16,20 +16,20 @@
 #include <vector>
 
 #include "base/mutex.h"
+#include "cluster/desired_members.h"
 #include "cluster/member_status.h"
-#include "cluster/wanted_members.h"
-#include "datadir/data_owner.h"
+#include "datadir/cluster_identity.h"
 #include "startup/cluster_finder.h"
 
 namespace holdfast::startup {
 
 // What the other machines have said in one round, by name.
 using NamedStatuses = std::map<std::string, absl::StatusOr<cluster::MemberStatus>>;
-void ask_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
-                 UniqueFunction<void(NamedStatuses)> done);
+void query_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
+                   UniqueFunction<void(NamedStatuses)> done);
 
 // What a waiting member concludes from one round.
-struct Prospect {
+struct BootstrapDecision {
   std::optional<cluster::ClusterOrigin> origin = {};
   bool is_first = false;        // nobody has founded `origin` yet
   bool needs_new_id = false;    // a cluster has removed the member's ID, or has seen it run
@@ -37,7 +37,8 @@ struct Prospect {
   std::string waits_for = {};
 };
 // `self` is the member's own status, and `owner` that of its unusable data. Pure.
-Prospect find_prospect(const cluster::MemberStatus& self, const datadir::DataOwner& owner, const NamedStatuses& others);
+BootstrapDecision decide_bootstrap(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
+                                   const NamedStatuses& others);
 
 class AutoFinder {
  public:
@@ -53,7 +54,7 @@ class AutoFinder {
   };
   // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id(). Such data is only set
   // aside for a cluster that `owner` matches.
-  AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::DataOwner owner);
+  AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::ClusterIdentity owner);
 
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
   // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
@@ -69,18 +70,18 @@ class AutoFinder {
  private:
   absl::Status prepare(MemberId refused);
   absl::Status check_own_entry(const membership::InitialCluster& list);
-  void ask();
+  void query();
   void conclude(const NamedStatuses& others);
-  bool may_found(const cluster::ClusterOrigin& origin, const std::optional<cluster::ClusterOrigin>& before) const;
+  bool may_bootstrap(const cluster::ClusterOrigin& origin, const std::optional<cluster::ClusterOrigin>& before) const;
   void wait(std::string reason);
   void finish(cluster::ClusterOrigin origin);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
   const absl::Status unusable_;
-  const datadir::DataOwner owner_;
+  const datadir::ClusterIdentity owner_;
   bool may_be_foreign_;  // it has data, and the last round hasn't shown whose
-  cluster::WantedMembers wanted_;
+  cluster::DesiredMembers wanted_;
   ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty
   membership::InitialCluster checked_;

@@ -121,7 +121,7 @@ std::string describe(const cluster::RemoteCluster::Membership& cluster) {
 
 }  // namespace
 
-absl::Status verify_founding(env::NameResolver& names, const cluster::MemberConfig& config) {
+absl::Status verify_bootstrap(env::NameResolver& names, const cluster::MemberConfig& config) {
   RETURN_IF_ERROR(check_initial_cluster(config));
   absl::Status equal = urls_equal(names, config.advertise_peer_urls, config.initial_cluster.at(config.name));
   return equal.ok() ? equal : not_advertised(config, equal);
@@ -133,7 +133,7 @@ void ClusterFinder::find(Done done) {
   parts_.executor.post([this, done = std::move(done)]() mutable {
     done_ = std::move(done);
     if (absl::Status s = check_initial_cluster(config_); !s.ok()) return finish(std::move(s));
-    auto members = membership::founding_members(config_.initial_cluster, config_.initial_cluster_token);
+    auto members = membership::bootstrap_members(config_.initial_cluster, config_.initial_cluster_token);
     if (!members.ok()) return finish(members.status());
     members_ = *std::move(members);
     if (config_.initial_cluster_state == cluster::ClusterState::existing) return join();
@@ -164,8 +164,8 @@ std::vector<std::string> ClusterFinder::urls_of_others() const {
   return urls;
 }
 
-void ClusterFinder::ask_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
-                                UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done) {
+void ClusterFinder::query_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
+                                  UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done) {
   if (parts_.remote == nullptr || next >= urls.size())
     return done(failed_precondition("could not retrieve cluster information from the given URLs"));
   const cluster::RemoteCluster::Request request{urls[next], timeout, &parts_.executor};
@@ -175,7 +175,7 @@ void ClusterFinder::ask_members(std::vector<std::string> urls, size_t next, env:
       if (config_.initial_cluster_state == cluster::ClusterState::existing)
         parts_.log.warn("failed to get cluster response",
                         {{"address", urls[next] + "/members"}, {"error", message(cluster.status())}});
-      return ask_members(std::move(urls), next + 1, timeout, std::move(done));
+      return query_members(std::move(urls), next + 1, timeout, std::move(done));
     }
     if (cluster->members.empty())
       return done(failed_precondition("failed to get raft cluster member(s) from the given URLs"));
@@ -201,13 +201,13 @@ void ClusterFinder::found() {
   compare_urls(config_.advertise_peer_urls, config_.initial_cluster.at(config_.name),
                parts_.executor.now() + kResolveTimeout, [this](absl::Status equal) {
                  if (!equal.ok()) return finish(not_advertised(config_, equal));
-                 ask_bootstrapped();
+                 query_bootstrapped();
                });
 }
 
 // MEM-12: a member that lost its disk must not found the cluster again, because it may already have voted.
-void ClusterFinder::ask_bootstrapped() {
-  ask_members(
+void ClusterFinder::query_bootstrapped() {
+  query_members(
       urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
         if (!cluster.ok()) return discover();
         for (const membership::MemberRecord& member : cluster->members)
@@ -216,7 +216,7 @@ void ClusterFinder::ask_bootstrapped() {
                 failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
         const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout,
                                             LogLevel::debug};
-        survey.ask(others(), [this](const cluster::MemberVersions& versions) {
+        survey.query(others(), [this](const cluster::MemberVersions& versions) {
           if (absl::Status status = cluster::check_none_too_old(versions); !status.ok())
             return finish(std::move(status));
           discover();
@@ -225,17 +225,17 @@ void ClusterFinder::ask_bootstrapped() {
 }
 
 void ClusterFinder::discover() {
-  const auto found_with = [this](MemberId own) {
-    finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::founded,
+  const auto bootstrap_with = [this](MemberId own) {
+    finish(cluster::ClusterOrigin{.kind = cluster::ClusterOrigin::Kind::bootstrapped,
                                   .self = own,
-                                  .cluster = membership::founded_cluster_id(members_),
+                                  .cluster = membership::bootstrap_cluster_id(members_),
                                   .members = members_});
   };
   const MemberId own = self().id;
-  if (parts_.discovery == nullptr) return found_with(own);
+  if (parts_.discovery == nullptr) return bootstrap_with(own);
   parts_.log.info("Bootstrapping cluster using v3 discovery.");
   parts_.discovery->join(own, membership::to_string(config_.initial_cluster), parts_.executor,
-                         [this, own, found_with](absl::StatusOr<std::string> text) {
+                         [this, own, bootstrap_with](absl::StatusOr<std::string> text) {
                            if (!text.ok())
                              return finish(failed_precondition(
                                  fmt::format("failed to join discovery cluster ({})", message(text.status()))));
@@ -244,10 +244,10 @@ void ClusterFinder::discover() {
                            if (has_duplicate_url(*cluster))
                              return finish(failed_precondition(fmt::format("discovery cluster {} has duplicate url",
                                                                            membership::to_string(*cluster))));
-                           auto members = membership::founding_members(*cluster, config_.initial_cluster_token);
+                           auto members = membership::bootstrap_members(*cluster, config_.initial_cluster_token);
                            if (!members.ok()) return finish(members.status());
                            members_ = *std::move(members);
-                           found_with(own);
+                           bootstrap_with(own);
                          });
 }
 
@@ -256,11 +256,11 @@ void ClusterFinder::discover() {
 void ClusterFinder::join() {
   if (parts_.discovery != nullptr)
     return finish(failed_precondition("discovery URL should not be set when joining existing initial cluster"));
-  ask_membership();
+  query_membership();
 }
 
-void ClusterFinder::ask_membership() {
-  ask_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
+void ClusterFinder::query_membership() {
+  query_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
     if (!cluster.ok())
       return finish(
           failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
@@ -311,20 +311,20 @@ void ClusterFinder::check_compatible() {
   std::sort(members_.begin(), members_.end(),
             [](const membership::MemberRecord& a, const membership::MemberRecord& b) { return a.id < b.id; });
   const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, config_.request_timeout()};
-  survey.ask(others(), [this](cluster::MemberVersions versions) {
+  survey.query(others(), [this](cluster::MemberVersions versions) {
     if (absl::Status status = cluster::check_none_too_old(versions); !status.ok()) return finish(std::move(status));
     versions_ = std::move(versions);
-    ask_downgrading(0);
+    query_downgrading(0);
   });
 }
 
-void ClusterFinder::ask_downgrading(size_t next) {
+void ClusterFinder::query_downgrading(size_t next) {
   const std::vector<std::string> urls = urls_of_others();
   if (parts_.remote == nullptr || next >= urls.size()) return check_versions(false);
   parts_.remote->is_downgrading({urls[next], config_.request_timeout(), &parts_.executor},
                                 [this, next](absl::StatusOr<bool> downgrading) {
                                   if (downgrading.ok()) return check_versions(*downgrading);
-                                  ask_downgrading(next + 1);
+                                  query_downgrading(next + 1);
                                 });
 }
 
@@ -347,12 +347,12 @@ bool is_compatible(const cluster::MemberVersions& versions, bool downgrading, Lo
   Version highest = membership::own_version().without_patch();
   if (downgrading) lowest = highest = Version{highest.major, highest.minor + 1, 0, {}};
   bool any = false;
-  for (const auto& [id, answer] : versions) {
-    if (!answer) continue;
-    const auto cluster = membership::parse_version(answer->cluster);
+  for (const auto& [id, response] : versions) {
+    if (!response) continue;
+    const auto cluster = membership::parse_version(response->cluster);
     if (!cluster) {
       log.warn("failed to parse cluster version of remote member",
-               {{"remote-member-id", id}, {"remote-member-cluster-version", answer->cluster}});
+               {{"remote-member-id", id}, {"remote-member-cluster-version", response->cluster}});
       continue;
     }
     if (*cluster < lowest || highest < *cluster) {

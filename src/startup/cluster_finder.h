@@ -53,18 +53,18 @@ class ClusterFinder {
   using Members = std::vector<membership::MemberRecord>;
   using Next = UniqueFunction<void(absl::Status)>;
   void found();
-  void ask_bootstrapped();
+  void query_bootstrapped();
   void discover();
   void join();
-  void ask_membership();
+  void query_membership();
   void match(size_t existing, std::vector<size_t> free);
   void check_compatible();
-  void ask_downgrading(size_t next);
+  void query_downgrading(size_t next);
   void check_versions(bool downgrading);
 
   // Requests the member list from the URLs, one after the other, until one answers.
-  void ask_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
-                   UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
+  void query_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
+                     UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
   // while a name can't be resolved.
   void compare_urls(std::vector<std::string> a, std::vector<std::string> b, env::Instant deadline, Next next);
@@ -83,7 +83,7 @@ class ClusterFinder {
 
 // Checks whether the flags allow this member to found a cluster. Resolves names without retries (etcd config.go
 // VerifyBootstrap).
-absl::Status verify_founding(env::NameResolver& names, const cluster::MemberConfig& config);
+absl::Status verify_bootstrap(env::NameResolver& names, const cluster::MemberConfig& config);
 
 // Returns whether this server may join members with these cluster versions; false if no version is known (VER-09; etcd
 // isCompatibleWithVers).

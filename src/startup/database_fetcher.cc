@@ -7,8 +7,8 @@
 #include "apply/database_check.h"
 #include "backend/bbolt_reader.h"
 #include "backend/lmdb_engine.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/text.h"
 #include "datadir/bootstrap.h"
@@ -90,65 +90,67 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
   return sources;
 }
 
-void DatabaseFetcher::fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done) {
-  parts_.executor.post([this, damage = std::move(damage), done = std::move(done)]() mutable {
-    damage_ = std::move(damage);
+void DatabaseFetcher::fetch(absl::Status corruption, UniqueFunction<void(absl::Status)> done) {
+  parts_.executor.post([this, corruption = std::move(corruption), done = std::move(done)]() mutable {
+    corruption_ = std::move(corruption);
     done_ = std::move(done);
     absl::StatusOr<RepairSources> found = find_repair_sources(parts_.environment, config_);
     if (absl::IsUnknown(found.status()))
       return done_(found.status());  // an I/O error, which proves nothing about the WAL
     if (!found.ok()) {
-      const absl::Status both = make_status(damage_.code(), fmt::format("{}. The log can't be used either: {}",
-                                                                        message(damage_), message(found.status())));
+      const absl::Status both = make_status(
+          corruption_.code(),
+          fmt::format("{}. The log can't be used either: {}", message(corruption_), message(found.status())));
       return done_(datadir::needs_new_id(found.status()) ? datadir::make_needs_new_id(both) : both);
     }
     sources_ = *std::move(found);
     if (sources_.urls.empty())
-      return done_(make_status(damage_.code(), fmt::format("{}. There is no other member to repair it from. {}",
-                                                           message(damage_), advice_without_peers(config_))));
+      return done_(make_status(corruption_.code(), fmt::format("{}. There is no other member to repair it from. {}",
+                                                               message(corruption_), advice_without_peers(config_))));
     parts_.environment.logger.warn("the database is damaged; fetching another member's",
-                                   {{"error", message(damage_)}, {"peer-urls", sources_.urls}});
-    ask_next_peer();
+                                   {{"error", message(corruption_)}, {"peer-urls", sources_.urls}});
+    query_next_peer();
   });
 }
 
-void DatabaseFetcher::ask(cluster::RepairRequest request,
-                          absl::Status (DatabaseFetcher::*take)(const cluster::RepairAnswer&)) {
+void DatabaseFetcher::send_request(cluster::RepairRequest request,
+                                   absl::Status (DatabaseFetcher::*take)(const cluster::RepairResponse&)) {
   request.cluster = sources_.self.cluster_id;
   request.member = sources_.self.node_id;
-  parts_.remote.ask_for_repair(
+  parts_.remote.request_repair(
       {url_, kTimeout, &parts_.executor}, cluster::encode(request),
       [this, take](const absl::StatusOr<std::string>& bytes) {
-        if (!bytes.ok() && file_ != nullptr && retries_left_-- > 0) return ask_for_piece();
+        if (!bytes.ok() && file_ != nullptr && retries_left_-- > 0) return request_piece();
         if (!bytes.ok()) return on_failure(bytes.status());
-        const std::optional<cluster::RepairAnswer> answer = cluster::decode_repair_answer(*bytes);
-        absl::Status status = answer ? (this->*take)(*answer) : absl::DataLossError("the answer is malformed");
+        const std::optional<cluster::RepairResponse> response = cluster::decode_repair_response(*bytes);
+        absl::Status status = response ? (this->*take)(*response) : absl::DataLossError("the answer is malformed");
         retries_left_ = kPieceRetries;
-        if (status.ok() && written_ < bytes_) return ask_for_piece();
+        if (status.ok() && written_ < bytes_) return request_piece();
         if (status.ok()) status = place_download();
         if (!status.ok()) return on_failure(status);
         done_(replace_database());
       });
 }
 
-void DatabaseFetcher::ask_next_peer() {
+void DatabaseFetcher::query_next_peer() {
   url_ = sources_.urls[asked_++ % sources_.urls.size()];
   parts_.remote.get_versions({url_, kGreetingTimeout, &parts_.executor}, [this](const auto& versions) {
     if (!versions.ok()) return on_failure(versions.status());
     if (!versions->is_holdfast)
       return on_failure(absl::UnimplementedError("it runs etcd, which can't send its database"));
-    ask({.kind = cluster::RepairRequest::Kind::open, .index = sources_.needed}, &DatabaseFetcher::take_snapshot);
+    send_request({.kind = cluster::RepairRequest::Kind::open, .index = sources_.needed},
+                 &DatabaseFetcher::take_snapshot);
   });
 }
 
-void DatabaseFetcher::ask_for_piece() {
-  ask({.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = written_},
-      &DatabaseFetcher::take_piece);
+void DatabaseFetcher::request_piece() {
+  send_request({.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = written_},
+               &DatabaseFetcher::take_piece);
 }
 
 // Deletes the damaged files if their space is needed. Until another member's database is here, this one's may be the
 // best that is left, so it goes only if nothing else helps and that does.
-absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
+absl::Status DatabaseFetcher::make_space(uint64_t bytes, bool has_replacement) {
   env::FileSystem& files = parts_.environment.files;
   const auto lacks = [&](bool with_reserve) {
     const absl::StatusOr<env::DiskSpace> space = files.disk_space(config_.snap_dir());
@@ -159,7 +161,7 @@ absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
     if (files.remove(path).ok())
       parts_.environment.logger.warn("deleted a damaged database to make room", {{"path", path}});
   };
-  if (lacks(true) != 0) remove(config_.damaged_backend_path());
+  if (lacks(true) != 0) remove(config_.corrupt_backend_path());
   const uint64_t lacking = lacks(has_replacement);
   if (lacking == 0) return absl::OkStatus();
   if (!has_replacement) {
@@ -172,25 +174,25 @@ absl::Status DatabaseFetcher::make_room(uint64_t bytes, bool has_replacement) {
   return absl::OkStatus();
 }
 
-absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairAnswer& answer) {
-  auto snapshot = raft::decode_snapshot(answer.snapshot);
+absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& response) {
+  auto snapshot = raft::decode_snapshot(response.snapshot);
   if (!snapshot.ok()) return snapshot.status();
   if (snapshot->metadata.index < sources_.needed) return absl::DataLossError("its database is too old");
   snapshot_ = *std::move(snapshot);
-  bytes_ = answer.bytes;
+  bytes_ = response.bytes;
   written_ = 0;
   RETURN_IF_ERROR(parts_.environment.files.remove_all(download_path()));
-  RETURN_IF_ERROR(make_room(bytes_, false));
+  RETURN_IF_ERROR(make_space(bytes_, false));
   auto file = parts_.environment.files.open(download_path(), env::OpenMode::create);
   if (!file.ok()) return file.status();
   file_ = *std::move(file);
   return absl::OkStatus();
 }
 
-absl::Status DatabaseFetcher::take_piece(const cluster::RepairAnswer& answer) {
-  if (answer.piece.empty() || answer.piece.size() > bytes_ - written_)
+absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response) {
+  if (response.piece.empty() || response.piece.size() > bytes_ - written_)
     return absl::DataLossError("its database has another size than it has announced");
-  return env::write_gradually(*file_, std::exchange(written_, written_ + answer.piece.size()), answer.piece);
+  return env::write_gradually(*file_, std::exchange(written_, written_ + response.piece.size()), response.piece);
 }
 
 void DatabaseFetcher::on_failure(const absl::Status& status) {
@@ -201,16 +203,16 @@ void DatabaseFetcher::on_failure(const absl::Status& status) {
   if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos &&
       !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(true))
     return done_(datadir::make_needs_new_id(
-        make_status(damage_.code(), fmt::format("{}. {} has removed this member", message(damage_), url_))));
+        make_status(corruption_.code(), fmt::format("{}. {} has removed this member", message(corruption_), url_))));
   if (const env::Instant now = parts_.executor.now(); asked_ <= sources_.urls.size() || now >= next_warning_) {
     next_warning_ = now + kWarningInterval;
     parts_.environment.logger.warn(
         "failed to fetch a database; trying again. If no member of Holdfast can send one, remove this member and add "
         "it anew with an empty data directory. If the others are lost, use `holdfastutl recover`",
-        {{"peer-url", url_}, {"error", message(status)}, {"damage", message(damage_)}});
+        {{"peer-url", url_}, {"error", message(status)}, {"damage", message(corruption_)}});
   }
   parts_.executor.post_after(absl::IsResourceExhausted(status) ? kWarningInterval : kPause,
-                             [this] { ask_next_peer(); });
+                             [this] { query_next_peer(); });
 }
 
 absl::Status DatabaseFetcher::place_download() {
@@ -222,8 +224,8 @@ absl::Status DatabaseFetcher::place_download() {
   RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
   if (datadir::consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
     return absl::DataLossError("its database doesn't fit its snapshot");
-  RETURN_IF_ERROR(make_room(imported_bytes, true));
-  RETURN_IF_ERROR(datadir::check_room_for_import(files, download_path(), imported_bytes));
+  RETURN_IF_ERROR(make_space(imported_bytes, true));
+  RETURN_IF_ERROR(datadir::check_space_for_import(files, download_path(), imported_bytes));
   backend::remove_imports(files, config_.backend_path());
   return env::rename_durably(files, download_path(),
                              config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index));
@@ -246,17 +248,17 @@ absl::Status DatabaseFetcher::replace_database() {
     RETURN_IF_ERROR(log->wal->save(state, {}, wal::Sync::always));
   }
   RETURN_IF_ERROR(log->wal->close());
-  const absl::Status kept = environment.files.rename(config_.backend_path(), config_.damaged_backend_path());
+  const absl::Status kept = environment.files.rename(config_.backend_path(), config_.corrupt_backend_path());
   if (!absl::IsNotFound(kept)) RETURN_IF_ERROR(kept);
-  backend::forget_damage(environment.files, config_.backend_path());
+  backend::forget_corruption(environment.files, config_.backend_path());
   RETURN_IF_ERROR(environment.files.open(config_.backend_path(), env::OpenMode::create).status());
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
-  mark<"startup.database_fetched">();
+  coverage_probe<"startup.database_fetched">();
   cluster::repairs_counter(environment.metrics, "database").increment();
   environment.logger.warn("replaced the damaged database by another member's",
                           {{"peer-url", url_},
                            {"snapshot-index", at.index},
-                           {"kept-path", kept.ok() ? config_.damaged_backend_path() : ""}});
+                           {"kept-path", kept.ok() ? config_.corrupt_backend_path() : ""}});
   return absl::OkStatus();
 }
 

@@ -46,23 +46,24 @@ class DatabaseFetcher {
   // `damage` is the error of Member::open(). Asks the other members in turns until one sends its database, and then
   // calls `done` with OK; the member can be opened again. If there are no others, `done` gets `damage` with advice. Any
   // thread, once.
-  void fetch(absl::Status damage, UniqueFunction<void(absl::Status)> done);
+  void fetch(absl::Status corruption, UniqueFunction<void(absl::Status)> done);
 
  private:
-  void ask(cluster::RepairRequest request, absl::Status (DatabaseFetcher::*take)(const cluster::RepairAnswer&));
-  void ask_next_peer();
-  void ask_for_piece();
-  absl::Status take_snapshot(const cluster::RepairAnswer& answer);
-  absl::Status take_piece(const cluster::RepairAnswer& answer);
+  void send_request(cluster::RepairRequest request,
+                    absl::Status (DatabaseFetcher::*take)(const cluster::RepairResponse&));
+  void query_next_peer();
+  void request_piece();
+  absl::Status take_snapshot(const cluster::RepairResponse& response);
+  absl::Status take_piece(const cluster::RepairResponse& response);
   void on_failure(const absl::Status& status);
   absl::Status place_download();
   absl::Status replace_database();
-  absl::Status make_room(uint64_t bytes, bool has_replacement);
+  absl::Status make_space(uint64_t bytes, bool has_replacement);
   std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
 
   const Parts parts_;
   const cluster::MemberConfig config_;
-  absl::Status damage_;
+  absl::Status corruption_;
   UniqueFunction<void(absl::Status)> done_;
   RepairSources sources_;
   size_t asked_ = 0;  // attempts so far

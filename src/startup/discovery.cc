@@ -196,34 +196,34 @@ void V3Discovery::retry(std::string_view step, Next again) {
 // --- registered members ---
 
 void V3Discovery::check_cluster(Next next) {
-  store_.get(size_key_, [this, next = std::move(next)](absl::StatusOr<DiscoveryStore::Answer> answer) mutable {
-    if (!answer.ok()) {
-      warn("failed to get cluster size from discovery service", size_key_, answer.status());
+  store_.get(size_key_, [this, next = std::move(next)](absl::StatusOr<DiscoveryStore::Response> response) mutable {
+    if (!response.ok()) {
+      warn("failed to get cluster size from discovery service", size_key_, response.status());
       return retry("cluster status check",
                    [this, next = std::move(next)]() mutable { check_cluster(std::move(next)); });
     }
-    if (answer->pairs.empty()) return finish(failed_precondition("discovery: size key not found"));
-    size_ = parse_size(answer->pairs.front().value);
+    if (response->pairs.empty()) return finish(failed_precondition("discovery: size key not found"));
+    size_ = parse_size(response->pairs.front().value);
     if (size_ == 0) return finish(failed_precondition("discovery: size key is bad"));
-    ask_members(std::move(next));
+    query_members(std::move(next));
   });
 }
 
-void V3Discovery::ask_members(Next next) {
-  store_.get_prefix(members_prefix_,
-                    [this, next = std::move(next)](absl::StatusOr<DiscoveryStore::Answer> answer) mutable {
-                      if (!answer.ok()) {
-                        warn("failed to get cluster members from discovery service", members_prefix_, answer.status());
-                        return retry("cluster status check",
-                                     [this, next = std::move(next)]() mutable { check_cluster(std::move(next)); });
-                      }
-                      retries_ = 0;
-                      members_.clear();
-                      revision_ = answer->revision;
-                      for (const DiscoveryStore::Pair& pair : answer->pairs) add(pair);
-                      if (is_full_without_self()) return finish(failed_precondition("discovery: cluster is full"));
-                      next();
-                    });
+void V3Discovery::query_members(Next next) {
+  store_.get_prefix(
+      members_prefix_, [this, next = std::move(next)](absl::StatusOr<DiscoveryStore::Response> response) mutable {
+        if (!response.ok()) {
+          warn("failed to get cluster members from discovery service", members_prefix_, response.status());
+          return retry("cluster status check",
+                       [this, next = std::move(next)]() mutable { check_cluster(std::move(next)); });
+        }
+        retries_ = 0;
+        members_.clear();
+        revision_ = response->revision;
+        for (const DiscoveryStore::Pair& pair : response->pairs) add(pair);
+        if (is_full_without_self()) return finish(failed_precondition("discovery: cluster is full"));
+        next();
+      });
 }
 
 bool V3Discovery::is_full_without_self() const {

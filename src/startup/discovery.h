@@ -36,7 +36,7 @@ class DiscoveryStore {
     std::string value;
     int64_t create_revision = 0;
   };
-  struct Answer {
+  struct Response {
     std::vector<Pair> pairs;
     int64_t revision = 0;  // of the store
   };
@@ -46,8 +46,8 @@ class DiscoveryStore {
 
   // Must be called first. Reads the certificates and logs in, if configured.
   virtual void open(env::Executor& executor, Finished done) = 0;
-  virtual void get(const std::string& key, Done<Answer> done) = 0;
-  virtual void get_prefix(const std::string& prefix, Done<Answer> done) = 0;
+  virtual void get(const std::string& key, Done<Response> done) = 0;
+  virtual void get_prefix(const std::string& prefix, Done<Response> done) = 0;
   virtual void put(const std::string& key, const std::string& value, Finished done) = 0;
   // Calls `on_pairs` with the keys that are written under `prefix` from `revision` on, until stop_watching(), which
   // `on_pairs` may call. If the watch fails, calls `ended` with the reason.
@@ -79,7 +79,7 @@ class V3Discovery final : public Discovery {
   using Next = Task;
 
   void check_cluster(Next next);
-  void ask_members(Next next);
+  void query_members(Next next);
   void register_self(Next next);
   void wait_for_members();
   void watch_members();

@@ -291,8 +291,8 @@ int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store,
   ERR_set_mark();
   int code = has_usable_key(leaf) ? ChainSearch(sent, store, use).from(leaf) : X509_V_ERR_EE_KEY_TOO_SMALL;
   // Go reports the leaf's own errors first. Finding them takes time that is quadratic in the number of extensions.
-  constexpr int kExtensionsOfAStrangerMax = 100;
-  if (code == X509_V_OK || X509_get_ext_count(leaf) <= kExtensionsOfAStrangerMax)
+  constexpr int kUntrustedExtensionsMax = 100;
+  if (code == X509_V_OK || X509_get_ext_count(leaf) <= kUntrustedExtensionsMax)
     if (const int own = check_alone(leaf); own != X509_V_OK) code = own;
   ERR_pop_to_mark();
   return code;

@@ -73,7 +73,7 @@ constexpr int kSecurityLevel = 0;
 // Maximum number of records without application data in a row, as in Go: KeyUpdates, attempts to renegotiate.
 constexpr int kUselessRecordsMax = 16;
 // Maximum size of unsent answers to such records.
-constexpr size_t kAnswerBytesMax = 64 * 1024;
+constexpr size_t kResponseBytesMax = 64 * 1024;
 
 absl::Status set_common_options(SSL_CTX* context, const TlsRestrictions& restrictions) {
   SSL_CTX_set_security_level(context, kSecurityLevel);
@@ -298,7 +298,7 @@ void TlsFilter::on_record(int sent, int, int kind, const void* type, size_t, SSL
 }
 
 bool TlsFilter::flooded() const {
-  return useless_records_ > kUselessRecordsMax || BIO_ctrl_pending(SSL_get_wbio(ssl_)) > kAnswerBytesMax;
+  return useless_records_ > kUselessRecordsMax || BIO_ctrl_pending(SSL_get_wbio(ssl_)) > kResponseBytesMax;
 }
 
 TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t buffer_size,

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/log.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 
@@ -99,7 +99,7 @@ absl::Status CommittedEntries::take_entry(raft::Entry entry) {
   }
   const uint64_t offset = entry.index - after_ - 1;
   if (!after_term_ || offset > entries_.size()) return missing();
-  if (offset < entries_.size()) mark<"wal.overwritten_entry_skipped">();
+  if (offset < entries_.size()) coverage_probe<"wal.overwritten_entry_skipped">();
   entries_.resize(offset);
   entries_.push_back(std::move(entry));
   if (mutant("wal.reads_overwritten_entries")) commit_to(entries_.back().index);

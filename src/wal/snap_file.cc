@@ -20,7 +20,7 @@ constexpr std::string_view kDatabaseSuffix = ".snap.db";
 // Far above the size of any v2 JSON and configuration that etcd has written. A larger file isn't a snapshot file.
 constexpr uint64_t kMaxSnapshotFileBytes = uint64_t{1} << 30;
 
-absl::Status damaged(std::string_view text) { return make_status(absl::StatusCode::kDataLoss, text); }
+absl::Status corrupted(std::string_view text) { return make_status(absl::StatusCode::kDataLoss, text); }
 
 }  // namespace
 
@@ -51,7 +51,7 @@ std::string encode_snapshot_file(const raft::Snapshot& snapshot) {
 }
 
 absl::StatusOr<raft::Snapshot> decode_snapshot_file(std::string_view bytes) {
-  if (bytes.empty()) return damaged("snap: empty snapshot");
+  if (bytes.empty()) return corrupted("snap: empty snapshot");
   uint64_t crc = 0;
   std::string_view data;
   wire::Reader reader(bytes);
@@ -60,11 +60,11 @@ absl::StatusOr<raft::Snapshot> decode_snapshot_file(std::string_view bytes) {
     if (field.number == 1 && field.type == wire::Type::varint) crc = field.varint;
     if (field.number == 2 && field.type == wire::Type::bytes) data = field.bytes;
   }
-  if (!reader.ok()) return damaged("snap: malformed snapshot file");
-  if (data.empty() || crc == 0) return damaged("snap: empty snapshot");
-  if (crc != crc32c(data)) return damaged("snap: crc mismatch");
+  if (!reader.ok()) return corrupted("snap: malformed snapshot file");
+  if (data.empty() || crc == 0) return corrupted("snap: empty snapshot");
+  if (crc != crc32c(data)) return corrupted("snap: crc mismatch");
   absl::StatusOr<raft::Snapshot> snapshot = raft::decode_snapshot(data);
-  if (!snapshot.ok()) return damaged("snap: malformed snapshot");
+  if (!snapshot.ok()) return corrupted("snap: malformed snapshot");
   return snapshot;
 }
 

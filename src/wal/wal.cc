@@ -4,8 +4,8 @@
 #include <bit>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "fmt/format.h"
 #include "wal/decoder.h"
@@ -19,7 +19,7 @@ constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 // Up to kSmallLogBytes, a log reserves kSmallTailBytes instead of two segments, if its disk is roomy.
 constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
 // For this long, it doesn't look at the disk again.
-constexpr env::Duration kRoomyTime = std::chrono::milliseconds(5);
+constexpr env::Duration kAmpleSpaceTime = std::chrono::milliseconds(5);
 
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -114,16 +114,16 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
 
 bool Wal::may_be_small(uint64_t used) const {
   return segments_.back().name.sequence == 0 && used <= kSmallLogBytes && options_.segment_bytes > kSmallTailBytes &&
-         environment_.files.disk_space(directory_).value_or(env::DiskSpace()).is_roomy();
+         environment_.files.disk_space(directory_).value_or(env::DiskSpace()).has_ample_space();
 }
 
 // Returns false if a small log needs its full reserve now, and can't get it.
 bool Wal::grow_reserve(uint64_t used) {
   if (!is_small_) return true;
   const env::Instant now = environment_.clock.now();
-  if (used <= kSmallLogBytes && now < roomy_until_) return true;
+  if (used <= kSmallLogBytes && now < ample_space_until_) return true;
   if (may_be_small(used)) {
-    roomy_until_ = now + kRoomyTime;
+    ample_space_until_ = now + kAmpleSpaceTime;
     return true;
   }
   is_small_ = !segments_.back().file->preallocate(options_.segment_bytes).ok();
@@ -131,11 +131,11 @@ bool Wal::grow_reserve(uint64_t used) {
   return !is_small_;
 }
 
-std::optional<uint64_t> Wal::scarce_room() {
+std::optional<uint64_t> Wal::free_space_if_low() {
   if (!health_.ok() || options_.segment_bytes <= kSmallTailBytes) return std::nullopt;
   if (grow_reserve(tail_offset()) && (is_small_ || preparer_->has_file())) return std::nullopt;
   const absl::StatusOr<env::DiskSpace> space = environment_.files.disk_space(directory_);
-  if (!space.ok() || space->is_roomy()) return std::nullopt;
+  if (!space.ok() || space->has_ample_space()) return std::nullopt;
   // The database takes its share of the free space.
   return reserved_ - std::min(reserved_, tail_offset()) + space->available_bytes / 2;
 }
@@ -192,7 +192,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
     const LockedSegment& tail = wal->segments_.back();
     const TornTail torn{wal->directory_ + "/" + tail.name.text(), *tail.file, decoder.last_offset(), replay.tear()};
     RETURN_IF_ERROR(cut_tail_off(environment, wal->directory_, torn));
-    mark<"wal.torn_tail_repaired">();
+    coverage_probe<"wal.torn_tail_repaired">();
     environment.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
   absl::StatusOr<Contents> contents = wal->resume_appending(replay, decoder, *std::move(entries));
@@ -284,7 +284,7 @@ void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entr
 
 // The last write of a segment goes beyond its reserved space. If the disk has no room for that, the next segment begins
 // early.
-absl::Status Wal::make_room_for(std::span<const raft::Entry> entries) {
+absl::Status Wal::make_space_for(std::span<const raft::Entry> entries) {
   constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;
   for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
@@ -302,12 +302,12 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   if (state.empty() && entries.empty()) return absl::OkStatus();
   const bool must_sync = sync == Sync::always || !entries.empty() ||
                          (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
-  RETURN_IF_ERROR(make_room_for(entries));
+  RETURN_IF_ERROR(make_space_for(entries));
   buffer(state, entries);
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return flush_and_sync();
   if (writer_.buffered().size() <= options_.buffered_bytes_max) return absl::OkStatus();
-  mark<"wal.buffer_full">();
+  coverage_probe<"wal.buffer_full">();
   return flush();
 }
 
@@ -406,7 +406,7 @@ absl::Status Wal::sync_directory_timed(const std::string& path) {
 // Closes the tail and starts the next segment. The new file gets its name only when its header is durable. So after a
 // crash there is either the complete old tail alone, or both segments.
 absl::Status Wal::cut() {
-  mark<"wal.segment_cut">();
+  coverage_probe<"wal.segment_cut">();
   RETURN_IF_ERROR(flush());
   if (absl::Status s = segments_.back().file->truncate(written_); !s.ok()) return poison(s);
   RETURN_IF_ERROR(flush_and_sync());

@@ -124,7 +124,7 @@ class Wal {
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
   bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
   // Returns the bytes that are left if the log has no spare segment, and its disk little space; otherwise nothing.
-  std::optional<uint64_t> scarce_room();
+  std::optional<uint64_t> free_space_if_low();
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot
   uint64_t tail_offset() const { return written_ + writer_.buffered().size(); }
@@ -146,7 +146,7 @@ class Wal {
   absl::StatusOr<Contents> resume_appending(const Replay& replay, const Decoder& decoder,
                                             std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
-  absl::Status make_room_for(std::span<const raft::Entry> entries);
+  absl::Status make_space_for(std::span<const raft::Entry> entries);
   bool may_be_small(uint64_t used) const;
   bool grow_reserve(uint64_t used);
   absl::Status cut();
@@ -172,7 +172,7 @@ class Wal {
   uint64_t zeroed_ = 0;                  // offset in the tail up to which this Wal has written records or zeros
   uint64_t reserved_ = 0;                // offset in the tail up to which it certainly has disk space
   bool is_small_ = false;                // it has only reserved a part of its first segment
-  env::Instant roomy_until_;
+  env::Instant ample_space_until_;
   absl::Status health_;
 };
 

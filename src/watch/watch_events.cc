@@ -4,7 +4,7 @@
 #include <cstring>
 #include <utility>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/wire.h"
 #include "mvcc/key_index.h"
 
@@ -30,7 +30,7 @@ size_t bytes_field_size(size_t size) { return 1 + wire::varint_size(size) + size
 
 }  // namespace
 
-char* WatchEvents::room_for(size_t bytes) {
+char* WatchEvents::space_for(size_t bytes) {
   if (size_ + bytes > capacity_) {
     const size_t capacity = std::max({capacity_ * 2, size_ + bytes, kBytesMin});
     std::unique_ptr<char[]> grown(new char[capacity]);
@@ -62,7 +62,7 @@ void WatchEvents::add(const mvcc::Change& change) {
               .deleted = change.deleted,
               .created = !change.deleted && change.pair.create_revision == revision,
               .frame_size = 0};
-  char* const frame = room_for(kFramingBytesMax + (change.deleted ? key.size() : encoded.size()));
+  char* const frame = space_for(kFramingBytesMax + (change.deleted ? key.size() : encoded.size()));
   char* begin = frame;
   char* end = frame;
   // Writes the event's tag and length. Must be called first, with the size of the body.
@@ -225,7 +225,7 @@ SharedBytes WatchResponses::body(std::span<const uint32_t> list, PreviousPairs p
   if (bodies.of_many.size() < thresholds_.watch_cached_lists) {
     bodies.of_many.emplace(std::move(key), made);
   } else {
-    mark<"mvcc.watch_response_cache_full">();
+    coverage_probe<"watch.watch_response_cache_full">();
   }
   return made;
 }

@@ -67,7 +67,7 @@ class WatchEvents {
 
  private:
   // Returns the end of the used bytes, with room for at least `bytes` more.
-  char* room_for(size_t bytes);
+  char* space_for(size_t bytes);
 
   // Not a std::string: that would write each byte twice, on the apply thread and for every put.
   std::unique_ptr<char[]> bytes_;

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 
 namespace holdfast::watch {
 
@@ -40,7 +40,7 @@ size_t WatchFanout::serve(uint32_t watcher) {
   if ((w.flags & kNoDelete) == 0) deletes = by_key_.deletes(key, end);
   if (puts.empty() && deletes.empty()) return 0;
   if (const WatchStream& stream = table_.stream_of(w); stream.measuring || !table_.takes_events(stream, w)) {
-    mark<"mvcc.fanout_to_busy_stream">();
+    coverage_probe<"watch.fanout_to_busy_stream">();
     table_.park(watcher, from);
     return 0;
   }

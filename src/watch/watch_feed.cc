@@ -3,7 +3,7 @@
 #include <span>
 #include <utility>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 
 namespace holdfast::watch {
 
@@ -38,7 +38,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
     MutexLock lock(mutex_);
     bytes_ += events->memory_bytes();
     if (bytes_ > bytes_max_) {
-      mark<"mvcc.watch_inbox_full">();
+      coverage_probe<"watch.watch_inbox_full">();
       drop_queue();
       missed_to_ = to;
     } else {
@@ -51,7 +51,7 @@ void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision
 }
 
 void WatchInbox::skip_to(Revision to) {
-  mark<"mvcc.watch_across_snapshot">();
+  coverage_probe<"watch.watch_across_snapshot">();
   {
     MutexLock lock(mutex_);
     drop_queue();

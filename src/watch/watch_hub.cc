@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 
@@ -149,12 +149,12 @@ void WatchHub::post_live() {
 void WatchHub::run_live() {
   if (fanout_ != nullptr) {
     if (fanout_->serve_some(table_.synced())) fanout_ = nullptr;
-    answer_progress();
+    respond_to_progress();
     report_metrics();
     return post_live();
   }
   if (scans_.is_finishing()) {
-    mark<"mvcc.live_events_wait_for_scan">();
+    coverage_probe<"watch.live_events_wait_for_scan">();
     return post_live();
   }
   sender_.reset_turn_bytes();
@@ -172,9 +172,9 @@ void WatchHub::run_live() {
       batch_ = nullptr;
       continue;
     }
-    tell_next();
+    notify_next();
     if (sender_.turn_bytes() >= options_.thresholds.watch_turn_bytes || sender_.has_too_many_matches()) {
-      mark<"mvcc.watch_turn_used_up">();
+      coverage_probe<"watch.watch_turn_used_up">();
       post_live();
       break;
     }
@@ -184,7 +184,7 @@ void WatchHub::run_live() {
 
 // Sends the next revisions of batch_: as many as fit into this turn, but at least one. A response's header has the
 // revision of its last event, so clients see no difference from separate responses.
-void WatchHub::tell_next() {
+void WatchHub::notify_next() {
   const WatchEvents& events = *batch_;
   const std::vector<WatchEvents::OfRevision>& revisions = events.revisions();
   const size_t stop = std::min(revisions.size(), batch_at_ + options_.thresholds.watch_response_revisions);
@@ -210,15 +210,15 @@ void WatchHub::tell_next() {
     }
   }
   if (sender_.has_too_many_matches()) {
-    mark<"mvcc.live_fanout">();
+    coverage_probe<"watch.live_fanout">();
     fanout_ = std::make_unique<WatchFanout>(table_, sender_, options_, batch_, first, end - first);
   } else if (sender_.hits() != 0) {
-    sender_.tell_hits(events, first, end - first, [&](std::string& out, std::span<const uint32_t> list) {
+    sender_.notify_hits(events, first, end - first, [&](std::string& out, std::span<const uint32_t> list) {
       options_.append_header(out, events.revision_of(list.back()));
     });
   }
   table_.set_position(reached);
-  answer_progress();
+  respond_to_progress();
 }
 
 // --- watchers that are behind ---
@@ -231,7 +231,7 @@ void WatchHub::fall_behind(Revision to) {
     post_scans();
   }
   table_.set_position(to);
-  answer_progress();
+  respond_to_progress();
 }
 
 void WatchHub::post_scans() {
@@ -324,11 +324,11 @@ void WatchHub::request_progress(Stream& stream) {
   // The client may know this revision from another request and wait until the watch reaches it.
   if (stream.progress_at == 0) progress_wanted_.push_back(stream.index);
   stream.progress_at = store->current_revision().value;
-  answer_progress();
+  respond_to_progress();
 }
 
 // Answers the progress requests whose revision was reached (WAT-17).
-void WatchHub::answer_progress() {
+void WatchHub::respond_to_progress() {
   if (progress_wanted_.empty() || fanout_ != nullptr) return;
   std::erase_if(progress_wanted_, [&](uint32_t index) {
     Stream& stream = table_.stream(index);

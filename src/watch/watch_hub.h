@@ -84,7 +84,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void run_live();
   void post_live();
   void fall_behind(Revision to);
-  void tell_next();
+  void notify_next();
 
   // --- watchers that are behind ---
   void run_scans();
@@ -93,7 +93,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   // --- progress notifications ---
   void arm_progress(Stream& stream);
   void tick(Stream& stream);
-  void answer_progress();
+  void respond_to_progress();
   bool may_report(const WatcherSlot& w, Revision revision) const;
   bool starts_later(Stream& stream) const;
   void send_progress(Stream& stream, int64_t id, Revision revision);

@@ -5,8 +5,8 @@
 #include <optional>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::watch {
@@ -99,7 +99,7 @@ class EventPieces final : public mvcc::PinnedPieces {
       in_store_ -= std::min(bytes, in_store_);
       return in_store_ != 0;
     });
-    return ended.value_or(false) ? answer_has_changed() : ended.status();
+    return ended.value_or(false) ? response_has_changed() : ended.status();
   }
 
   std::shared_ptr<const Selection> selection_;  // shared with the other fragments; null once all is saved
@@ -132,7 +132,7 @@ absl::StatusOr<bool> LargeWatchResponse::measure() {
 }
 
 void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const {
-  if (fragments_.size() > 1) mark<"mvcc.large_response_in_fragments">();
+  if (fragments_.size() > 1) coverage_probe<"watch.large_response_in_fragments">();
   for (const Fragment& fragment : fragments_) {
     auto message = std::make_unique<JoinedPieces>();
     message->append(&fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments));

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <vector>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 
 namespace holdfast::watch {
@@ -33,12 +33,12 @@ bool WatchScans::run(mvcc::Store& store, Joining joining) {
 
 void WatchScans::take_over_synced(Revision to) {
   if (const std::optional<uint8_t> free = free_group()) {
-    mark<"mvcc.synced_watchers_fall_behind">();
+    coverage_probe<"watch.synced_watchers_fall_behind">();
     scan_next_[table_.synced()] = table_.position().value + 1;
     return table_.set_synced(*free);
   }
   // All scans are in use: each watcher waits for one on its own.
-  mark<"mvcc.all_scans_in_use">();
+  coverage_probe<"watch.all_scans_in_use">();
   std::vector<uint32_t> behind;
   table_.group(table_.synced()).for_each([&](std::string_view, std::string_view, uint32_t watcher) {
     if (table_[watcher].min_revision <= to.value) behind.push_back(watcher);
@@ -80,7 +80,7 @@ bool WatchScans::start_scan() {
   if (const int64_t last = waiting.rbegin()->first; last >= nearly_there && !is_coming(last, nearly_there)) {
     start = waiting.lower_bound({nearly_there, 0})->first;
   } else if (const int64_t first = waiting.begin()->first; !is_coming(first, 0)) {
-    mark<"mvcc.long_scan">();
+    coverage_probe<"watch.long_scan">();
     start = first;
   } else {
     return false;
@@ -118,7 +118,7 @@ bool WatchScans::run_slice(uint8_t group, mvcc::Store& store) {
     const Revision revision(change.revision.main);
     if (revision != last && (records >= options_.thresholds.watch_slice_records ||
                              events.memory_bytes() >= options_.thresholds.watch_slice_bytes)) {
-      mark<"mvcc.scan_slice_full">();
+      coverage_probe<"watch.scan_slice_full">();
       reached = revision.value - 1;
       return false;
     }
@@ -141,25 +141,25 @@ bool WatchScans::run_slice(uint8_t group, mvcc::Store& store) {
   if (!status.ok()) {
     std::vector<uint32_t> watchers;
     table_.group(group).for_each([&](std::string_view, std::string_view, uint32_t one) { watchers.push_back(one); });
-    for (const uint32_t watcher : watchers) sender_.end_for_damage(watcher);
+    for (const uint32_t watcher : watchers) sender_.end_for_corruption(watcher);
     return false;
   }
   for (const WatchSender::Hit& first : large)
     sender_.start_large_response(first.watcher, events.revision_of(first.event), last);
   if (!large.empty()) {
-    mark<"mvcc.large_revision_in_scan">();
+    coverage_probe<"watch.large_revision_in_scan">();
     return false;  // the slice is repeated for the other watchers
   }
   scan_next_[group] = reached + (mutant("mvcc.watch_reads_a_revision_twice") ? 0 : 1);
   if (sender_.has_too_many_matches()) {
-    mark<"mvcc.scan_fanout">();
+    coverage_probe<"watch.scan_fanout">();
     const size_t count = events.size();
     fanouts_[group] = std::make_unique<WatchFanout>(table_, sender_, options_,
                                                     std::make_shared<WatchEvents>(std::move(events)), 0, count);
     return false;
   }
   if (sender_.hits() != 0) {
-    sender_.tell_hits(events, 0, events.size(), [&](std::string& out, std::span<const uint32_t>) {
+    sender_.notify_hits(events, 0, events.size(), [&](std::string& out, std::span<const uint32_t>) {
       options_.append_header(out, table_.position());
     });
   }
@@ -172,7 +172,7 @@ void WatchScans::finish_scan(uint8_t group) {
   scan_next_[group] = 0;
   uint8_t smaller = group;
   if (table_.group(group).size() > table_.group(table_.synced()).size()) {
-    mark<"mvcc.scan_becomes_synced_group">();
+    coverage_probe<"watch.scan_becomes_synced_group">();
     smaller = table_.synced();
     table_.set_synced(group);
   }

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/mutant.h"
 #include "base/wire.h"
 #include "watch/watch_pieces.h"
@@ -14,13 +14,13 @@ namespace holdfast::watch {
 namespace {
 
 // A response that can't be read, which ends its stream.
-class DamagedResponse final : public Pieces {
+class CorruptResponse final : public Pieces {
  public:
   size_t size() const override { return 1; }
   size_t memory_bytes() const override { return sizeof *this; }
 
  private:
-  absl::Status produce(std::string&) override { return backend::damaged_read_error(); }
+  absl::Status produce(std::string&) override { return backend::corrupt_read_error(); }
 };
 
 }  // namespace
@@ -54,7 +54,7 @@ bool WatchSender::collect(const WatchMatcher& matcher, std::string_view key, boo
   return hits_.size() != before || has_too_many_matches();
 }
 
-void WatchSender::tell_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header) {
+void WatchSender::notify_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header) {
   if (count > 1) std::sort(hits_.begin(), hits_.end());
   const env::Instant began = executor_.now();
   const size_t sent_before = events_sent_;
@@ -78,7 +78,7 @@ bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRe
   if (!table_.takes_events(stream, w)) return false;
   const PreviousPairs previous = (w.flags & kPrevKv) != 0 ? PreviousPairs::yes : PreviousPairs::no;
   if (responses.is_large(list, previous) && stream.sink.takes_pieces()) {
-    mark<"mvcc.large_response_of_events">();
+    coverage_probe<"watch.large_response_of_events">();
     const WatchEvents& events = responses.events();
     start_large_response(watcher, events.revision_of(list.front()), events.revision_of(list.back()));
     return true;
@@ -87,12 +87,12 @@ bool WatchSender::tell(uint32_t watcher, std::span<const uint32_t> list, WatchRe
   wire::Writer(head).put_nonzero_int64(watch_field::kWatchId, w.id);
   SharedBytes body = responses.body(list, previous);
   if (previous == PreviousPairs::yes && !responses.status().ok()) {
-    end_for_damage(watcher);
+    end_for_corruption(watcher);
     return true;
   }
   turn_bytes_ += head.size() + body.size();
   if ((w.flags & kFragment) != 0 && list.size() > 1 && head.size() + body.size() >= options_.fragment_bytes_max) {
-    mark<"mvcc.response_in_fragments">();
+    coverage_probe<"watch.response_in_fragments">();
     responses.fragments(list, previous, head.size(), options_.fragment_bytes_max,
                         [&](SharedBytes piece) { stream.sink.send(head, std::move(piece)); });
   } else {
@@ -109,7 +109,7 @@ absl::StatusOr<std::string> WatchSender::find_pair(std::string_view key, Revisio
   if (store == nullptr) return found;
   mvcc::ReadTxn txn = store->read();
   (void)txn.visit(key, {}, {.revision = at}, [&](const mvcc::KeyValueView& pair) { found.assign(pair.encoded); });
-  if (txn.has_met_damage()) return backend::damaged_read_error();
+  if (txn.has_seen_corruption()) return backend::corrupt_read_error();
   return found;
 }
 
@@ -127,7 +127,7 @@ void WatchSender::cancel_compacted(uint32_t watcher, Revision compacted) {
   WatcherSlot& w = table_[watcher];
   WatchStream& stream = table_.stream_of(w);
   table_.mark_compacted(watcher);
-  mark<"mvcc.watcher_compacted">();
+  coverage_probe<"watch.watcher_compacted">();
   std::string fields;
   wire::Writer writer(fields);
   writer.put_bool(watch_field::kCanceled, true);
@@ -135,9 +135,9 @@ void WatchSender::cancel_compacted(uint32_t watcher, Revision compacted) {
   send_control(stream, Revision(0), w.id, fields);
 }
 
-void WatchSender::end_for_damage(uint32_t watcher) {
+void WatchSender::end_for_corruption(uint32_t watcher) {
   table_.mark_compacted(watcher);  // so that it gets nothing more
-  table_.stream_of(table_[watcher]).sink.send_pieces(std::make_unique<DamagedResponse>());
+  table_.stream_of(table_[watcher]).sink.send_pieces(std::make_unique<CorruptResponse>());
 }
 
 std::vector<WatchSender::Hit> WatchSender::find_large_responses(const WatchEvents& events) {
@@ -160,7 +160,7 @@ void WatchSender::start_large_response(uint32_t watcher, Revision from, Revision
   if (store == nullptr || table_.is_busy(table_.stream_of(w))) return table_.park(watcher, from);
   mvcc::ReadTxn txn = store->read();
   if (from < txn.compacted_revision()) return cancel_compacted(watcher, txn.compacted_revision());
-  if (from == txn.compacted_revision()) mark<"mvcc.large_response_at_compacted_revision">();
+  if (from == txn.compacted_revision()) coverage_probe<"watch.large_response_at_compacted_revision">();
   table_.move(watcher, kIdle);
   w.min_revision = from.value;
   const WatchMatcher::Range range = table_.range_of(w);
@@ -196,11 +196,11 @@ void WatchSender::continue_large_response() {
   if (turn == large_.end()) turn = large_.begin();
   const uint32_t watcher = large_turn_ = turn->first;
   const absl::StatusOr<bool> measured = turn->second->measure();
-  if (measured.ok() && !*measured) return mark<"mvcc.large_response_measured_in_turns">();
+  if (measured.ok() && !*measured) return coverage_probe<"watch.large_response_measured_in_turns">();
   const std::unique_ptr<LargeWatchResponse> response = std::move(turn->second);
   large_.erase(turn);
   end_measuring(table_.stream_of(table_[watcher]));
-  if (backend::is_damaged_read(measured.status())) return end_for_damage(watcher);
+  if (backend::is_corrupt_read(measured.status())) return end_for_corruption(watcher);
   // The pin was revoked: a scan finds out whether the events still exist.
   if (absl::IsUnavailable(measured.status())) return table_.wait_for_scan(watcher);
   CHECK(measured.ok(), "{}", message(measured.status()));

@@ -53,7 +53,7 @@ class WatchSender {
   // --- responses ---
   // Sends the hits, which are among `count` events from `first` on. A watcher gets all its events in one response. If
   // its stream's outbox is full, it gets none of them now and is parked.
-  void tell_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header);
+  void notify_hits(const WatchEvents& events, size_t first, size_t count, WatchResponses::Header header);
   // Sends events to one watcher. Returns false if its stream's outbox is full.
   [[nodiscard]] bool tell(uint32_t watcher, std::span<const uint32_t> list, WatchResponses& responses);
   WatchResponses::FindPair pair_finder() {
@@ -64,7 +64,7 @@ class WatchSender {
   // Cancels a watcher whose next revision was compacted. The response header has revision 0 (WAT-11, TRP-16).
   void cancel_compacted(uint32_t watcher, Revision compacted);
   // Ends the stream of a watcher whose events are damaged, so that its client continues at another member.
-  void end_for_damage(uint32_t watcher);
+  void end_for_corruption(uint32_t watcher);
   size_t turn_bytes() const { return turn_bytes_; }
   void reset_turn_bytes() { turn_bytes_ = 0; }
   size_t take_events_sent() { return std::exchange(events_sent_, 0); }

@@ -48,7 +48,7 @@ class WatchSink {
   // True if the stream counts as full although less than Thresholds::watch_outbox_bytes wait. on_drained must follow.
   virtual bool is_short_of_memory() const { return false; }
   // True if it takes new events although it is full, so that a compaction can't take them from a client that pauses.
-  virtual bool has_spare_room() const { return false; }
+  virtual bool has_spare_space() const { return false; }
   // The client's address, for statistics.
   virtual std::string_view client() const { return {}; }
 };

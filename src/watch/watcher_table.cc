@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "base/mark.h"
+#include "base/coverage_probe.h"
 #include "base/random.h"
 
 namespace holdfast::watch {
@@ -155,7 +155,7 @@ void WatcherTable::wait_for_scan(uint32_t watcher) {
 }
 
 void WatcherTable::park(uint32_t watcher, Revision resume) {
-  mark<"mvcc.watcher_parked">();
+  coverage_probe<"watch.watcher_parked">();
   move(watcher, kIdle);
   WatcherSlot& w = watchers_[watcher];
   w.min_revision = resume.value;
@@ -179,7 +179,7 @@ bool WatcherTable::admit(uint8_t group, int64_t first, int64_t last) {
   auto at = waiting_.lower_bound({first, 0});
   for (size_t moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
     if (moves == thresholds_.watch_turn_moves) {
-      mark<"mvcc.scan_admits_in_turns">();
+      coverage_probe<"watch.scan_admits_in_turns">();
       return false;
     }
     const uint32_t watcher = at->second;

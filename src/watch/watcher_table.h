@@ -110,7 +110,7 @@ class WatcherTable {
   // True if a response with events may be sent now. Like is_full(), this can change between two calls, because it depends
   // on the memory of other threads.
   bool takes_events(const WatchStream& stream, const WatcherSlot& w) const {
-    return !is_full(stream) || (w.group == synced() && stream.sink.has_spare_room());
+    return !is_full(stream) || (w.group == synced() && stream.sink.has_spare_space());
   }
   // Full, or about to get a large response.
   bool is_busy(const WatchStream& stream) const { return stream.measuring || is_full(stream); }

@@ -10,8 +10,8 @@ const std::string kPut = "put { key: 'a' value: '1' }";
 
 class Alarms : public ApplyTest {
  protected:
-  void alarm(const std::string& action, const std::string& fields, const std::string& answer) {
-    expect("alarm { action: " + action + " " + fields + " }", answer);
+  void alarm(const std::string& action, const std::string& fields, const std::string& response) {
+    expect("alarm { action: " + action + " " + fields + " }", response);
   }
 };
 
@@ -134,10 +134,10 @@ TEST(QuotaCost, OfCommands) {
             2 * 257);
   EXPECT_EQ(api::Quota(0).limit_bytes(), 2ll << 30);
   EXPECT_LT(api::Quota(-1).limit_bytes(), 0);
-  EXPECT_TRUE(api::Quota(1000).has_room(743, 256));
-  EXPECT_FALSE(api::Quota(1000).has_room(744, 256));
-  EXPECT_TRUE(api::Quota(1000).has_room(5000, 0));
-  EXPECT_TRUE(api::Quota(-1).has_room(int64_t{1} << 60, 1));
+  EXPECT_TRUE(api::Quota(1000).has_capacity(743, 256));
+  EXPECT_FALSE(api::Quota(1000).has_capacity(744, 256));
+  EXPECT_TRUE(api::Quota(1000).has_capacity(5000, 0));
+  EXPECT_TRUE(api::Quota(-1).has_capacity(int64_t{1} << 60, 1));
 }
 
 }  // namespace

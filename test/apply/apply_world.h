@@ -114,7 +114,7 @@ class ApplyTest : public testing::Test, protected ApplyWorld {
  protected:
   void SetUp() override { open(); }
   // Checks that `request` returns `answer`.
-  void expect(const std::string& request, const std::string& answer) { EXPECT_EQ(say(request), answer) << request; }
+  void expect(const std::string& request, const std::string& reply) { EXPECT_EQ(say(request), reply) << request; }
 };
 
 }  // namespace holdfast::apply

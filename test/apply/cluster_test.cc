@@ -158,7 +158,7 @@ TEST_F(Clusters, V2RequestsAreAppliedOnce) {
 TEST_F(Clusters, ConfChanges) {
   ConfChangeOutcome outcome = change(add(0x11, "http://a"));
   EXPECT_TRUE(outcome.status.ok());
-  EXPECT_TRUE(outcome.tell_raft);
+  EXPECT_TRUE(outcome.notify_raft);
   EXPECT_EQ(outcome.for_raft.node_id, MemberId(0x11));
   EXPECT_EQ(outcome.effect, Effect::added);
   EXPECT_EQ(outcome.peer_urls, std::vector<std::string>{"http://a"});
@@ -166,7 +166,7 @@ TEST_F(Clusters, ConfChanges) {
   const auto refused = [&](const raft::ConfChange& what, const std::string& error) {
     const ConfChangeOutcome outcome = change(what);
     EXPECT_EQ(message(outcome.status), error);
-    EXPECT_TRUE(outcome.tell_raft);
+    EXPECT_TRUE(outcome.notify_raft);
     EXPECT_EQ(outcome.for_raft.node_id, MemberId(0));
     EXPECT_EQ(outcome.effect, Effect::none);
   };
@@ -205,7 +205,7 @@ TEST_F(Clusters, ReplayedConfChangesAreNotPassedToRaft) {
   open();
   ASSERT_FALSE(machine->begin_entry(log.front().index, log.front().term));
   const ConfChangeOutcome outcome = machine->apply_conf_change(first, false);
-  EXPECT_FALSE(outcome.tell_raft);
+  EXPECT_FALSE(outcome.notify_raft);
   EXPECT_EQ(outcome.effect, Effect::added);
   EXPECT_EQ(machine->cluster()->members().size(), 1u);
 }

@@ -73,11 +73,11 @@ TEST_F(Commands, RangeOptions) {
   const auto keys = [&](const std::string& options) {
     auto result = submit(parse(all + options + "}"));
     if (!result->status.ok()) return text(result.get());
-    std::string answer;
+    std::string reply;
     auto& response = result->as<etcdserverpb::RangeResponse>();
-    for (const auto& kv : response.kvs()) answer += kv.key() + (kv.value().empty() ? "" : "=" + kv.value()) + " ";
-    answer += "#" + std::to_string(response.count()) + (response.more() ? "+" : "");
-    return answer;
+    for (const auto& kv : response.kvs()) reply += kv.key() + (kv.value().empty() ? "" : "=" + kv.value()) + " ";
+    reply += "#" + std::to_string(response.count()) + (response.more() ? "+" : "");
+    return reply;
   };
   const std::pair<const char*, const char*> table[] = {
       {"", "a=y b=z c=x #3"},
@@ -104,7 +104,7 @@ TEST_F(Commands, RangeOptions) {
       {"revision: -5", "a=y b=z c=x #3"},
       {"revision: 5", "etcdserver: mvcc: required revision is a future revision"},
   };
-  for (const auto& [options, answer] : table) EXPECT_EQ(keys(options), answer) << options;
+  for (const auto& [options, reply] : table) EXPECT_EQ(keys(options), reply) << options;
   // The index knows no leases.
   expect("range { key: 'c' keys_only: true }",
          "header { revision: 4 } kvs { key: \"c\" create_revision: 2 mod_revision: 2 version: 1 } count: 1");

@@ -18,7 +18,7 @@ namespace holdfast::apply {
 class KvOracle {
  public:
   template <class T>
-  using Answer = absl::StatusOr<T>;
+  using Response = absl::StatusOr<T>;
   using Pair = mvcc::KeyValue;
 
   mvcc::StoreOracle store;
@@ -26,23 +26,23 @@ class KvOracle {
 
   int64_t revision() const { return store.current; }
 
-  Answer<etcdserverpb::RangeResponse> range(const etcdserverpb::RangeRequest& request) const {
+  Response<etcdserverpb::RangeResponse> range(const etcdserverpb::RangeRequest& request) const {
     return range_at(request, store.current);
   }
-  Answer<etcdserverpb::PutResponse> put(const etcdserverpb::PutRequest& request) {
+  Response<etcdserverpb::PutResponse> put(const etcdserverpb::PutRequest& request) {
     if (absl::Status status = check(request); !status.ok()) return status;
     begin();
     auto response = do_put(request);
     store.end();
     return response;
   }
-  Answer<etcdserverpb::DeleteRangeResponse> erase(const etcdserverpb::DeleteRangeRequest& request) {
+  Response<etcdserverpb::DeleteRangeResponse> erase(const etcdserverpb::DeleteRangeRequest& request) {
     begin();
     auto response = do_delete(request);
     store.end();
     return response;
   }
-  Answer<etcdserverpb::TxnResponse> txn(const etcdserverpb::TxnRequest& request) {
+  Response<etcdserverpb::TxnResponse> txn(const etcdserverpb::TxnRequest& request) {
     const etcdserverpb::TxnRequest path = decide(request);
     if (absl::Status status = check(path); !status.ok()) return status;
     begin();
@@ -51,7 +51,7 @@ class KvOracle {
     store.end();
     return response;
   }
-  Answer<etcdserverpb::CompactionResponse> compact(const etcdserverpb::CompactionRequest& request) {
+  Response<etcdserverpb::CompactionResponse> compact(const etcdserverpb::CompactionRequest& request) {
     if (request.revision() <= store.compacted) return error(EtcdError::compacted);
     if (request.revision() > store.current) return error(EtcdError::future_rev);
     store.compact(request.revision());
@@ -59,7 +59,7 @@ class KvOracle {
     response.mutable_header()->set_revision(store.current);
     return response;
   }
-  Answer<etcdserverpb::LeaseGrantResponse> grant(const etcdserverpb::LeaseGrantRequest& request) {
+  Response<etcdserverpb::LeaseGrantResponse> grant(const etcdserverpb::LeaseGrantRequest& request) {
     if (!leases.insert(request.id()).second) return error(EtcdError::lease_exist);
     etcdserverpb::LeaseGrantResponse response;
     response.mutable_header()->set_revision(store.current);
@@ -67,7 +67,7 @@ class KvOracle {
     response.set_ttl(request.ttl());
     return response;
   }
-  Answer<etcdserverpb::LeaseRevokeResponse> revoke(int64_t id) {
+  Response<etcdserverpb::LeaseRevokeResponse> revoke(int64_t id) {
     if (leases.erase(id) == 0) return error(EtcdError::lease_not_found);
     begin();
     for (const Pair& pair : everything())
@@ -96,7 +96,7 @@ class KvOracle {
   // Revision that the next operation of this transaction reads.
   int64_t seen() const { return store.current + (changes_ > 0 ? 1 : 0); }
 
-  Answer<etcdserverpb::RangeResponse> range_at(const etcdserverpb::RangeRequest& request, int64_t current) const {
+  Response<etcdserverpb::RangeResponse> range_at(const etcdserverpb::RangeRequest& request, int64_t current) const {
     using R = etcdserverpb::RangeRequest;
     if (request.revision() > current) return error(EtcdError::future_rev);
     const int64_t at = request.revision() <= 0 ? current : request.revision();
@@ -267,13 +267,13 @@ class KvOracle {
     response.mutable_header();
     response.set_succeeded(path.compare().empty());
     for (const auto& operation : path.success()) {
-      auto& answer = *response.add_responses();
+      auto& reply = *response.add_responses();
       if (operation.has_request_range())
-        *answer.mutable_response_range() = range_at(operation.request_range(), seen()).value();
-      if (operation.has_request_put()) *answer.mutable_response_put() = do_put(operation.request_put());
+        *reply.mutable_response_range() = range_at(operation.request_range(), seen()).value();
+      if (operation.has_request_put()) *reply.mutable_response_put() = do_put(operation.request_put());
       if (operation.has_request_delete_range())
-        *answer.mutable_response_delete_range() = do_delete(operation.request_delete_range());
-      if (operation.has_request_txn()) *answer.mutable_response_txn() = do_txn(operation.request_txn());
+        *reply.mutable_response_delete_range() = do_delete(operation.request_delete_range());
+      if (operation.has_request_txn()) *reply.mutable_response_txn() = do_txn(operation.request_txn());
     }
     return response;
   }

@@ -88,7 +88,7 @@ TEST_F(Leases, RestartRestoresLeasesAndTheirKeys) {
   EXPECT_EQ(status->remaining_ttl, 40);
 }
 
-TEST_F(Leases, OpenFailsOnDamagedRecord) {
+TEST_F(Leases, OpenFailsOnCorruptRecord) {
   say("lease_grant { ID: 5 TTL: 60 }");
   backend->put(backend::Bucket::lease, lease::record_key(LeaseId(5)), "\xff");
   commit();

@@ -10,8 +10,8 @@
 namespace holdfast::apply {
 
 template <class T>
-std::string text_of(const absl::StatusOr<T>& answer) {
-  return answer.ok() ? answer->ShortDebugString() : std::string(message(answer.status()));
+std::string text_of(const absl::StatusOr<T>& response) {
+  return response.ok() ? response->ShortDebugString() : std::string(message(response.status()));
 }
 
 inline std::string ask(KvOracle& oracle, const etcdserverpb::InternalRaftRequest& request) {

@@ -17,7 +17,7 @@ struct FilledStore : mvcc::StoreWorld {
     return std::to_string(1000 + number) + std::string(number % 400 == 0 ? 40'000 : 0, 'k');
   }
   explicit FilledStore(limits::MemoryBudget* memory = nullptr) {
-    options.answer_memory = memory;
+    options.response_memory = memory;
     open();
     Random random(1);
     for (int i = 0; i < 3 * kKeys; ++i) {
@@ -26,19 +26,20 @@ struct FilledStore : mvcc::StoreWorld {
       if (i % 30 == 0) erase(key(random));
     }
   }
-  std::string execute(const etcdserverpb::TxnRequest& request, AnswerRoom room) {
+  std::string execute(const etcdserverpb::TxnRequest& request, ResponseBudget response_budget) {
     etcdserverpb::TxnResponse response;
     {
       mvcc::WriteTxn txn = store->write();
-      EXPECT_TRUE(execute_txn(txn, request, compare_to_path(txn, request), &response, room).ok());
+      EXPECT_TRUE(execute_txn(txn, request, compare_to_path(txn, request), &response, response_budget).ok());
     }
     put("1500", "a later change");
-    auto answer = serialize_answer(response, room.left_out != nullptr ? std::move(*room.left_out) : LeftOutPairs());
-    if (answer->pieces == nullptr) return answer->bytes;
-    ++answers_in_pieces;
-    return *read_whole(*answer->pieces);
+    auto reply = serialize_response(
+        response, response_budget.left_out != nullptr ? std::move(*response_budget.left_out) : DeferredPairsList());
+    if (reply->pieces == nullptr) return reply->bytes;
+    ++responses_in_pieces;
+    return *read_whole(*reply->pieces);
   }
-  int answers_in_pieces = 0;
+  int responses_in_pieces = 0;
 };
 
 void choose_range(Random& random, etcdserverpb::RangeRequest& range) {
@@ -78,28 +79,29 @@ void choose_operations(Random& random, etcdserverpb::TxnRequest& txn) {
 }
 
 // KV-04 KV-05 KV-07 KV-10 KV-11 KV-12
-TEST(AnswersInPieces, EqualAnswersInMemory) {
+TEST(ResponsesInPieces, EqualResponsesInMemory) {
   FilledStore in_memory, in_pieces;
   Random random(2);
   for (int i = 0; i < 100; ++i) {
     etcdserverpb::TxnRequest request;
     choose_operations(random, request);
-    LeftOutPairs left_out;
-    const AnswerRoom room{.left_out = &left_out, .copied = Thresholds().answer_copied_bytes - (i % 2 ? 0 : 20'000)};
-    ASSERT_TRUE(in_pieces.execute(request, room) == in_memory.execute(request, {})) << "txn " << i;
+    DeferredPairsList left_out;
+    const ResponseBudget response_budget{.left_out = &left_out,
+                                         .copied = Thresholds().response_copied_bytes - (i % 2 ? 0 : 20'000)};
+    ASSERT_TRUE(in_pieces.execute(request, response_budget) == in_memory.execute(request, {})) << "txn " << i;
   }
-  EXPECT_GT(in_pieces.answers_in_pieces, 80);
+  EXPECT_GT(in_pieces.responses_in_pieces, 80);
 }
 
 constexpr env::Duration kDelayMax = std::chrono::milliseconds(limits::Limits().compaction_delay_ms.value);
 constexpr env::Duration kPinIdleMax = kDelayMax / 3;
 
-struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
+struct UnreadResponse : testing::Test, mvcc::StoreWorld {
   // By default, there is no memory to save the answer.
-  explicit UnreadAnswer(uint64_t memory_bytes = 1) : memory({.total = {memory_bytes}}, no_metrics, "client") {
-    options.answer_memory = &memory;
+  explicit UnreadResponse(uint64_t memory_bytes = 1) : memory({.total = {memory_bytes}}, no_metrics, "client") {
+    options.response_memory = &memory;
     open();
-    for (int i = 0; i < 20; ++i) put("k" + std::to_string(i), std::string(kPieceBytesUsual, 'v'));
+    for (int i = 0; i < 20; ++i) put("k" + std::to_string(i), std::string(kDefaultPieceBytes, 'v'));
     mvcc::ReadTxn txn = store->read();
     pairs = std::move(select_pairs(txn, {.key = "k", .range_end = "l"}, 2, nullptr)->pairs);
   }
@@ -119,11 +121,11 @@ struct UnreadAnswer : testing::Test, mvcc::StoreWorld {
   bool compacted = false;
 };
 
-struct UnreadAnswerWithMemory : UnreadAnswer {
-  UnreadAnswerWithMemory() : UnreadAnswer(1 << 30) {}
+struct UnreadResponseWithMemory : UnreadResponse {
+  UnreadResponseWithMemory() : UnreadResponse(1 << 30) {}
 };
 
-TEST_F(UnreadAnswerWithMemory, IsSavedByACompaction) {
+TEST_F(UnreadResponseWithMemory, IsSavedByACompaction) {
   const std::string whole = *read_whole(*[&] {
     mvcc::ReadTxn txn = store->read();
     return std::move(select_pairs(txn, {.key = "k", .range_end = "l"}, 2, nullptr)->pairs);
@@ -137,11 +139,11 @@ TEST_F(UnreadAnswerWithMemory, IsSavedByACompaction) {
   EXPECT_LT(memory.held(), 1024);
 }
 
-struct UnreadAnswerWithLittleMemory : UnreadAnswer {
-  UnreadAnswerWithLittleMemory() : UnreadAnswer(4 * (3 * kPieceBytesUsual)) {}
+struct UnreadResponseWithLittleMemory : UnreadResponse {
+  UnreadResponseWithLittleMemory() : UnreadResponse(4 * (3 * kDefaultPieceBytes)) {}
 };
 
-TEST_F(UnreadAnswerWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
+TEST_F(UnreadResponseWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
   for (const char* key : {"k3", "k7"}) {
     put(key, "new");
     compacted = false;
@@ -151,10 +153,10 @@ TEST_F(UnreadAnswerWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
     EXPECT_TRUE(compacted);
   }
   wait(2 * kDelayMax);
-  EXPECT_GT(read_whole(*pairs).value_or("").size(), 20 * kPieceBytesUsual);
+  EXPECT_GT(read_whole(*pairs).value_or("").size(), 20 * kDefaultPieceBytes);
 }
 
-TEST_F(UnreadAnswerWithLittleMemory, ReturnsWhatItHasSavedInVain) {
+TEST_F(UnreadResponseWithLittleMemory, ReturnsWhatItHasSavedInVain) {
   std::unique_ptr<Pieces> small = [&] {
     mvcc::ReadTxn txn = store->read();
     return std::move(select_pairs(txn, {.key = "k1"}, 2, nullptr)->pairs);
@@ -168,7 +170,7 @@ TEST_F(UnreadAnswerWithLittleMemory, ReturnsWhatItHasSavedInVain) {
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }
 
-TEST(AnswersInPieces, StayTheSameThroughChangesAndCompactions) {
+TEST(ResponsesInPieces, StayTheSameThroughChangesAndCompactions) {
   env::NullMetrics no_metrics;
   limits::MemoryBudget memory({}, no_metrics, "client");
   FilledStore world(&memory);
@@ -199,16 +201,16 @@ TEST(AnswersInPieces, StayTheSameThroughChangesAndCompactions) {
   EXPECT_EQ(memory.held(), 0);
 }
 
-TEST_F(UnreadAnswerWithMemory, IsNotSavedWithoutALostRecord) {
+TEST_F(UnreadResponseWithMemory, IsNotSavedWithoutALostRecord) {
   lose_record({10, 0});
   delete_and_compact();
-  EXPECT_EQ(read_whole(*pairs).status(), backend::damaged_read_error());
+  EXPECT_EQ(read_whole(*pairs).status(), backend::corrupt_read_error());
   pairs.reset();
   wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
 }
 
-TEST_F(UnreadAnswer, SurvivesACompaction) {
+TEST_F(UnreadResponse, SurvivesACompaction) {
   delete_and_compact();
   EXPECT_FALSE(compacted);
   EXPECT_TRUE(read_whole(*pairs).ok());
@@ -217,19 +219,19 @@ TEST_F(UnreadAnswer, SurvivesACompaction) {
   EXPECT_TRUE(compacted);
 }
 
-TEST_F(UnreadAnswer, DoesNotDelayACompactionOfItsOwnRevision) {
+TEST_F(UnreadResponse, DoesNotDelayACompactionOfItsOwnRevision) {
   EXPECT_TRUE(compact(store->current_revision().value).ok());
   EXPECT_TRUE(read_whole(*pairs).ok());
 }
 
-TEST_F(UnreadAnswer, IsGivenUpAfterAMinute) {
+TEST_F(UnreadResponse, IsGivenUpAfterAMinute) {
   delete_and_compact();
   wait(kPinIdleMax * 3 / 2);
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }
 
-TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
+TEST_F(UnreadResponse, DelaysACompactionOnlyForALimitedTime) {
   delete_and_compact();
   env::Duration waited{};
   for (; pairs->size() != 0 && pairs->read(read).ok(); waited += kPinIdleMax / 2) wait(kPinIdleMax / 2);
@@ -238,16 +240,16 @@ TEST_F(UnreadAnswer, DelaysACompactionOnlyForALimitedTime) {
   EXPECT_TRUE(compacted);
 }
 
-TEST_F(UnreadAnswer, FailsIfARecordIsLost) {
+TEST_F(UnreadResponse, FailsIfARecordIsLost) {
   const api::RangeView sorted{.key = "k", .range_end = "l", .sort_order = etcdserverpb::RangeRequest::DESCEND};
   mvcc::ReadTxn txn = store->read();
   const std::unique_ptr<Pieces> listed = std::move(select_pairs(txn, sorted, 2, nullptr)->pairs);
   lose_record({10, 0});
-  EXPECT_EQ(read_whole(*pairs).status(), backend::damaged_read_error());
-  EXPECT_EQ(read_whole(*listed).status(), backend::damaged_read_error());
+  EXPECT_EQ(read_whole(*pairs).status(), backend::corrupt_read_error());
+  EXPECT_EQ(read_whole(*listed).status(), backend::corrupt_read_error());
 }
 
-TEST_F(UnreadAnswer, MayOutliveTheStore) {
+TEST_F(UnreadResponse, MayOutliveTheStore) {
   close();
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }

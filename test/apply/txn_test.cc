@@ -162,8 +162,8 @@ TEST_F(Txns, NothingIsDoneIfOneCheckFails) {
 
 // TRP-07: never compacted is -1, and -1 is not below it.
 TEST_F(Txns, NegativeRevisionsBeforeTheFirstCompaction) {
-  const std::string answer = say("txn { success { request_range { key: 'a' revision: -1 } } }");
-  EXPECT_NE(answer.find("count: 1"), std::string::npos) << answer;
+  const std::string reply = say("txn { success { request_range { key: 'a' revision: -1 } } }");
+  EXPECT_NE(reply.find("count: 1"), std::string::npos) << reply;
   expect("txn { success { request_range { key: 'a' revision: -2 } } }",
          "etcdserver: mvcc: required revision has been compacted");
 }
@@ -219,8 +219,8 @@ TEST_F(Txns, WritesTheSameDataWithoutAWaiter) {
       "txn { success { request_range { key: 'a' revision: 99 } } success { request_put { key: 'd' } } }",
   };
   for (const char* txn : txns) {
-    const std::string answer = say(txn);
-    EXPECT_NE(answer, "none");
+    const std::string reply = say(txn);
+    EXPECT_NE(reply, "none");
     EXPECT_EQ(ApplyWorld::text(other.hand_in(log.back(), false).get()), "none");
     EXPECT_EQ(hash(), other.hash()) << txn;
   }
@@ -228,7 +228,7 @@ TEST_F(Txns, WritesTheSameDataWithoutAWaiter) {
 }
 
 // protobuf can't encode an answer above 2 GiB. The limit is lower here.
-TEST_F(Txns, AnswersThatAreTooLargeAreErrors) {
+TEST_F(Txns, ResponsesThatAreTooLargeAreErrors) {
   using Txn = etcdserverpb::TxnRequest;
   constexpr size_t kBytesMax = 30;
   const Txn ranges(parse("txn { success { request_range { key: 'a' range_end: 'z' } } "
@@ -244,9 +244,9 @@ TEST_F(Txns, AnswersThatAreTooLargeAreErrors) {
   {
     etcdserverpb::TxnResponse response;
     mvcc::WriteTxn write = machine->store()->write();
-    const absl::Status answered =
+    const absl::Status response_status =
         execute_txn(write, writes, compare_to_path(read, writes), &response, {.bytes = kBytesMax});
-    EXPECT_EQ(answered.code(), absl::StatusCode::kResourceExhausted);
+    EXPECT_EQ(response_status.code(), absl::StatusCode::kResourceExhausted);
   }
   backend->entry_boundary();
   EXPECT_EQ(get("c"), "");
@@ -281,8 +281,8 @@ TEST_F(Txns, LostRecordIsFatalOnlyIfTheChangesDependOnIt) {
   commit();
   auto& records = image->state->buckets[static_cast<size_t>(backend::Bucket::key)];
   ASSERT_EQ(records.erase(std::string(backend::RevisionKeyBytes({{2, 0}, false}).view())), 1u);
-  const std::string answer = say("txn { success { request_put { key: 'c' } } success { request_range { key: 'a' } } }");
-  EXPECT_NE(answer.find("has been applied"), std::string::npos) << answer;
+  const std::string reply = say("txn { success { request_put { key: 'c' } } success { request_range { key: 'a' } } }");
+  EXPECT_NE(reply.find("has been applied"), std::string::npos) << reply;
   EXPECT_DEATH(say("txn { compare { key: 'a' target: VALUE value: 'x' } success { request_put { key: 'd' } } }"),
                "compares a damaged record");
 }

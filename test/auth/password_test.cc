@@ -66,16 +66,16 @@ struct PasswordsTest : testing::Test {
 
   std::string hash_of(std::string_view password) { return *hash_password(password, 4, random); }
   void start(const std::string& user, const std::string& hash, const std::string& password,
-             std::optional<absl::StatusOr<bool>>& answer) {
+             std::optional<absl::StatusOr<bool>>& response) {
     passwords.check(user, hash, password, limits::kOwnRequest, caller,
-                    [&answer](const absl::StatusOr<bool>& correct) { answer = correct; });
+                    [&response](const absl::StatusOr<bool>& correct) { response = correct; });
   }
   bool check(const std::string& user, const std::string& hash, const std::string& password) {
-    std::optional<absl::StatusOr<bool>> answer;
-    start(user, hash, password, answer);
+    std::optional<absl::StatusOr<bool>> response;
+    start(user, hash, password, response);
     while (first.run_one() || second.run_one() || caller.run_one()) {
     }
-    return answer.value().value();
+    return response.value().value();
   }
 };
 
@@ -97,12 +97,12 @@ TEST_F(PasswordsTest, ARepeatedLoginNeedsNoWorker) {
   EXPECT_FALSE(check("ann", hash, "wrong"));
   EXPECT_TRUE(check("ann", hash, "secret"));
 
-  std::optional<absl::StatusOr<bool>> answer;
-  start("ann", hash, "secret", answer);
-  EXPECT_FALSE(answer) << "never inside the call";
+  std::optional<absl::StatusOr<bool>> response;
+  start("ann", hash, "secret", response);
+  EXPECT_FALSE(response) << "never inside the call";
   EXPECT_EQ(first.waiting() + second.waiting(), 0u);
   caller.run();
-  EXPECT_TRUE(answer.value().value());
+  EXPECT_TRUE(response.value().value());
   EXPECT_FALSE(check("ann", hash, "wrong")) << "the right password doesn't open the door for another one";
 }
 
@@ -118,7 +118,7 @@ struct OneWorkerTest : PasswordsTest {
   void log_in(const std::string& name, const std::string& user, const std::string& password,
               const limits::Requester& client) {
     one.check(user, user == "nobody" ? "" : hash, password, client, caller, [this, name](absl::StatusOr<bool> correct) {
-      answers += name + (!correct.ok() ? "-dropped " : *correct ? "-in " : " ");
+      responses += name + (!correct.ok() ? "-dropped " : *correct ? "-in " : " ");
     });
     caller.run();
   }
@@ -131,7 +131,7 @@ struct OneWorkerTest : PasswordsTest {
   Passwords one{{&first}, random, 4, {.waiting = {8 * (Passwords::kJobBytes + 10)}}};
   const std::string hash = hash_of("secret");
   limits::FakeRequester a{"10.0.0.1"}, b{"10.0.0.2"};
-  std::string answers;
+  std::string responses;
 };
 
 TEST_F(OneWorkerTest, HostsAndTheirUsersTakeTurns) {
@@ -140,7 +140,7 @@ TEST_F(OneWorkerTest, HostsAndTheirUsersTakeTurns) {
   log_in("ann", "ann", "secret", proxied);
   log_in("b1", "root", "secret", b);
   EXPECT_EQ(finish(), 6);
-  EXPECT_EQ(answers, "a1 a2 b1-in ann-in a3 a4 ");
+  EXPECT_EQ(responses, "a1 a2 b1-in ann-in a3 a4 ");
 }
 
 TEST_F(OneWorkerTest, AGuesserWhoDoesNotWaitLearnsNothing) {
@@ -149,36 +149,36 @@ TEST_F(OneWorkerTest, AGuesserWhoDoesNotWaitLearnsNothing) {
   log_in("wrong", "ann", "wrong", a);
   log_in("right", "ann", "secret", a);
   log_in("elsewhere", "ann", "secret", b);
-  EXPECT_EQ(answers, "first-in ") << "the remembered password waits for the wrong one's run";
+  EXPECT_EQ(responses, "first-in ") << "the remembered password waits for the wrong one's run";
   a.leave();
   EXPECT_EQ(finish(), 1);
-  EXPECT_EQ(answers, "first-in wrong right-dropped elsewhere-in ") << "the guess is reported without its client";
+  EXPECT_EQ(responses, "first-in wrong right-dropped elsewhere-in ") << "the guess is reported without its client";
 }
 
 TEST_F(OneWorkerTest, UnknownUsersCostARunAndShareOneTurn) {
   for (const char* name : {"n1", "n2", "n3"}) log_in(name, "nobody", "secret", a);
   log_in("ann", "ann", "secret", a);
   EXPECT_EQ(finish(), 4);
-  EXPECT_EQ(answers, "n1 n2 ann-in n3 ");
+  EXPECT_EQ(responses, "n1 n2 ann-in n3 ");
 }
 
 TEST_F(OneWorkerTest, RememberedPasswordsDoNotEndTheTurn) {
   for (const char* name : {"b1", "b2", "b3", "b4"}) log_in(name, "ann", "secret", b);
   for (const char* name : {"a1", "a2"}) log_in(name, "root", name, a);
   EXPECT_EQ(finish(), 3);
-  EXPECT_EQ(answers, "b1-in b2-in b3-in b4-in a1 a2 ");
+  EXPECT_EQ(responses, "b1-in b2-in b3-in b4-in a1 a2 ");
 }
 
 TEST_F(OneWorkerTest, AFloodLosesItsOwnLoginsAndDelaysANewPasswordByOneRun) {
   for (int i = 0; i < 9; ++i) log_in("flood", "root", "wrong", a);
   log_in("ann", "ann", "secret", a);
   log_in("root", "root", "secret", b);
-  EXPECT_EQ(answers, "flood-dropped flood-dropped ");
-  answers.clear();
+  EXPECT_EQ(responses, "flood-dropped flood-dropped ");
+  responses.clear();
   one.hash("new", a, caller,
-           [&](const absl::StatusOr<std::string>& made) { answers += made.ok() ? "hashed " : "refused "; });
+           [&](const absl::StatusOr<std::string>& made) { responses += made.ok() ? "hashed " : "refused "; });
   finish();
-  EXPECT_EQ(answers, "flood hashed flood root-in ann-in flood flood flood flood flood ");
+  EXPECT_EQ(responses, "flood hashed flood root-in ann-in flood flood flood flood flood ");
 }
 
 TEST_F(OneWorkerTest, ALargeRequestCountsByItsSize) {
@@ -186,7 +186,7 @@ TEST_F(OneWorkerTest, ALargeRequestCountsByItsSize) {
   for (int i = 0; i < 3; ++i) log_in("small", "ann", "secret", b);
   a.bytes = 3 * Passwords::kJobBytes;
   log_in("large", "root", "wrong", a);
-  EXPECT_EQ(answers, "large-dropped ");
+  EXPECT_EQ(responses, "large-dropped ");
 }
 
 TEST_F(PasswordsTest, HashesOfACostAbove15AreTooCostly) {
@@ -199,8 +199,8 @@ TEST_F(PasswordsTest, HashesOfACostAbove15AreTooCostly) {
 TEST_F(PasswordsTest, RemembersALimitedNumberOfUsers) {
   const std::string hash = hash_of("secret");
   for (const char* user : {"ann", "bob", "cid"}) EXPECT_TRUE(check(user, hash, "secret"));
-  std::optional<absl::StatusOr<bool>> answers[3];
-  for (int i = 0; i < 3; ++i) start(std::array{"ann", "bob", "cid"}[i], hash, "secret", answers[i]);
+  std::optional<absl::StatusOr<bool>> responses[3];
+  for (int i = 0; i < 3; ++i) start(std::array{"ann", "bob", "cid"}[i], hash, "secret", responses[i]);
   EXPECT_EQ(first.waiting() + second.waiting(), 1u);
 }
 

@@ -124,9 +124,9 @@ TEST_F(SimpleTokensTest, SurviveARestart) {
   EXPECT_EQ(user_in(restarted, bob), "nobody") << "301 seconds without use";
 
   for (size_t size = 0; size < saved.size(); ++size) {
-    SimpleTokens damaged(clock, random, std::chrono::seconds(3000), metrics);
-    damaged.restore(std::string_view(saved).substr(0, size));
-    EXPECT_LE(damaged.size(), 2u);
+    SimpleTokens corrupted(clock, random, std::chrono::seconds(3000), metrics);
+    corrupted.restore(std::string_view(saved).substr(0, size));
+    EXPECT_LE(corrupted.size(), 2u);
   }
   clock.advance(std::chrono::seconds(1000));
   SimpleTokens much_later(clock, random, std::chrono::seconds(300), metrics);

@@ -172,7 +172,7 @@ TEST_F(StoreTest, InvalidChangesChangeNothing) {
   EXPECT_EQ(store.revision(), revision);
 }
 
-TEST_F(StoreTest, DamagedRecordsAreRejected) {
+TEST_F(StoreTest, CorruptRecordsAreRejected) {
   EXPECT_EQ(store.load({.users = {"\x22\x01\xff"}}).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(store.load({.users = {"\x0a\x05u"}}).status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(store.load({.roles = {"\x12\x01\xff"}}).status().code(), absl::StatusCode::kDataLoss);

@@ -25,7 +25,7 @@ class BackendTest : public testing::TestWithParam<Kind> {
       engine = make_memory_engine(image);
     } else {
       auto opened =
-          open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files, world.process, world.log);
+          open_lmdb_engine({.path = directory.path() + "/db", .sync = Sync::no}, files, world.process, world.log);
       ASSERT_TRUE(opened.ok()) << opened.status();
       engine = *std::move(opened);
     }
@@ -64,7 +64,7 @@ class BackendTest : public testing::TestWithParam<Kind> {
   }
 
   TestWorld world;
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
   os::PosixFileSystem files;
   std::shared_ptr<MemoryImage> image = std::make_shared<MemoryImage>();
   std::unique_ptr<Backend> backend;

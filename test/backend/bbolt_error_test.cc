@@ -82,7 +82,7 @@ TEST(BboltError, MalformedPagesAreNamed) {
        "page 3 at offset 12288: element 0: is a bucket inside a bucket"},
       {file_of(deep), "page 67 at offset 274432: the tree is too deep"}};
   for (const auto& [file, text] : cases)
-    EXPECT_EQ(as_damage(read_bbolt(file).status()), damage_error("bbolt file x.db: " + text));
+    EXPECT_EQ(as_corruption(read_bbolt(file).status()), corruption_error("bbolt file x.db: " + text));
 }
 
 TEST(BboltError, FileThatShrinksIsAnError) {

@@ -151,7 +151,7 @@ TEST(Bbolt, RejectsUnknownBuckets) {
 }
 
 // Single bytes of the file, in turn: never a crash, never a loop, and what is read is as large as before or refused.
-TEST(Bbolt, AnyDamagedByte) {
+TEST(Bbolt, AnyCorruptByte) {
   Contents contents;
   for (int i = 0; i < 120; ++i) contents[{"key", revision(i)}] = std::string(60, 'v');
   std::string bytes = write_bbolt(contents);
@@ -189,17 +189,17 @@ TEST(Bbolt, TerminatesOnPageCycles) {
 // etcd's tool opens the file with bbolt itself, runs its consistency check and counts (TRP-58, UTL-03).
 TEST(Bbolt, EtcdReadsIt) {
   if (std::system("command -v etcdctl >/dev/null") != 0) GTEST_SKIP() << "no etcdctl here";
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
   Contents contents;
   for (int i = 0; i < 20'000; ++i) contents[{"key", revision(i + 2)}] = std::string(static_cast<size_t>(i % 700), 'v');
   contents[{"key", revision(30'000)}] = std::string(3 << 20, 'v');
   for (int i = 0; i < 50; ++i) contents[{"authUsers", std::string(1 + 300 * static_cast<size_t>(i), 'u')}] = "user";
-  const std::string path = folder.path() + "/snapshot.db";
+  const std::string path = directory.path() + "/snapshot.db";
   std::ofstream(path, std::ios::binary) << write_bbolt(contents);
   const std::string command =
-      "ETCDCTL_API=3 etcdctl snapshot status -w json " + path + " > " + folder.path() + "/out 2>&1";
+      "ETCDCTL_API=3 etcdctl snapshot status -w json " + path + " > " + directory.path() + "/out 2>&1";
   const int code = std::system(command.c_str());
-  std::ifstream in(folder.path() + "/out");
+  std::ifstream in(directory.path() + "/out");
   const std::string out{std::istreambuf_iterator<char>(in), {}};
   EXPECT_EQ(code, 0) << out;
   EXPECT_NE(out.find("\"revision\":30000"), std::string::npos) << out;

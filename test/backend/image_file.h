@@ -27,7 +27,7 @@ class ImageFile final : public DatabaseFile {
       value_ = at_++->second;
       return true;
     }
-    absl::Status damaged(std::string_view what) const override { return absl::DataLossError(std::string(what)); }
+    absl::Status corrupted(std::string_view what) const override { return absl::DataLossError(std::string(what)); }
 
    private:
     Map::const_iterator at_, end_;

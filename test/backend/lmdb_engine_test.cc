@@ -48,8 +48,8 @@ class LmdbEngineTest : public testing::Test {
     return n;
   }
 
-  TemporaryDirectory folder;
-  const std::string path = folder.path() + "/db";
+  TemporaryDirectory directory;
+  const std::string path = directory.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;
@@ -126,8 +126,9 @@ TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
   }
 }
 
-TEST_F(LmdbEngineTest, UnwritableFolder) {
-  std::filesystem::permissions(folder.path(), std::filesystem::perms::owner_read | std::filesystem::perms::owner_exec);
+TEST_F(LmdbEngineTest, UnwritableDirectory) {
+  std::filesystem::permissions(directory.path(),
+                               std::filesystem::perms::owner_read | std::filesystem::perms::owner_exec);
   const uid_t user = setfsuid(65'534);  // root may write everywhere; for other users this changes nothing
   EXPECT_EQ(open().status().code(), absl::StatusCode::kPermissionDenied);
   setfsuid(user);
@@ -146,7 +147,7 @@ TEST_F(LmdbEngineTest, FreePagesBecomeHoles) {
   };
   const auto allocated = [&] {
     struct stat status{};
-    EXPECT_EQ(stat((folder.path() + "/db").c_str(), &status), 0);
+    EXPECT_EQ(stat((directory.path() + "/db").c_str(), &status), 0);
     return status.st_blocks * 512;
   };
   const auto release = [&] {
@@ -193,7 +194,7 @@ TEST_F(LmdbEngineTest, DiskFull) {
   const pid_t child = fork();
   if (child == 0) {
     // LMDB may not be used on both sides of a fork: the child has a file of its own.
-    LmdbOptions options{.path = folder.path() + "/other"};
+    LmdbOptions options{.path = directory.path() + "/other"};
     auto own = open_lmdb_engine(options, files, process, log);
     if (!own.ok()) _exit(2);
     signal(SIGXFSZ, SIG_IGN);

@@ -56,8 +56,8 @@ class LmdbErrorTest : public testing::Test {
   std::string file_bytes() { return *env::read_file(files, options.path, 1 << 30); }
   std::string with_path(std::string_view form) { return fmt::format(fmt::runtime(form), options.path); }
 
-  TemporaryDirectory folder;
-  LmdbOptions options{.path = folder.path() + "/db"};
+  TemporaryDirectory directory;
+  LmdbOptions options{.path = directory.path() + "/db"};
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;
@@ -94,7 +94,7 @@ TEST_F(LmdbErrorTest, FailedDefragmentationLosesNothing) {
     const std::string first = failure.failed().empty() ? "" : failure.failed().front();
     if (first.starts_with("sync")) {
       EXPECT_TRUE(is_injected(status));
-      EXPECT_EQ(exited, first == "sync " + folder.path());
+      EXPECT_EQ(exited, first == "sync " + directory.path());
     }
     if (!exited) {
       EXPECT_TRUE(put(*engine, "later").ok());
@@ -102,7 +102,7 @@ TEST_F(LmdbErrorTest, FailedDefragmentationLosesNothing) {
     }
     engine.reset();
     EXPECT_EQ(keys(**open()), exited ? "before" : "before later");
-    EXPECT_EQ(*files.list(folder.path()), (std::vector<std::string>{"db", "db-lock", "db.guard"}));
+    EXPECT_EQ(*files.list(directory.path()), (std::vector<std::string>{"db", "db-lock", "db.guard"}));
   });
 }
 
@@ -121,7 +121,7 @@ TEST_F(LmdbErrorTest, FailedSuccessionLeavesTheOldStateOrTheNewOne) {
       return (*successor)->take_place_of(*engine);
     });
     EXPECT_TRUE(status.ok() || is_injected(status)) << status;
-    EXPECT_EQ(absl::IsAborted(status), std::ranges::count(failure.failed(), "sync " + folder.path()) > 0);
+    EXPECT_EQ(absl::IsAborted(status), std::ranges::count(failure.failed(), "sync " + directory.path()) > 0);
     engine.reset();
     EXPECT_EQ(keys(**open()), status.ok() || absl::IsAborted(status) ? "new" : "old");
   });
@@ -179,7 +179,7 @@ TEST_F(LmdbErrorTest, LmdbFilesOfOtherProgramsAreRefusedAndKept) {
   }
 }
 
-TEST_F(LmdbErrorTest, DamagedLongKeyIsNeverReturned) {
+TEST_F(LmdbErrorTest, CorruptLongKeyIsNeverReturned) {
   const std::string key(lmdb::kKeyBytesMax + 1, 'k');
   ASSERT_TRUE(put(**open(), key).ok());
   const auto engine = *open();
@@ -189,7 +189,7 @@ TEST_F(LmdbErrorTest, DamagedLongKeyIsNeverReturned) {
   EXPECT_THROW(keys(*engine), std::runtime_error);
 }
 
-TEST_F(LmdbErrorTest, DamagedKeyIsNotTakenForAnAbsentOne) {
+TEST_F(LmdbErrorTest, CorruptKeyIsNotTakenForAnAbsentOne) {
   ASSERT_TRUE(put(**open(), "some user").ok());
   const auto engine = *open();
   ASSERT_TRUE(

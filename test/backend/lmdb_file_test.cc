@@ -43,8 +43,8 @@ class LmdbFileTest : public testing::Test {
     return found;
   }
 
-  TemporaryDirectory folder;
-  const std::string path = folder.path() + "/db";
+  TemporaryDirectory directory;
+  const std::string path = directory.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;

@@ -37,8 +37,8 @@ class Succession : public testing::TestWithParam<EngineKind> {
   }
   static std::string get(Engine& engine) { return get(*engine.make_reader()); }
 
-  TemporaryDirectory folder;
-  const std::string path = folder.path() + "/db";
+  TemporaryDirectory directory;
+  const std::string path = directory.path() + "/db";
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;

@@ -18,14 +18,14 @@ namespace holdfast::backend {
 namespace {
 
 TEST(BackendThreads, APublishedRevisionIsAlwaysFound) {
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
   os::PosixFileSystem files;
   os::SystemClock clock;
   ThrowingProcess process;
   env::NullMetrics metrics;
   NullLogger log;
   os::ThreadExecutor owner("owner", clock), committer("committer", clock);
-  auto engine = open_lmdb_engine({.path = folder.path() + "/db", .sync = Sync::no}, files, process, log);
+  auto engine = open_lmdb_engine({.path = directory.path() + "/db", .sync = Sync::no}, files, process, log);
   ASSERT_TRUE(engine.ok()) << engine.status();
   std::unique_ptr<Backend> backend;
   std::atomic<int64_t> published = 1;

@@ -23,9 +23,9 @@ class Objects : public ::testing::Test, private env::RandomSource {
     return reader.ok() ? read_batch(*reader, key_).status() : reader.status();
   }
   // Has an object and a revision for each minute, and a snapshot for every tenth.
-  void write_history(HistoryId id, int64_t first, int64_t last) {
+  void write_timeline(TimelineId id, int64_t first, int64_t last) {
     for (int64_t minute = first; minute <= last; ++minute) {
-      ObjectHeader header{.history = id,
+      ObjectHeader header{.timeline = id,
                           .sequence = static_cast<uint64_t>(minute - first),
                           .began = {first * kMinute, Revision(first)},
                           .reached = {minute * kMinute, Revision(minute)}};
@@ -68,24 +68,25 @@ TEST_F(Objects, APlainObjectIsRefusedWithAKey) {
   EXPECT_TRUE(absl::IsUnauthenticated(read(ObjectHeader().name())));
 }
 
-TEST_F(Objects, AHistoryWithANewKeyMayOverlapTheOldOne) {
-  write_history({ClusterId(1), 1}, 0, 12);
+TEST_F(Objects, ATimelineWithANewKeyMayOverlapTheOldOne) {
+  write_timeline({ClusterId(1), 1}, 0, 12);
   key_ = EncryptionKey("new");
-  write_history({ClusterId(1), 2}, 10, 15);
+  write_timeline({ClusterId(1), 2}, 10, 15);
   const Catalog catalog = *read_catalog(*store_);
-  EXPECT_EQ(choose_history(catalog, "", {}).value_or(nullptr), &catalog[1]);
+  EXPECT_EQ(choose_timeline(catalog, "", {}).value_or(nullptr), &catalog[1]);
 }
 
 TEST_F(Objects, ExpireOnlyIfNoLaterRestoreNeedsThem) {
-  const HistoryId stranger{ClusterId(1), 1}, old{ClusterId(2), 1}, twin{ClusterId(2), 2}, current{ClusterId(2), 3};
-  write_history(stranger, 0, 5);
-  write_history(old, 0, 25);
-  write_history(twin, 28, 35);
-  write_history(current, 30, 55);
+  const TimelineId foreign{ClusterId(1), 1}, old{ClusterId(2), 1}, twin{ClusterId(2), 2}, current{ClusterId(2), 3};
+  write_timeline(foreign, 0, 5);
+  write_timeline(old, 0, 25);
+  write_timeline(twin, 28, 35);
+  write_timeline(current, 30, 55);
   const auto logs_after = [&](int64_t cutoff) {
-    EXPECT_TRUE(delete_expired(*store_, *read_history(*store_, current), cutoff * kMinute).ok());
+    EXPECT_TRUE(delete_expired(*store_, *read_timeline(*store_, current), cutoff * kMinute).ok());
     std::vector<size_t> counts;
-    for (const HistoryId& id : {stranger, old, twin, current}) counts.push_back(read_history(*store_, id)->logs.size());
+    for (const TimelineId& id : {foreign, old, twin, current})
+      counts.push_back(read_timeline(*store_, id)->logs.size());
     return counts;
   };
   EXPECT_EQ(logs_after(39), (std::vector<size_t>{6, 26, 8, 26}));

@@ -21,7 +21,7 @@ struct OddStore final : ObjectStore {
   absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override {
     return is_down ? absl::UnavailableError("down") : real->read(name, offset, size);
   }
-  absl::StatusOr<std::vector<std::string>> list(const std::string& folder) override { return real->list(folder); }
+  absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override { return real->list(directory); }
   absl::Status remove(const std::string& name) override { return real->remove(name); }
   void cancel() override {}
 
@@ -74,11 +74,11 @@ class Uploading : public testing::Test {
   std::string restored(const RestoreTarget& target) {
     w.run_for(10s);
     const Catalog catalog = *read_catalog(store);
-    const auto history = choose_history(catalog, "", target);
-    if (!history.ok()) return history.status().ToString();
+    const auto timeline = choose_timeline(catalog, "", target);
+    if (!timeline.ok()) return timeline.status().ToString();
     sim::RestoringMachine machine;
-    const auto result = restore({store, options.key}, machine.place(), **history, target);
-    return result.ok() ? std::to_string(result->moment.revision.value) : result.status().ToString();
+    const auto result = restore({store, options.key}, machine.place(), **timeline, target);
+    return result.ok() ? std::to_string(result->restore_point.revision.value) : result.status().ToString();
   }
 
   member::MemberWorld w{1};
@@ -127,7 +127,7 @@ TEST_F(Uploading, AStoreThatOverwritesIsReported) {
 
 TEST_F(Uploading, ObjectsThatExpireDuringAVerificationAreNoFault) {
   boot();
-  const StoredHistory listed = read_catalog(store)->front();
+  const StoredTimeline listed = read_catalog(store)->front();
   w.run_for(5min);
   ASSERT_GT(read_catalog(store)->front().logs.front(), listed.last_sequence);
   EXPECT_THAT(verify({store, options.key}, listed)->faults, testing::IsEmpty());

@@ -35,7 +35,7 @@ class MismeasuredPieces final : public Pieces {
 TEST(Pieces, AWrongSizeIsAnError) {
   for (const size_t bytes : {0, 9, 10, 11}) {
     std::string out = "before";
-    EXPECT_EQ(MismeasuredPieces(bytes).read(out), bytes == 10 ? absl::OkStatus() : answer_has_changed());
+    EXPECT_EQ(MismeasuredPieces(bytes).read(out), bytes == 10 ? absl::OkStatus() : response_has_changed());
     EXPECT_EQ(out, bytes == 10 ? "beforepppppppppp" : "before");
   }
 }

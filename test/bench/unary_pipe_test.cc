@@ -34,22 +34,22 @@ class Caller : public UnaryPipeEvents {
       dropped.set_value();
     });
     dropped.get_future().wait();
-    EXPECT_TRUE(!why.empty() || caller.answered_ == wanted);
+    EXPECT_TRUE(!why.empty() || caller.responded_ == wanted);
     return why;
   }
 
   void on_ready() override { pump(); }
-  void on_answer(env::Instant began) override {
+  void on_unary_response(env::Instant began) override {
     EXPECT_EQ(began.nanoseconds % 7, 0);
-    ++answered_;
+    ++responded_;
     pump();
   }
   void on_failure(std::string_view why) override { end(std::string(why)); }
 
  private:
   void pump() {
-    if (answered_ == wanted_) return end("");
-    while (begun_ < wanted_ && begun_ - answered_ < kUnderWay && pipe_ &&
+    if (responded_ == wanted_) return end("");
+    while (begun_ < wanted_ && begun_ - responded_ < kUnderWay && pipe_ &&
            pipe_->call(request_, {static_cast<int64_t>(begun_) * 7}))
       ++begun_;
   }
@@ -59,13 +59,13 @@ class Caller : public UnaryPipeEvents {
 
   std::unique_ptr<UnaryPipe> pipe_;
   std::string request_;
-  uint64_t wanted_ = 0, begun_ = 0, answered_ = 0;
+  uint64_t wanted_ = 0, begun_ = 0, responded_ = 0;
   bool ended_ = false;
   std::promise<std::string> over_;
 };
 
 // Several round trips of the call table and of both windows.
-TEST(UnaryPipe, EveryCallIsAnsweredOnce) {
+TEST(UnaryPipe, EveryCallGetsOneResponse) {
   grpc::EchoServer server;
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Unary", std::string(5000, 'x'), 20'000), "");
 }

@@ -52,7 +52,7 @@ TEST_F(Calls, HaveVersionAndMetadata) {
   EXPECT_TRUE(seen.half_closed);
   pb::PutResponse response;
   response.mutable_header()->set_revision(7);
-  seen.answer(response);
+  seen.respond(response);
   seen.end(absl::OkStatus());
   transport.run();
   ASSERT_TRUE(put->has_value() && (*put)->ok());
@@ -63,7 +63,7 @@ TEST_F(Calls, NeedExactlyOneResponse) {
   connect({"a"});
   for (const int responses : {0, 2}) {
     const auto read = call(pb::RangeRequest());
-    for (int i = 0; i < responses; ++i) server("a").last().answer(pb::RangeResponse());
+    for (int i = 0; i < responses; ++i) server("a").last().respond(pb::RangeResponse());
     server("a").last().end(absl::OkStatus());
     transport.run();
     EXPECT_TRUE(absl::IsInternal(read->value().status())) << responses;
@@ -99,7 +99,7 @@ TEST_F(Calls, ReadsAreRetriedOnAnotherEndpoint) {
     transport.pass(seconds(1));
   }
   ASSERT_EQ(server("b").calls.size(), 1);
-  server("b").last().answer(pb::RangeResponse());
+  server("b").last().respond(pb::RangeResponse());
   server("b").last().end(absl::OkStatus());
   transport.run();
   EXPECT_TRUE(read->has_value() && (*read)->ok());
@@ -201,7 +201,7 @@ TEST_F(Calls, LogInAgainWhenTheTokenIsInvalid) {
     EXPECT_EQ(server("a").last().request<pb::AuthenticateRequest>().name(), "root");
     pb::AuthenticateResponse response;
     response.set_token(token);
-    server("a").last().answer(response);
+    server("a").last().respond(response);
     server("a").last().end(absl::OkStatus());
     transport.pass(seconds(1));
     ASSERT_EQ(server("a").last().head.path, "/etcdserverpb.KV/Put");
@@ -250,26 +250,26 @@ TEST_F(Calls, RequestsHaveALimit) {
 // CNC-08
 TEST_F(Calls, CanBeMonotonic) {
   connect(Options{.endpoints = {"a", "b"}, .monotonic_reads = true});
-  const auto answer = [&](const char* endpoint, int64_t revision) {
+  const auto respond = [&](const char* endpoint, int64_t revision) {
     pb::RangeResponse response;
     response.mutable_header()->set_revision(revision);
-    server(endpoint).last().answer(response);
+    server(endpoint).last().respond(response);
     server(endpoint).last().end(absl::OkStatus());
     transport.pass(seconds(1));
   };
   const auto first = call(pb::RangeRequest());
-  answer("a", 10);
+  respond("a", 10);
   const auto second = call(pb::RangeRequest());
-  answer("a", 9);
+  respond("a", 9);
   EXPECT_FALSE(second->has_value());
   ASSERT_EQ(server("b").calls.size(), 1);
-  answer("b", 10);
+  respond("b", 10);
   ASSERT_TRUE(second->has_value() && (*second)->ok());
   EXPECT_EQ((**second)->header().revision(), 10);
   const auto third = call(pb::RangeRequest());
   for (int i = 0; i < 20 && !third->has_value(); ++i) {
     for (const char* endpoint : {"a", "b"})
-      if (server(endpoint).last().open()) answer(endpoint, 9);
+      if (server(endpoint).last().open()) respond(endpoint, 9);
   }
   ASSERT_TRUE(third->has_value());
   EXPECT_EQ((*third)->status().code(), absl::StatusCode::kFailedPrecondition);
@@ -284,7 +284,7 @@ TEST_F(Calls, MonotonicClientDoesNotRepeatWrites) {
     const auto write = call(txn);
     pb::TxnResponse response;
     response.mutable_header()->set_revision(revision);
-    server("a").last().answer(response);
+    server("a").last().respond(response);
     server("a").last().end(absl::OkStatus());
     transport.run();
     EXPECT_TRUE(write->has_value());
@@ -299,7 +299,7 @@ TEST_F(Calls, AvoidAnEndpointThatIsNotServing) {
       EXPECT_EQ(server(endpoint).last().head.path, "/grpc.health.v1.Health/Check");
       pb::LeaseStatus health;  // encoded like a HealthCheckResponse
       health.set_id(serves ? 1 : 2);
-      server(endpoint).last().answer(health);
+      server(endpoint).last().respond(health);
       server(endpoint).last().end(absl::OkStatus());
     }
     transport.run();
@@ -323,7 +323,7 @@ TEST_F(Calls, FollowTheMembers) {
     member.add_clienturls(url);
     member.set_islearner(member.name() == "learner");
   }
-  server("a").last().answer(list);
+  server("a").last().respond(list);
   server("a").last().end(absl::OkStatus());
   transport.pass(seconds(10));
   EXPECT_EQ(client->endpoints(), std::vector<std::string>{"b"});
@@ -353,7 +353,7 @@ TEST_F(Calls, ContinueAfterTheEndpointsChange) {
   client->set_endpoints({"b"});
   call(pb::RangeRequest());
   EXPECT_EQ(server("b").calls.size(), 1);
-  server("a").last().answer(pb::PutResponse());
+  server("a").last().respond(pb::PutResponse());
   server("a").last().end(absl::OkStatus());
   transport.run();
   EXPECT_TRUE(write->has_value() && (*write)->ok());

@@ -28,7 +28,7 @@ class FakeCall final : public TransportCall, public std::enable_shared_from_this
   void resume() override {}
 
   template <class Message>
-  void answer(const Message& message) {
+  void respond(const Message& message) {
     executor_.post([self = shared_from_this(), bytes = message.SerializeAsString()] {
       if (const auto events = self->events_) events->on_message(bytes);
     });

@@ -22,12 +22,12 @@ struct Renewals final : LeaseKeeper::Listener {
 struct Leases : testing::Test {
   FakeCall& stream() { return transport.servers["a"].last(); }
   // Answers all requests that haven't been answered yet.
-  void answer(int64_t ttl) {
-    for (; answered < stream().messages.size(); ++answered) {
+  void respond(int64_t ttl) {
+    for (; responded < stream().messages.size(); ++responded) {
       pb::LeaseKeepAliveResponse response;
-      response.set_id(stream().request<pb::LeaseKeepAliveRequest>(answered).id());
+      response.set_id(stream().request<pb::LeaseKeepAliveRequest>(responded).id());
       response.set_ttl(ttl);
-      stream().answer(response);
+      stream().respond(response);
     }
     transport.run();
   }
@@ -36,7 +36,7 @@ struct Leases : testing::Test {
   AsyncClient client{transport, Options{.endpoints = {"a"}}};
   LeaseKeeper keeper{client, seconds(6)};
   std::shared_ptr<Renewals> renewals = std::make_shared<Renewals>();
-  size_t answered = 0;
+  size_t responded = 0;
 };
 
 // CLI-16
@@ -45,7 +45,7 @@ TEST_F(Leases, AreRenewedAfterAThirdOfTheirTtl) {
   transport.run();
   EXPECT_EQ(stream().metadata("hasleader"), "true");
   for (int i = 1; i <= 5; ++i) {
-    answer(30);
+    respond(30);
     EXPECT_EQ(renewals->count, i);
     transport.pass(seconds(9));
     EXPECT_EQ(stream().messages.size(), i);
@@ -58,7 +58,7 @@ TEST_F(Leases, AreRenewedAfterAThirdOfTheirTtl) {
 TEST_F(Leases, EndWhenTheyHaveExpired) {
   keeper.add(1, renewals);
   transport.run();
-  answer(0);
+  respond(0);
   ASSERT_TRUE(renewals->end.has_value());
   EXPECT_EQ(*renewals->end, error(EtcdError::lease_not_found));
 }
@@ -67,20 +67,20 @@ TEST_F(Leases, AreRenewedOnANewStreamAfterABreak) {
   keeper.add(1, renewals);
   keeper.add(2, renewals);
   transport.run();
-  answer(9);
+  respond(9);
   transport.servers["a"].stop();
   transport.servers["a"].up = true;
   transport.pass(seconds(4));
-  answered = 0;
+  responded = 0;
   EXPECT_EQ(stream().messages.size(), 2);
-  answer(9);
+  respond(9);
   EXPECT_EQ(renewals->count, 4);
 }
 
-TEST_F(Leases, EndIfNoServerAnswers) {
+TEST_F(Leases, EndIfNoServerResponds) {
   keeper.add(1, renewals);
   transport.run();
-  answer(10);
+  respond(10);
   transport.servers["a"].stop();
   transport.pass(seconds(9));
   EXPECT_FALSE(renewals->end.has_value());
@@ -92,16 +92,16 @@ TEST_F(Leases, EndIfNoServerAnswers) {
 TEST_F(Leases, AreRenewedAtOnceForANewListener) {
   keeper.add(1, std::make_shared<Renewals>());
   transport.run();
-  answer(3600);
+  respond(3600);
   keeper.add(1, renewals);
-  answer(3600);
+  respond(3600);
   EXPECT_EQ(renewals->count, 1);
 }
 
 TEST_F(Leases, LeaveASilentServer) {
   keeper.add(1, renewals);
   transport.run();
-  answer(9);
+  respond(9);
   transport.pass(seconds(7));
   EXPECT_GE(transport.servers["a"].calls.size(), 2);
 }
@@ -111,7 +111,7 @@ TEST_F(Leases, AreNotRenewedWithoutListeners) {
   const uint64_t second = keeper.add(1, renewals);
   transport.run();
   keeper.remove(first);
-  answer(30);
+  respond(30);
   transport.pass(seconds(11));
   EXPECT_EQ(stream().messages.size(), 2);
   keeper.remove(second);

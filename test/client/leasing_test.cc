@@ -22,25 +22,25 @@ struct Scripted : testing::Test {
     return found;
   }
   template <class Response>
-  void answer(std::string_view method, Response response, int64_t revision) {
+  void respond(std::string_view method, Response response, int64_t revision) {
     FakeCall* call = pending(method);
     ASSERT_NE(call, nullptr) << method;
     response.mutable_header()->set_revision(revision);
-    call->answer(response);
+    call->respond(response);
     if (call->half_closed) call->end(absl::OkStatus());
     transport.run();
   }
   template <class Response>
-  void answer_lease(std::string_view method, int64_t id, int64_t ttl) {
+  void respond_to_lease(std::string_view method, int64_t id, int64_t ttl) {
     Response response;
     response.set_id(id);
     response.set_ttl(ttl);
-    answer(method, response, 1);
+    respond(method, response, 1);
   }
   void create_watch() {
     pb::WatchResponse created;
     created.set_created(true);
-    answer("/Watch", created, 1);
+    respond("/Watch", created, 1);
   }
 
   FakeTransport transport;
@@ -50,25 +50,25 @@ struct Scripted : testing::Test {
 // CNC-10. The first renewal is answered 3 s after it was sent.
 struct Claims : Scripted {
   Claims() {
-    answer_lease<pb::LeaseGrantResponse>("/LeaseGrant", 7, 60);
+    respond_to_lease<pb::LeaseGrantResponse>("/LeaseGrant", 7, 60);
     create_watch();
     transport.clock.advance(seconds(3));
-    answer_lease<pb::LeaseKeepAliveResponse>("/LeaseKeepAlive", 7, 60);
+    respond_to_lease<pb::LeaseKeepAliveResponse>("/LeaseKeepAlive", 7, 60);
   }
   // Starts a read, and returns whether it was answered from memory.
   bool is_cached() {
-    const auto answered = std::make_shared<bool>(false);
+    const auto responded = std::make_shared<bool>(false);
     leasing.unary({path_of<pb::RangeRequest>, Retry::always, serialize_small(op::get("k").request_range())}, {},
-                  [answered](const absl::Status& status, std::string_view) { *answered = status.ok(); });
+                  [responded](const absl::Status& status, std::string_view) { *responded = status.ok(); });
     transport.run();
-    return *answered;
+    return *responded;
   }
   void grant_claim(int64_t revision) {
     pb::TxnResponse response;
     response.set_succeeded(true);
     response.add_responses()->mutable_response_range();
     response.add_responses()->mutable_response_put();
-    answer("/Txn", response, revision);
+    respond("/Txn", response, revision);
   }
 
   Leasing leasing{client, {.prefix = "claims/"}};
@@ -90,9 +90,9 @@ TEST_F(Claims, CanBeRevokedBeforeTheirResponseArrives) {
   claim.set_key("claims/k");
   claim.set_value("REVOKE");
   claim.set_lease(7);
-  answer("/Watch", revoked, 6);
+  respond("/Watch", revoked, 6);
   EXPECT_EQ(pending("/Txn")->request<pb::TxnRequest>().success(0).request_delete_range().key(), "claims/k");
-  answer("/Txn", pb::TxnResponse(), 7);
+  respond("/Txn", pb::TxnResponse(), 7);
   grant_claim(5);
   EXPECT_FALSE(is_cached());
 }
@@ -103,14 +103,14 @@ TEST_F(Claims, PauseForAWriterThatKeepsFindingNewOnes) {
       leasing.unary({path_of<pb::DeleteRangeRequest>, Retry::if_not_sent, serialize_small(erase)}, {}, nullptr);
   pb::TxnResponse conflict;
   conflict.add_responses();
-  answer("/Txn", conflict, 4);
+  respond("/Txn", conflict, 4);
   EXPECT_EQ(pending("/Put"), nullptr);
-  answer("/Txn", conflict, 5);
+  respond("/Txn", conflict, 5);
   write->cancel();
   ASSERT_NE(pending("/Put"), nullptr);
   pb::WatchResponse signal;
   signal.add_events()->mutable_kv()->set_key(pending("/Put")->request<pb::PutRequest>().key());
-  answer("/Watch", signal, 6);
+  respond("/Watch", signal, 6);
   EXPECT_FALSE(is_cached());
   EXPECT_EQ(pending("/Txn"), nullptr);
   transport.pass(seconds(3));
@@ -149,10 +149,10 @@ TEST_F(Claims, StopAWriteThatArrivesAfterItsTimeout) {
 TEST_F(Scripted, RegistrationSurvivesItsLease) {
   const Registration registration(client, "web", {"a:1"}, 60, [](const absl::Status&) {});
   for (const int64_t lease : {7, 8}) {
-    answer_lease<pb::LeaseGrantResponse>("/LeaseGrant", lease, 60);
+    respond_to_lease<pb::LeaseGrantResponse>("/LeaseGrant", lease, 60);
     ASSERT_NE(pending("/Put"), nullptr);
     EXPECT_EQ(pending("/Put")->request<pb::PutRequest>().lease(), lease);
-    answer_lease<pb::LeaseKeepAliveResponse>("/LeaseKeepAlive", lease, 0);
+    respond_to_lease<pb::LeaseKeepAliveResponse>("/LeaseKeepAlive", lease, 0);
     transport.pass(seconds(4));
   }
 }
@@ -163,18 +163,18 @@ TEST_F(Scripted, ResolverReadsPagesOfOneRevisionAndAgainAfterACompaction) {
   page.add_kvs()->set_key("web/1");
   page.mutable_kvs(0)->set_value(R"({"Addr":"a:1"})");
   page.set_more(true);
-  answer("/Range", page, 5);
+  respond("/Range", page, 5);
   EXPECT_EQ(pending("/Range")->request<pb::RangeRequest>().revision(), 5);
-  answer("/Range", pb::RangeResponse(), 8);
+  respond("/Range", pb::RangeResponse(), 8);
   EXPECT_EQ(pending("/Watch")->request<pb::WatchRequest>().create_request().start_revision(), 6);
   create_watch();
   pb::WatchResponse compacted;
   compacted.set_canceled(true);
   compacted.set_compact_revision(8);
-  answer("/Watch", compacted, 8);
+  respond("/Watch", compacted, 8);
   transport.pass(seconds(1));
   EXPECT_EQ(resolver.endpoints().size(), 1);
-  answer("/Range", pb::RangeResponse(), 9);
+  respond("/Range", pb::RangeResponse(), 9);
   EXPECT_TRUE(resolver.endpoints().empty());
 }
 

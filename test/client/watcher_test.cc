@@ -54,8 +54,8 @@ struct Watches : testing::Test {
   FakeCall& stream() { return transport.servers["a"].last(); }
   pb::WatchRequest request(size_t i) { return stream().request<pb::WatchRequest>(i); }
   template <class Message>
-  void answer(const Message& message) {
-    stream().answer(message);
+  void respond(const Message& message) {
+    stream().respond(message);
     transport.run();
   }
   void break_stream() {
@@ -74,11 +74,11 @@ TEST_F(Watches, ShareAStreamAndAreCreatedOneAtATime) {
   watch("x");
   watch("y");
   EXPECT_EQ(stream().messages.size(), 1);
-  answer(created(0, 5));
+  respond(created(0, 5));
   ASSERT_EQ(stream().messages.size(), 2);
   EXPECT_EQ(request(1).create_request().key(), "y");
-  answer(created(1, 5));
-  answer(events(1, {6}));
+  respond(created(1, 5));
+  respond(events(1, {6}));
   EXPECT_EQ(heard[0]->revisions(), std::vector<int64_t>{});
   EXPECT_EQ(heard[1]->revisions(), std::vector<int64_t>{6});
   EXPECT_EQ(transport.servers["a"].calls.size(), 1);
@@ -89,41 +89,41 @@ TEST_F(Watches, ResumeAfterTheirLastEvent) {
   watch("x");
   watch("quiet");
   watch("history", 3);
-  answer(created(0, 5));
-  answer(created(1, 6));
-  answer(created(2, 6));
-  answer(events(0, {7, 9}));
+  respond(created(0, 5));
+  respond(created(1, 6));
+  respond(created(2, 6));
+  respond(events(0, {7, 9}));
   break_stream();
   EXPECT_EQ(request(0).create_request().start_revision(), 10);
-  answer(created(0, 20));
+  respond(created(0, 20));
   EXPECT_EQ(request(1).create_request().start_revision(), 7) << "after the revision of its creation";
-  answer(created(1, 20));
+  respond(created(1, 20));
   EXPECT_EQ(request(2).create_request().start_revision(), 3);
-  answer(created(2, 20));
-  answer(events(0, {11}));
+  respond(created(2, 20));
+  respond(events(0, {11}));
   EXPECT_EQ(heard[0]->revisions(), (std::vector<int64_t>{7, 9, 11}));
   EXPECT_EQ(heard[0]->responses.size(), 3) << "created only once";
 }
 
 TEST_F(Watches, OutlastABusyMember) {
   watch("x");
-  answer(created(0, 5));
+  respond(created(0, 5));
   stream().end(error(EtcdError::too_many_requests));
   transport.pass(seconds(1));
   EXPECT_EQ(request(0).create_request().start_revision(), 6);
-  answer(created(0, 6));
-  answer(events(0, {6}));
+  respond(created(0, 6));
+  respond(events(0, {6}));
   EXPECT_EQ(heard[0]->revisions(), std::vector<int64_t>{6});
 }
 
 // A notification says that nothing happened up to its revision, which may be compacted by the time of a break.
 TEST_F(Watches, ResumeAfterTheLastNotification) {
   watch("x");
-  answer(created(0, 5));
+  respond(created(0, 5));
   EXPECT_TRUE(request(0).create_request().progress_notify());
   pb::WatchResponse progress;
   progress.mutable_header()->set_revision(50);
-  answer(progress);
+  respond(progress);
   EXPECT_EQ(heard[0]->responses.size(), 1) << "it wasn't asked for";
   break_stream();
   EXPECT_EQ(request(0).create_request().start_revision(), 51);
@@ -132,15 +132,15 @@ TEST_F(Watches, ResumeAfterTheLastNotification) {
 // CLI-15
 TEST_F(Watches, JoinFragments) {
   watch("x");
-  answer(created(0, 5));
+  respond(created(0, 5));
   pb::WatchResponse first = events(0, {6, 7});
   first.set_fragment(true);
-  answer(first);
+  respond(first);
   break_stream();
   EXPECT_EQ(request(0).create_request().start_revision(), 6) << "a part alone isn't delivered";
-  answer(created(0, 7));
-  answer(first);
-  answer(events(0, {7, 8}));
+  respond(created(0, 7));
+  respond(first);
+  respond(events(0, {7, 8}));
   ASSERT_EQ(heard[0]->responses.size(), 2);
   EXPECT_EQ(heard[0]->revisions(), (std::vector<int64_t>{6, 7, 7, 8}));
 }
@@ -148,11 +148,11 @@ TEST_F(Watches, JoinFragments) {
 // CLI-15
 TEST_F(Watches, EndWhenEventsWereCompacted) {
   watch("x", 3);
-  answer(created(0, 9));
+  respond(created(0, 9));
   pb::WatchResponse compacted;
   compacted.set_canceled(true);
   compacted.set_compact_revision(8);
-  answer(compacted);
+  respond(compacted);
   ASSERT_TRUE(heard[0]->end.has_value());
   EXPECT_EQ(*heard[0]->end, error(EtcdError::compacted));
   EXPECT_EQ(heard[0]->responses.back().compact_revision(), 8);
@@ -166,7 +166,7 @@ TEST_F(Watches, EndWhenTheServerRefusesThem) {
   pb::WatchResponse refused = created(-1, 5);
   refused.set_canceled(true);
   refused.set_cancel_reason("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-  answer(refused);
+  respond(refused);
   ASSERT_TRUE(heard[0]->end.has_value());
   EXPECT_EQ(*heard[0]->end, error(EtcdError::permission_denied));
   EXPECT_EQ(request(1).create_request().key(), "y");
@@ -185,26 +185,26 @@ TEST_F(Watches, EndOnPermanentErrors) {
 TEST_F(Watches, AreCancelledOnTheServer) {
   const uint64_t x = watch("x");
   watch("y");
-  answer(created(4, 5));
-  answer(created(5, 5));
+  respond(created(4, 5));
+  respond(created(5, 5));
   watcher.remove(x);
   EXPECT_EQ(request(2).cancel_request().watch_id(), 4);
-  answer(events(4, {6}));
+  respond(events(4, {6}));
   EXPECT_EQ(heard[0]->responses.size(), 1);
 }
 
 TEST_F(Watches, ContinueAfterAPause) {
   const uint64_t x = watch("x");
-  answer(created(0, 5));
-  answer(events(0, {6}));
+  respond(created(0, 5));
+  respond(events(0, {6}));
   watcher.pause(x);
   EXPECT_TRUE(request(1).has_cancel_request());
-  answer(events(0, {7}));
+  respond(events(0, {7}));
   EXPECT_EQ(heard[0]->revisions(), std::vector<int64_t>{6});
   watcher.resume(x);
   EXPECT_EQ(request(2).create_request().start_revision(), 7);
-  answer(created(1, 9));
-  answer(events(1, {7, 8}));
+  respond(created(1, 9));
+  respond(events(1, {7, 8}));
   EXPECT_EQ(heard[0]->revisions(), (std::vector<int64_t>{6, 7, 8}));
 }
 
@@ -212,14 +212,14 @@ TEST_F(Watches, ContinueAfterAPause) {
 TEST_F(Watches, AllGetRequestedProgress) {
   watch("x");
   watch("y");
-  answer(created(0, 5));
-  answer(created(1, 5));
+  respond(created(0, 5));
+  respond(created(1, 5));
   watcher.request_progress();
   EXPECT_TRUE(request(2).has_progress_request());
   pb::WatchResponse progress;
   progress.set_watch_id(-1);
   progress.mutable_header()->set_revision(50);
-  answer(progress);
+  respond(progress);
   EXPECT_EQ(heard[0]->responses.size(), 2);
   EXPECT_EQ(heard[1]->responses.size(), 2);
 }

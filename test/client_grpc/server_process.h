@@ -82,7 +82,7 @@ class ServerProcess {
   std::string endpoint() const { return fmt::format("127.0.0.1:{}", client_port_); }
   std::string peer_url() const { return fmt::format("http://127.0.0.1:{}", peer_port_); }
   std::string url() const { return scheme_ + "://" + endpoint(); }
-  const std::string& folder() const { return directory_.path(); }
+  const std::string& directory() const { return directory_.path(); }
 
  private:
   static int listening_socket(uint16_t& port) {
@@ -110,8 +110,8 @@ class ServerProcess {
 
 // Returns the server that this build has made.
 inline std::string holdfast_program() {
-  const char* folder = std::getenv("HOLDFAST_TOOLS");
-  return fmt::format("{}/holdfast", folder != nullptr ? folder : "build/release/bin");
+  const char* directory = std::getenv("HOLDFAST_TOOLS");
+  return fmt::format("{}/holdfast", directory != nullptr ? directory : "build/release/bin");
 }
 
 inline std::string etcd_program() {
@@ -121,7 +121,7 @@ inline std::string etcd_program() {
 
 inline std::vector<std::string> server_names() { return {"Holdfast", "Etcd"}; }
 
-inline const CallOptions kPatient{.timeout = std::chrono::seconds(30)};  // the machine may be busy
+inline const CallOptions kLongTimeout{.timeout = std::chrono::seconds(30)};  // the machine may be busy
 
 // Runs a test with each of server_names().
 struct WithServer : testing::TestWithParam<std::string> {

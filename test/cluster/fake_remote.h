@@ -14,27 +14,27 @@ namespace holdfast::cluster {
 class FakeRemote : public RemoteCluster {
  public:
   void get_members(const Request& request, Done<Membership> done) override {
-    answer(request, memberships, std::move(done));
+    respond(request, memberships, std::move(done));
   }
   void get_versions(const Request& request, Done<Versions> done) override {
-    answer(request, versions, std::move(done));
+    respond(request, versions, std::move(done));
   }
   void get_status(const Request& request, const std::vector<std::string>&, Done<MemberStatus> done) override {
-    answer(request, statuses, std::move(done));
+    respond(request, statuses, std::move(done));
   }
   void is_downgrading(const Request& request, Done<bool> done) override {
-    answer(request, downgrading, std::move(done));
+    respond(request, downgrading, std::move(done));
   }
   void get_hash(const Request& request, ClusterId, Revision, Done<mvcc::HashResult> done) override {
-    answer(request, hashes, std::move(done));
+    respond(request, hashes, std::move(done));
   }
-  void ask_for_repair(const Request& request, std::string, Done<std::string> done) override {
-    answer(request, {}, std::move(done));
+  void request_repair(const Request& request, std::string, Done<std::string> done) override {
+    respond(request, {}, std::move(done));
   }
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override {
     promoted.emplace_back(id, token);
-    answer(request, promotions, std::move(done));
+    respond(request, promotions, std::move(done));
   }
 
   std::map<std::string, absl::StatusOr<Membership>> memberships;
@@ -48,11 +48,11 @@ class FakeRemote : public RemoteCluster {
 
  private:
   template <class T>
-  void answer(const Request& request, const std::map<std::string, absl::StatusOr<T>>& answers, Done<T> done) {
+  void respond(const Request& request, const std::map<std::string, absl::StatusOr<T>>& responses, Done<T> done) {
     asked.push_back(request.url);
-    const auto it = answers.find(request.url);
+    const auto it = responses.find(request.url);
     absl::StatusOr<T> result = absl::UnavailableError("connection refused");
-    if (it != answers.end()) result = it->second;
+    if (it != responses.end()) result = it->second;
     request.reply_on->post([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
 };

@@ -53,7 +53,7 @@ class MembershipPlanTest : public testing::Test {
   std::map<char, Status> statuses;
 };
 
-TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineAnswersUnderAnotherId) {
+TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnotherId) {
   set_up("abc", "abc");
   stop('c');
   EXPECT_EQ(step(), "");

@@ -14,14 +14,14 @@ namespace {
 using Environment = std::vector<std::pair<std::string, std::string>>;
 
 Outcome run(const std::vector<std::string>& arguments, Environment environment = {}, const std::string& file = "") {
-  Surroundings surroundings;
-  surroundings.environment = std::move(environment);
-  surroundings.default_host = std::string("10.1.2.3");
-  surroundings.read_file = [file](const std::string& path) -> absl::StatusOr<std::string> {
+  ProcessEnvironment process_environment;
+  process_environment.environment = std::move(environment);
+  process_environment.default_host = std::string("10.1.2.3");
+  process_environment.read_file = [file](const std::string& path) -> absl::StatusOr<std::string> {
     if (path != "/conf") return absl::NotFoundError("open " + path + ": no such file or directory");
     return file;
   };
-  return read_configuration(arguments, surroundings);
+  return read_configuration(arguments, process_environment);
 }
 
 // The refusal, as main logs it.
@@ -224,10 +224,10 @@ TEST(CommandLine, Environment) {
 // FLG-08
 TEST(CommandLine, UnsupportedArchitecturesRequireOptIn) {
   const auto on = [](const char* arch, Environment environment) {
-    Surroundings surroundings;
-    surroundings.environment = std::move(environment);
-    surroundings.architecture = arch;
-    return read_configuration({"--name=a"}, surroundings);
+    ProcessEnvironment process_environment;
+    process_environment.environment = std::move(environment);
+    process_environment.architecture = arch;
+    return read_configuration({"--name=a"}, process_environment);
   };
   constexpr const char* kRefused =
       "Refusing to run etcd on unsupported architecture since ETCD_UNSUPPORTED_ARCH is not set";

@@ -12,7 +12,7 @@ using std::chrono::milliseconds;
 
 struct AppliedWaitsTest : ::testing::Test {
   void wait() {
-    waits.wait(caller, [this](absl::Status status) { answers.push_back(std::move(status)); });
+    waits.wait(caller, [this](absl::Status status) { responses.push_back(std::move(status)); });
   }
   void run() {
     apply.run();
@@ -28,25 +28,25 @@ struct AppliedWaitsTest : ::testing::Test {
   ManualExecutor apply{clock}, caller{clock};
   PublishedRaftState raft_state;
   AppliedWaits waits{apply, raft_state};
-  std::vector<absl::Status> answers;
+  std::vector<absl::Status> responses;
 };
 
 TEST_F(AppliedWaitsTest, WaitsForWhatIsCommittedNow) {
   raft_state.set_committed(Index(5));
   wait();
-  EXPECT_TRUE(answers.empty()) << "never inside the call";
+  EXPECT_TRUE(responses.empty()) << "never inside the call";
   run();
   apply_to(4);
-  EXPECT_TRUE(answers.empty());
+  EXPECT_TRUE(responses.empty());
   raft_state.set_committed(Index(9));
   wait();
   run();
   apply_to(5);
-  ASSERT_EQ(answers.size(), 1u) << "what is committed later is not waited for";
-  EXPECT_TRUE(answers[0].ok());
+  ASSERT_EQ(responses.size(), 1u) << "what is committed later is not waited for";
+  EXPECT_TRUE(responses[0].ok());
   apply_to(20);
-  ASSERT_EQ(answers.size(), 2u);
-  EXPECT_TRUE(answers[1].ok());
+  ASSERT_EQ(responses.size(), 2u);
+  EXPECT_TRUE(responses[1].ok());
 }
 
 TEST_F(AppliedWaitsTest, NothingToWaitFor) {
@@ -54,8 +54,8 @@ TEST_F(AppliedWaitsTest, NothingToWaitFor) {
   raft_state.set_applied(Index(5));
   wait();
   run();
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_TRUE(answers[0].ok());
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_TRUE(responses[0].ok());
 }
 
 // FWD-02
@@ -68,24 +68,24 @@ TEST_F(AppliedWaitsTest, TimesOutAfterOneSecond) {
   run();
   clock.advance(milliseconds(500));
   run();
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_TRUE(is(answers[0], EtcdError::timeout_wait_applied_index)) << answers[0];
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_TRUE(is(responses[0], EtcdError::timeout_wait_applied_index)) << responses[0];
   clock.advance(milliseconds(500));
   run();
-  ASSERT_EQ(answers.size(), 2u);
+  ASSERT_EQ(responses.size(), 2u);
   apply_to(5);
-  EXPECT_EQ(answers.size(), 2u) << "each is answered once";
+  EXPECT_EQ(responses.size(), 2u) << "each is answered once";
 }
 
-TEST_F(AppliedWaitsTest, StopAnswersAll) {
+TEST_F(AppliedWaitsTest, StopRespondsToAll) {
   raft_state.set_committed(Index(5));
   wait();
   run();
   waits.stop();
   wait();
   run();
-  ASSERT_EQ(answers.size(), 2u);
-  for (const absl::Status& status : answers) EXPECT_TRUE(is(status, EtcdError::stopped)) << status;
+  ASSERT_EQ(responses.size(), 2u);
+  for (const absl::Status& status : responses) EXPECT_TRUE(is(status, EtcdError::stopped)) << status;
 }
 
 }  // namespace

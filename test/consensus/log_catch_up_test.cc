@@ -12,7 +12,7 @@ namespace {
 
 constexpr MemberId kLeader{1}, kFollower{2};
 constexpr Index kCompacted{40};  // the files have the entries up to here, and memory has none of them
-constexpr int kPatienceTicks = 6;
+constexpr int kTimeoutTicks = 6;
 
 Term term_at(Index index) { return Term((index.value + 1) / 2); }
 
@@ -35,16 +35,16 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
         options);
     reads_ = std::make_unique<ReadIndex>(executor_, ids_, raft_state_, *owner_, log_, metrics_, ReadIndex::Options{});
     catch_up_ = std::make_unique<LogCatchUp>(LogCatchUp::Parts{*owner_, executor_, *this, *this, disk_, metrics_, log_},
-                                             LogCatchUp::Options{wal::kDir, true, 500, 2000, kPatienceTicks});
+                                             LogCatchUp::Options{wal::kDir, true, 500, 2000, kTimeoutTicks});
     owner_->connect(*this, *this, *catch_up_, *reads_);
     owner_->start();
     owner_->campaign();
     executor_.run();
-    answer({.type = raft::MessageType::vote_resp});
+    respond({.type = raft::MessageType::vote_resp});
     ASSERT_TRUE(raft_state_.is_leader());
   }
 
-  void answer(raft::Message message) {
+  void respond(raft::Message message) {
     message.to = kLeader;
     message.from = kFollower;
     message.term = owner_->node().term();
@@ -63,11 +63,11 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
     }
     entries_ += append.index < kCompacted ? append.entries.size() : 0;
     if (fits) last_ = std::max(last_, append.index + append.entries.size());
-    answer({.type = raft::MessageType::app_resp,
-            .reject = !fits,
-            .log_term = fits ? Term(0) : term_at(last_),
-            .index = fits ? append.index + append.entries.size() : append.index,
-            .reject_hint = fits ? Index(0) : last_});
+    respond({.type = raft::MessageType::app_resp,
+             .reject = !fits,
+             .log_term = fits ? Term(0) : term_at(last_),
+             .index = fits ? append.index + append.entries.size() : append.index,
+             .reject_hint = fits ? Index(0) : last_});
     return true;
   }
   void deliver_until(uint64_t last) {
@@ -154,7 +154,7 @@ TEST_F(LogCatchUpTest, AReminderBehindSlowAppendsDoesNoHarm) {
 
 TEST_F(LogCatchUpTest, ASilentFollowerIsProbedAgain) {
   deliver_until(15);
-  tick(kPatienceTicks);
+  tick(kTimeoutTicks);
   EXPECT_EQ(progress(), raft::ProgressState::snapshot);
   tick(1);
   EXPECT_EQ(progress(), raft::ProgressState::probe);

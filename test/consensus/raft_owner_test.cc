@@ -14,20 +14,20 @@
 namespace holdfast::consensus {
 namespace {
 
-constexpr Index kFounded{3};  // what founded the cluster is a snapshot here
+constexpr Index kBootstrapIndex{3};  // what founded the cluster is a snapshot here
 constexpr uint64_t kCatchUp = 30, kEvery = 100, kCatchUpBytes = 1'000'000;
 
-raft::Snapshot founded_by(std::vector<MemberId> voters) {
-  raft::Snapshot founded;
-  founded.metadata = {{.voters = std::move(voters)}, kFounded, Term(1)};
-  return founded;
+raft::Snapshot bootstrap_snapshot(std::vector<MemberId> voters) {
+  raft::Snapshot bootstrapped;
+  bootstrapped.metadata = {{.voters = std::move(voters)}, kBootstrapIndex, Term(1)};
+  return bootstrapped;
 }
 
 // The owner of a member's raft node, with a disk and an apply thread that take no time.
 class OwnerTest : public testing::Test, public AppendSink, public ApplySink, public SnapshotSink, public NoPeers {
  protected:
   void start(std::vector<MemberId> voters) {
-    ASSERT_TRUE(storage_.apply_snapshot(founded_by(std::move(voters))));
+    ASSERT_TRUE(storage_.apply_snapshot(bootstrap_snapshot(std::move(voters))));
     make_owner();
     owner_->start();
   }
@@ -36,8 +36,8 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
                                .heartbeat_interval = std::chrono::milliseconds(100),
                                .retention = {Index(kCatchUp), kEvery, kCatchUpBytes}};
     options.config.id = MemberId(1);
-    options.config.applied = kFounded;
-    options.scarce_log_room = [this] { return log_room_; };
+    options.config.applied = kBootstrapIndex;
+    options.free_log_space_if_low = [this] { return log_space_; };
     owner_ = std::make_unique<RaftOwner>(
         RaftOwner::Parts{executor_, executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this},
         options);
@@ -68,7 +68,7 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
   PublishedRaftState raft_state_;
   WaitTable waits_{clock_, request_metrics_};
   RequestIdGenerator ids_{MemberId(1), 0};
-  std::optional<uint64_t> log_room_;
+  std::optional<uint64_t> log_space_;
   std::vector<raft::Message> sent_;  // to other members
   std::unique_ptr<RaftOwner> owner_;
   std::unique_ptr<ReadIndex> reads_;
@@ -93,7 +93,7 @@ class RaftOwnerTest : public OwnerTest {
   }
 };
 
-TEST_F(RaftOwnerTest, AScarceLogKeepsRoomForDeletes) {
+TEST_F(RaftOwnerTest, AScarceLogKeepsSpaceForDeletes) {
   const auto accepted_of_ten = [&](api::Command command, size_t bytes) {
     const Index before = owner_->node().applied();
     for (int i = 0; i < 10; ++i)
@@ -101,19 +101,20 @@ TEST_F(RaftOwnerTest, AScarceLogKeepsRoomForDeletes) {
     executor_.run();
     return owner_->node().applied() - before;
   };
-  log_room_ = 3 << 20;
+  log_space_ = 3 << 20;
   EXPECT_EQ(accepted_of_ten(api::Command::txn, 300'000), 3u);
-  log_room_ = 1 << 20;
+  log_space_ = 1 << 20;
   EXPECT_EQ(accepted_of_ten(api::Command::put, 100), 0u);
   EXPECT_EQ(accepted_of_ten(api::Command::txn, 100), 10u);
   EXPECT_EQ(accepted_of_ten(api::Command::delete_range, 5000), 10u);
-  log_room_.reset();
+  log_space_.reset();
   EXPECT_EQ(accepted_of_ten(api::Command::put, 300'000), 10u);
 }
 
 // LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
 TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
-  owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)}, kFounded + 1);
+  owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)},
+                            kBootstrapIndex + 1);
   const auto tick_after = [&](env::Duration time) {
     clock_.advance(time);
     executor_.run();
@@ -130,11 +131,11 @@ TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
 class GuardedNodeTest : public OwnerTest {
  protected:
   GuardedNode make_node(std::vector<MemberId> voters) {
-    EXPECT_TRUE(storage_.apply_snapshot(founded_by(std::move(voters))));
-    storage_.set_hard_state({.term = Term(1), .commit = kFounded});
+    EXPECT_TRUE(storage_.apply_snapshot(bootstrap_snapshot(std::move(voters))));
+    storage_.set_hard_state({.term = Term(1), .commit = kBootstrapIndex});
     raft::Config config;
     config.id = MemberId(1);
-    config.applied = kFounded;
+    config.applied = kBootstrapIndex;
     config.storage = &storage_;
     config.logger = &raft_log_;
     config.async_storage_writes = config.apply_unstable_entries = true;
@@ -186,7 +187,7 @@ TEST_F(GuardedNodeTest, OnlyVoterConfirmsNoReadBeforeItsFirstCommit) {
   EXPECT_TRUE(node.read_index(SharedBytes(std::string_view("late"))));
   const std::vector<raft::ReadState> reads = node.ready().read_states;
   ASSERT_EQ(reads.size(), 1u);
-  EXPECT_EQ(reads[0].index, kFounded + 1);
+  EXPECT_EQ(reads[0].index, kBootstrapIndex + 1);
 }
 
 TEST_F(GuardedNodeTest, ARemovedLeaderIsNotTheOnlyVoter) {
@@ -194,8 +195,8 @@ TEST_F(GuardedNodeTest, ARemovedLeaderIsNotTheOnlyVoter) {
   (void)node.campaign();
   finish_write(node);
   finish_write(node);
-  node.apply_conf_change({.type = raft::ConfChangeType::add_node, .node_id = MemberId(2)}, kFounded + 1);
-  node.apply_conf_change({.type = raft::ConfChangeType::remove_node, .node_id = MemberId(1)}, kFounded + 1);
+  node.apply_conf_change({.type = raft::ConfChangeType::add_node, .node_id = MemberId(2)}, kBootstrapIndex + 1);
+  node.apply_conf_change({.type = raft::ConfChangeType::remove_node, .node_id = MemberId(1)}, kBootstrapIndex + 1);
   ASSERT_EQ(node.state(), raft::StateType::leader);
   EXPECT_FALSE(node.leads_alone());
   EXPECT_FALSE(node.read_index(SharedBytes(std::string_view("own"))));
@@ -206,9 +207,9 @@ TEST_F(GuardedNodeTest, ARemovedLeaderIsNotTheOnlyVoter) {
   EXPECT_EQ(std::ranges::count(node.ready().messages, raft::MessageType::read_index_resp, &raft::Message::type), 0);
 }
 
-TEST_F(GuardedNodeTest, ACommitIndexGetsNoAnswerButAProbeDoes) {
+TEST_F(GuardedNodeTest, ACommitIndexGetsNoResponseButAProbeDoes) {
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
-  const auto is_answered = [&](Index index, Index commit, raft::Entries entries = {}) {
+  const auto has_response = [&](Index index, Index commit, raft::Entries entries = {}) {
     node.step_from_peer({.type = raft::MessageType::app,
                          .to = MemberId(1),
                          .from = MemberId(2),
@@ -221,11 +222,11 @@ TEST_F(GuardedNodeTest, ACommitIndexGetsNoAnswerButAProbeDoes) {
       return std::ranges::count(m.responses, raft::MessageType::app_resp, &raft::Message::type) > 0;
     });
   };
-  const Index last = kFounded + 1;
-  EXPECT_TRUE(is_answered(kFounded, kFounded, {raft::Entry{.term = Term(1), .index = last}}));
-  EXPECT_FALSE(is_answered(last, last));
-  EXPECT_TRUE(is_answered(last, last));
-  EXPECT_TRUE(is_answered(last + 1, last + 1)) << "with a rejection";
+  const Index last = kBootstrapIndex + 1;
+  EXPECT_TRUE(has_response(kBootstrapIndex, kBootstrapIndex, {raft::Entry{.term = Term(1), .index = last}}));
+  EXPECT_FALSE(has_response(last, last));
+  EXPECT_TRUE(has_response(last, last));
+  EXPECT_TRUE(has_response(last + 1, last + 1)) << "with a rejection";
 }
 
 TEST_F(GuardedNodeTest, DistrustsTheReadIndexOfAnOnlyVoterBeforeItsFirstCommit) {
@@ -235,7 +236,7 @@ TEST_F(GuardedNodeTest, DistrustsTheReadIndexOfAnOnlyVoterBeforeItsFirstCommit) 
                          .to = MemberId(1),
                          .from = MemberId(2),
                          .term = term,
-                         .index = kFounded,
+                         .index = kBootstrapIndex,
                          .entries = {raft::Entry()}});
     return !node.ready().read_states.empty();
   };
@@ -285,14 +286,14 @@ TEST_F(GuardedNodeTest, StopsFollowingWhileItCannotSaveASnapshot) {
       std::make_shared<raft::Snapshot>(raft::Snapshot{.metadata = {{.voters = voters}, Index(99), Term(1)}});
   node.step_from_peer(message);
   (void)node.ready();
-  const auto answers_heartbeat = [&] {
+  const auto responds_to_heartbeat = [&] {
     node.step_from_peer(
         {.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(2), .term = Term(1)});
     return !node.ready().messages.empty();
   };
-  EXPECT_TRUE(answers_heartbeat());
+  EXPECT_TRUE(responds_to_heartbeat());
   for (int i = 0; i < 50; ++i) node.tick();
-  EXPECT_FALSE(answers_heartbeat());
+  EXPECT_FALSE(responds_to_heartbeat());
 }
 
 TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
@@ -307,17 +308,17 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
     receive({.type = vote, .term = Term(9)});
     return node.term() == Term(9);
   };
-  receive({.type = heartbeat, .term = Term(1), .commit = kFounded + 1});
+  receive({.type = heartbeat, .term = Term(1), .commit = kBootstrapIndex + 1});
   EXPECT_FALSE(considers_a_candidate());
   receive({.type = heartbeat, .term = Term(2)});
   EXPECT_FALSE(considers_a_candidate());
   receive({.type = app,
            .term = Term(2),
            .log_term = Term(1),
-           .index = kFounded,
-           .entries = {raft::Entry{.term = Term(1), .index = kFounded + 1},
-                       raft::Entry{.term = Term(2), .index = kFounded + 2}}});
-  receive({.type = heartbeat, .term = Term(2), .commit = kFounded + 2});
+           .index = kBootstrapIndex,
+           .entries = {raft::Entry{.term = Term(1), .index = kBootstrapIndex + 1},
+                       raft::Entry{.term = Term(2), .index = kBootstrapIndex + 2}}});
+  receive({.type = heartbeat, .term = Term(2), .commit = kBootstrapIndex + 2});
   EXPECT_TRUE(considers_a_candidate());
 }
 
@@ -367,7 +368,8 @@ TEST_F(OwnerTest, OnlyALeaderKnowsHowFarItsFollowersAre) {
   start({MemberId(1)});
   absl::Status status;
   const auto ask = [&](MemberId id) {
-    owner_->ask_match(id, executor_, [&](absl::StatusOr<RaftControl::Match> match) { status = match.status(); });
+    owner_->query_match_index(id, executor_,
+                              [&](absl::StatusOr<RaftControl::Match> match) { status = match.status(); });
     executor_.run();
     return status;
   };
@@ -378,7 +380,7 @@ TEST_F(OwnerTest, OnlyALeaderKnowsHowFarItsFollowersAre) {
   EXPECT_EQ(ask(MemberId(2)), error(EtcdError::member_not_found));
 }
 
-TEST_F(OwnerTest, ProposalsWaitForAHandOverOrFailAtOnce) {
+TEST_F(OwnerTest, ProposalsWaitForALeaderTransferOrFailAtOnce) {
   start({MemberId(1)});
   std::optional<absl::Status> status;
   const auto propose = [&](bool only_as_leader) {
@@ -409,7 +411,7 @@ TEST_F(RaftOwnerTest, KeepsFewerEntriesIfTheyAreLarge) {
 // RAL-17
 TEST_F(RaftOwnerTest, CompactsInStepsAndKeepsCatchUpEntries) {
   apply_up_to(99);
-  EXPECT_EQ(storage_.first_index(), kFounded + 1);
+  EXPECT_EQ(storage_.first_index(), kBootstrapIndex + 1);
   apply_up_to(100);
   EXPECT_EQ(storage_.first_index(), Index(100 - kCatchUp + 1));
   EXPECT_EQ((*storage_.snapshot())->metadata.index, Index(100));
@@ -472,7 +474,7 @@ TEST_F(RaftOwnerTest, AppliesNothingBeforeItIsStarted) {
   make_owner();  // a restart: the entries are committed, but not applied
   owner_->request_read_index(1);
   executor_.run();
-  EXPECT_EQ(owner_->node().applied(), kFounded);
+  EXPECT_EQ(owner_->node().applied(), kBootstrapIndex);
   owner_->start();
   executor_.run();
   EXPECT_EQ(owner_->node().applied(), Index(10));
@@ -483,9 +485,9 @@ TEST_F(RaftOwnerTest, AppliesNothingBeforeItIsStarted) {
 class FollowerOfReversingLeader : public OwnerTest {
  protected:
   void SetUp() override {
-    ASSERT_TRUE(leaders_storage_.apply_snapshot(founded_by({MemberId(1), MemberId(2)})));
-    leader_ = std::make_unique<raft::RawNode>(
-        raft::Config{.id = MemberId(2), .storage = &leaders_storage_, .logger = &raft_log_, .applied = kFounded});
+    ASSERT_TRUE(leaders_storage_.apply_snapshot(bootstrap_snapshot({MemberId(1), MemberId(2)})));
+    leader_ = std::make_unique<raft::RawNode>(raft::Config{
+        .id = MemberId(2), .storage = &leaders_storage_, .logger = &raft_log_, .applied = kBootstrapIndex});
     start({MemberId(1), MemberId(2)});
     ASSERT_EQ(leader_->campaign(), raft::StepResult::ok);
     exchange(1);
@@ -506,9 +508,9 @@ class FollowerOfReversingLeader : public OwnerTest {
         owner_->post_messages({begin, end}, [] {});
         executor_.run();
       }
-      for (raft::Message& answer : std::exchange(sent_, {})) {
-        rejections_ += answer.type == raft::MessageType::app_resp && answer.reject ? 1 : 0;
-        (void)leader_->step(std::move(answer));
+      for (raft::Message& reply : std::exchange(sent_, {})) {
+        rejections_ += reply.type == raft::MessageType::app_resp && reply.reject ? 1 : 0;
+        (void)leader_->step(std::move(reply));
       }
     }
   }

@@ -17,9 +17,9 @@ class FakeRaft : public ReadIndexRequester {
 
 class ReadIndexTest : public testing::Test {
  protected:
-  void read(int* answered) {
-    reads_.add({&executor_, [answered, this](absl::Status status) {
-                  ++*answered;
+  void read(int* responded) {
+    reads_.add({&executor_, [responded, this](absl::Status status) {
+                  ++*responded;
                   last_ = status;
                 }});
   }
@@ -89,27 +89,27 @@ TEST_F(ReadIndexTest, AbandonedReadersLeaveEveryStage) {
 // RD-06, PUT-19
 TEST_F(ReadIndexTest, WaitsUntilTheIndexIsApplied) {
   raft_state_.set_applied(Index(4));
-  int answered = 0;
-  read(&answered);
+  int responded = 0;
+  read(&responded);
   executor_.run();
   reads_.on_read_states({state(raft_.ids[0], 6)});
   executor_.run();
-  EXPECT_EQ(answered, 0);
+  EXPECT_EQ(responded, 0);
   raft_state_.set_applied(Index(5));
   reads_.on_applied();
   executor_.run();
-  EXPECT_EQ(answered, 0);
+  EXPECT_EQ(responded, 0);
   raft_state_.set_applied(Index(6));
   reads_.on_applied();
   executor_.run();
-  EXPECT_EQ(answered, 1);
+  EXPECT_EQ(responded, 1);
   EXPECT_TRUE(last_.ok());
 }
 
 // RD-02, RD-03
 TEST_F(ReadIndexTest, RetriesWithNewIdAndAcceptsAnyIdOfTheRound) {
-  int answered = 0;
-  read(&answered);
+  int responded = 0;
+  read(&responded);
   executor_.run();
   clock_.advance(std::chrono::milliseconds(500));
   executor_.run();
@@ -117,10 +117,10 @@ TEST_F(ReadIndexTest, RetriesWithNewIdAndAcceptsAnyIdOfTheRound) {
   EXPECT_NE(raft_.ids[0], raft_.ids[1]);
   reads_.on_read_states({state(12345, 0)});
   executor_.run();
-  EXPECT_EQ(answered, 0) << "an id of no round";
+  EXPECT_EQ(responded, 0) << "an id of no round";
   reads_.on_read_states({state(raft_.ids[0], 0)});
   executor_.run();
-  EXPECT_EQ(answered, 1);
+  EXPECT_EQ(responded, 1);
   int next = 0;
   read(&next);
   executor_.run();
@@ -131,19 +131,19 @@ TEST_F(ReadIndexTest, RetriesWithNewIdAndAcceptsAnyIdOfTheRound) {
 
 // RD-04, TRP-48
 TEST_F(ReadIndexTest, LeaderChangeFailsTheRound) {
-  int answered = 0;
-  read(&answered);
+  int responded = 0;
+  read(&responded);
   executor_.run();
   reads_.on_leader_change();
   reads_.on_read_states({state(raft_.ids[0], 0)});
   executor_.run();
-  EXPECT_EQ(answered, 1);
+  EXPECT_EQ(responded, 1);
   EXPECT_TRUE(is(last_, EtcdError::leader_changed));
 }
 
 TEST_F(ReadIndexTest, FirstCommitInTermRetriesImmediately) {
-  int answered = 0;
-  read(&answered);
+  int responded = 0;
+  read(&responded);
   executor_.run();
   reads_.on_first_commit_in_term();
   EXPECT_EQ(raft_.ids.size(), 2u);
@@ -151,14 +151,14 @@ TEST_F(ReadIndexTest, FirstCommitInTermRetriesImmediately) {
 
 // RD-05
 TEST_F(ReadIndexTest, GivesUpAfterTheRequestTimeout) {
-  int answered = 0;
-  read(&answered);
+  int responded = 0;
+  read(&responded);
   executor_.run();
   for (int i = 0; i < 14; ++i) {
     clock_.advance(std::chrono::milliseconds(500));
     executor_.run();
   }
-  EXPECT_EQ(answered, 1);
+  EXPECT_EQ(responded, 1);
   EXPECT_TRUE(is(last_, EtcdError::timeout));
   EXPECT_EQ(executor_.timers(), 0u);
 }
@@ -205,10 +205,10 @@ class OverlappingRoundsTest : public ReadIndexTest {
     clock_.advance(std::chrono::milliseconds(16));
     confirm(0);
     raft_.ids.clear();
-    for (int& answered : answered_) {
-      read(&answered);
+    for (int& responded : responded_) {
+      read(&responded);
       executor_.run();
-      if (&answered != &answered_[0]) clock_.advance(std::chrono::milliseconds(1));
+      if (&responded != &responded_[0]) clock_.advance(std::chrono::milliseconds(1));
       executor_.run();
     }
     ASSERT_EQ(raft_.ids.size(), 3u);
@@ -217,23 +217,23 @@ class OverlappingRoundsTest : public ReadIndexTest {
     reads_.on_read_states({state(raft_.ids.at(request), 0)});
     executor_.run();
   }
-  std::vector<int> answered_ = {0, 0, 0};
+  std::vector<int> responded_ = {0, 0, 0};
 };
 
-TEST_F(OverlappingRoundsTest, AnAnswerConfirmsEarlierRoundsButNoLaterOne) {
+TEST_F(OverlappingRoundsTest, AResponseConfirmsEarlierRoundsButNoLaterOne) {
   confirm(1);
   confirm(0);
-  EXPECT_EQ(answered_, (std::vector{1, 1, 0}));
+  EXPECT_EQ(responded_, (std::vector{1, 1, 0}));
 }
 
 // RD-04
 TEST_F(OverlappingRoundsTest, LaterRoundsAskTheNewLeader) {
   reads_.on_leader_change();
   confirm(2);
-  EXPECT_EQ(answered_, (std::vector{1, 0, 0}));
+  EXPECT_EQ(responded_, (std::vector{1, 0, 0}));
   EXPECT_TRUE(is(last_, EtcdError::leader_changed));
   confirm(3);
-  EXPECT_EQ(answered_, (std::vector{1, 1, 1}));
+  EXPECT_EQ(responded_, (std::vector{1, 1, 1}));
   EXPECT_TRUE(last_.ok());
 }
 

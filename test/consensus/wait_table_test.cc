@@ -11,11 +11,11 @@ using std::chrono::seconds;
 
 class WaitTableTest : public testing::Test {
  protected:
-  WaitTable::Waiter waiter(env::Duration patience, absl::Status* answer) {
-    return {&executor_, clock_.now(), clock_.now() + patience, api::Command::put,
-            [answer, this](std::unique_ptr<apply::Result> result) {
-              *answer = result->status;
-              ++answers_;
+  WaitTable::Waiter waiter(env::Duration wait_timeout, absl::Status* response) {
+    return {&executor_, clock_.now(), clock_.now() + wait_timeout, api::Command::put,
+            [response, this](std::unique_ptr<apply::Result> result) {
+              *response = result->status;
+              ++responses_;
             }};
   }
   ManualClock clock_;
@@ -23,20 +23,20 @@ class WaitTableTest : public testing::Test {
   env::NullMetrics null_;
   RequestMetrics metrics_{null_};
   WaitTable table_{clock_, metrics_};
-  int answers_ = 0;
+  int responses_ = 0;
 };
 
 // PUT-08
-TEST_F(WaitTableTest, AnswersOnceOnTheWaitersExecutor) {
-  absl::Status answer = absl::UnknownError("none yet");
-  table_.add(7, waiter(seconds(7), &answer));
+TEST_F(WaitTableTest, RespondsOnceOnTheWaitersExecutor) {
+  absl::Status response = absl::UnknownError("none yet");
+  table_.add(7, waiter(seconds(7), &response));
   EXPECT_TRUE(table_.contains(7));
   auto result = std::make_unique<apply::Result>();
   EXPECT_TRUE(table_.trigger(7, std::move(result)));
-  EXPECT_EQ(answers_, 0) << "the answer must not come inside the call";
+  EXPECT_EQ(responses_, 0) << "the answer must not come inside the call";
   executor_.run();
-  EXPECT_EQ(answers_, 1);
-  EXPECT_TRUE(answer.ok());
+  EXPECT_EQ(responses_, 1);
+  EXPECT_TRUE(response.ok());
   EXPECT_FALSE(table_.trigger(7, std::make_unique<apply::Result>()));
   EXPECT_FALSE(table_.contains(7));
 }
@@ -50,24 +50,24 @@ TEST_F(WaitTableTest, BatchesRepliesIntoOneTaskPerExecutor) {
   WaitTable::Waiter elsewhere = waiter(seconds(7), &c);
   elsewhere.reply_on = &other;
   table_.add(4, std::move(elsewhere));
-  std::vector<WaitTable::Answer> answers;
+  std::vector<WaitTable::Completion> responses;
   for (const uint64_t id : {4, 2, 9, 1}) {  // nobody waits for 9
-    answers.push_back({id, std::make_unique<apply::Result>()});
-    answers.back().result->status = error(id == 2 ? EtcdError::no_space : EtcdError::timeout);
+    responses.push_back({id, std::make_unique<apply::Result>()});
+    responses.back().result->status = error(id == 2 ? EtcdError::no_space : EtcdError::timeout);
   }
-  table_.trigger_all(answers);
-  EXPECT_TRUE(answers.empty());
-  EXPECT_EQ(answers_, 0);
+  table_.trigger_all(responses);
+  EXPECT_TRUE(responses.empty());
+  EXPECT_EQ(responses_, 0);
   executor_.run();
-  EXPECT_EQ(answers_, 2);
+  EXPECT_EQ(responses_, 2);
   EXPECT_TRUE(is(a, EtcdError::timeout));
   EXPECT_TRUE(is(b, EtcdError::no_space));
   EXPECT_EQ(table_.size(), 1u);
   other.run();
-  EXPECT_EQ(answers_, 3);
-  table_.trigger_all(answers);
+  EXPECT_EQ(responses_, 3);
+  table_.trigger_all(responses);
   executor_.run();
-  EXPECT_EQ(answers_, 3);
+  EXPECT_EQ(responses_, 3);
 }
 
 TEST_F(WaitTableTest, TakesOnlyExpiredWaitersRegardlessOfOrder) {
@@ -87,7 +87,7 @@ TEST_F(WaitTableTest, TakesOnlyExpiredWaitersRegardlessOfOrder) {
   EXPECT_TRUE(is(b, EtcdError::timeout));
 }
 
-TEST_F(WaitTableTest, AnsweredWaitersDoNotExpire) {
+TEST_F(WaitTableTest, CompletedWaitersDoNotExpire) {
   absl::Status a;
   table_.add(1, waiter(seconds(1), &a));
   table_.trigger(1, std::make_unique<apply::Result>());
@@ -104,7 +104,7 @@ TEST_F(WaitTableTest, CloseFailsCurrentAndFutureWaiters) {
   executor_.run();
   EXPECT_TRUE(is(a, EtcdError::stopped));
   EXPECT_TRUE(is(b, EtcdError::stopped));
-  EXPECT_EQ(answers_, 2);
+  EXPECT_EQ(responses_, 2);
 }
 
 TEST_F(WaitTableTest, DuplicateIdEndsTheProcess) {

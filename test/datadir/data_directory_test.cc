@@ -80,12 +80,12 @@ struct Directory {
                          {.data = SharedBytes(v2_store), .metadata = {{.voters = {MemberId(1)}}, Index(4), Term(2)}}));
   }
 
-  absl::StatusOr<MemberOrigins> start(Failure& failure) {
+  absl::StatusOr<OpenedStorage> start(Failure& failure) {
     files.emplace(disk, failure);
     const cluster::Environment world{healthy.clock, random, secrets, *files, process, healthy.metrics, healthy.logger};
-    return find_origins(config, world, engine_opener(failure), {});
+    return open_storage(config, world, engine_opener(failure), {});
   }
-  absl::StatusOr<MemberOrigins> start() { return start(no_failure); }
+  absl::StatusOr<OpenedStorage> start() { return start(no_failure); }
   // Returns the first reason why check_data_directory() expects a start to fail.
   absl::Status check(Failure& failure) {
     files.emplace(disk, failure);
@@ -151,10 +151,10 @@ const DirectoryKind kDirectoryKinds[] = {
 
 class StartErrorTest : public testing::TestWithParam<DirectoryKind> {
  protected:
-  static void expect_complete(Directory& directory, const absl::StatusOr<MemberOrigins>& origins) {
-    ASSERT_TRUE(origins.ok()) << origins.status();
-    EXPECT_EQ(origins->log.member, MemberId(1));
-    EXPECT_EQ(last_index(origins->log), Index(6));
+  static void expect_complete(Directory& directory, const absl::StatusOr<OpenedStorage>& opened_storage) {
+    ASSERT_TRUE(opened_storage.ok()) << opened_storage.status();
+    EXPECT_EQ(opened_storage->log.member, MemberId(1));
+    EXPECT_EQ(last_index(opened_storage->log), Index(6));
     Contents expected = database_at(GetParam().applied);
     if (std::string_view(GetParam().name).ends_with("AnotherCluster"))
       expected[{"meta", "confState"}] = R"({"voters":[1],"auto_leave":false})";
@@ -225,11 +225,11 @@ TEST(DataDirectory, UnusableDirectoriesAreRefusedAndKept) {
          d.write_log(membership::to_v2_put(1, "/1/k", "v"));
        },
        "its log holds keys of etcd's v2 API, which would be lost (entry 6: PUT /1/k)"}};
-  for (const auto& [damage, reason] : cases) {
+  for (const auto& [corruption, reason] : cases) {
     Directory directory;
     directory.write_log();
     directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5)));
-    damage(directory);
+    corruption(directory);
     const std::vector<std::string> before = directory.disk.files_under("/");
     EXPECT_THAT(message(directory.check()), HasSubstr(reason));
     EXPECT_THAT(message(directory.start().status()), HasSubstr(reason));
@@ -258,12 +258,12 @@ TEST(DataDirectory, TakeoverIsRefusedIfItIsUnclearWhichDataCounts) {
 
 // The log says which snapshot is valid (WAL-14).
 TEST(DataDirectory, TakeoverNeedsNoSnapFile) {
-  for (const bool damaged : {false, true}) {
+  for (const bool corrupted : {false, true}) {
     Directory directory;
     directory.write_log();
     directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5)));
     ASSERT_TRUE(directory.disk.remove(kSnapFile).ok());
-    if (damaged) directory.write(kSnapFile, "damaged");
+    if (corrupted) directory.write(kSnapFile, "damaged");
     EXPECT_EQ(directory.start().status(), absl::OkStatus());
     EXPECT_TRUE(directory.healthy.logger.has("failed to read a snap file"));
   }
@@ -337,10 +337,10 @@ TEST(DataDirectory, FirstStartNeedsItsOwnNameAndNoProxyDirectory) {
 }
 
 // A log without entries may be that of a member that joins, and its flags may describe the cluster's first day.
-TEST(DataDirectory, AnExistingLogNeverFoundsACluster) {
+TEST(DataDirectory, AnExistingLogNeverBootstrapsACluster) {
   Directory directory;
-  EXPECT_EQ(directory.start().value().log.founders.size(), 1u);
-  EXPECT_EQ(directory.start().value().log.founders.size(), 0u);
+  EXPECT_EQ(directory.start().value().log.initial_members.size(), 1u);
+  EXPECT_EQ(directory.start().value().log.initial_members.size(), 0u);
 }
 
 TEST(DataDirectory, LogWithMalformedMetadataIsRefused) {

@@ -25,7 +25,7 @@ struct LogStartTest : ::testing::Test {
     auto begun = begin_log(world.world, config, *origin);
     EXPECT_TRUE(begun.ok()) << begun.status();
     log = *std::move(begun);
-    voters.voters = log.founders;
+    voters.voters = log.initial_members;
     others = voters.voters;
     std::erase(others, log.member);
   }
@@ -70,7 +70,7 @@ struct LogStartTest : ::testing::Test {
 
 // MEM-01, RAL-15
 TEST_F(LogStartTest, InitialMembersComeFromFlags) {
-  ASSERT_EQ(log.founders.size(), 3u);
+  ASSERT_EQ(log.initial_members.size(), 3u);
   EXPECT_TRUE(std::is_sorted(voters.voters.begin(), voters.voters.end()));
   EXPECT_EQ(log.member, membership::member_id({"http://one:1"}, "etcd-cluster"));
   EXPECT_EQ(log.cluster, membership::cluster_id(voters.voters));
@@ -79,7 +79,7 @@ TEST_F(LogStartTest, InitialMembersComeFromFlags) {
 }
 
 // RAL-15
-TEST_F(LogStartTest, ANewLogHasItsFoundingEntries) {
+TEST_F(LogStartTest, ANewLogHasItsBootstrapEntries) {
   disk.crash();
   reopen();
   EXPECT_EQ(log.contents.entries.size(), 3u);
@@ -114,7 +114,7 @@ TEST_F(LogStartTest, IdsInTheLogOverrideFlags) {
   EXPECT_TRUE(log.reopened);
   EXPECT_EQ(log.member, member);
   EXPECT_EQ(log.cluster, cluster);
-  EXPECT_TRUE(log.founders.empty());
+  EXPECT_TRUE(log.initial_members.empty());
   EXPECT_EQ(log.contents.entries.size(), 5u);
   EXPECT_EQ(log.contents.hard_state.commit, Index(4));
 }

@@ -61,7 +61,7 @@ void stop(ClusterReport& cluster, size_t index) {
 
 TEST(Diagnosis, HealthyClusterHasNoFindings) { EXPECT_EQ(summary(healthy()), ""); }
 
-TEST(Diagnosis, MembersThatDoNotAnswer) {
+TEST(Diagnosis, MembersThatDoNotRespond) {
   ClusterReport cluster = healthy();
   stop(cluster, 2);
   EXPECT_EQ(summary(cluster), "critical member-down");
@@ -83,8 +83,8 @@ TEST(Diagnosis, EtcdsConnectionsProveNothing) {
   stop(cluster, 2);
   cluster.members[0].connected = cluster.members[1].connected = healthy().members[0].connected;
   EXPECT_EQ(summary(cluster), "critical member-down, note not-examined");
-  EXPECT_EQ(objection_to_removal(cluster, MemberId(3)), "");
-  EXPECT_NE(objection_to_removal(cluster, MemberId(2)), "");
+  EXPECT_EQ(removal_rejection_reason(cluster, MemberId(3)), "");
+  EXPECT_NE(removal_rejection_reason(cluster, MemberId(2)), "");
 }
 
 TEST(Diagnosis, AnEtcdRunsIfItsFollowersServe) {
@@ -149,7 +149,7 @@ TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
 TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
   ClusterReport cluster = healthy();
   cluster.members[2].member.set_islearner(true);
-  const auto objection = [&] { return objection_to_removal(cluster, MemberId(1), MemberId(3)); };
+  const auto objection = [&] { return removal_rejection_reason(cluster, MemberId(1), MemberId(3)); };
   EXPECT_EQ(objection(), "");
   cluster.members[2].connected = {MemberId(1)};
   EXPECT_EQ(objection(), "m3 and m2 don't reach each other");

@@ -68,7 +68,7 @@ class ProxyRun {
                                      timeout,   auth_not_enabled,   permission_denied};
     if (action == 7) return call.end(error(kErrors[input_.below(std::size(kErrors))]));
     if (action == 8) return call.end(absl::OkStatus());
-    call.answer(Encoded{action == 9 ? input_.bytes(input_.below(32)) : input_.message(*method.output_type())});
+    call.respond(Encoded{action == 9 ? input_.bytes(input_.below(32)) : input_.message(*method.output_type())});
     if (!method.server_streaming()) call.end(absl::OkStatus());
   }
 

@@ -31,11 +31,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   try_file(bytes);
   if (size < 3) return 0;
   // Two bytes say where the rest goes, behind the meta pages.
-  std::string damaged = sound;
-  const size_t room = damaged.size() - 2 * bbolt::kPageBytes;
-  const size_t at = 2 * bbolt::kPageBytes + (data[0] << 8 | data[1]) * 7u % room;
-  const std::string_view patch = bytes.substr(2, damaged.size() - at);
-  damaged.replace(at, patch.size(), patch);
-  try_file(damaged);
+  std::string corrupted = sound;
+  const size_t capacity = corrupted.size() - 2 * bbolt::kPageBytes;
+  const size_t at = 2 * bbolt::kPageBytes + (data[0] << 8 | data[1]) * 7u % capacity;
+  const std::string_view patch = bytes.substr(2, corrupted.size() - at);
+  corrupted.replace(at, patch.size(), patch);
+  try_file(corrupted);
   return 0;
 }

@@ -37,7 +37,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   FuzzInput input(data, size);
   const bool is_grpc = input.below(2) == 0;
   const std::string settings("\0\0\0\4\0\0\0\0\0", 9);
-  std::string answer = (is_grpc ? settings : "") + input.bytes(32'000);  // it fits into the socket's buffer
+  std::string response = (is_grpc ? settings : "") + input.bytes(32'000);  // it fits into the socket's buffer
   ManualClock clock;
   net::IoThread thread(clock, "fuzz");
   std::optional<grpc::GrpcClient> grpc_client;
@@ -61,9 +61,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
     // The answer follows the request. Further connections get nothing.
     if (char request[4096];
         !connections.empty() && recv(connections.back(), request, sizeof request, MSG_DONTWAIT) > 0) {
-      send(connections.back(), answer.data(), answer.size(), MSG_NOSIGNAL);
+      send(connections.back(), response.data(), response.size(), MSG_NOSIGNAL);
       shutdown(connections.back(), SHUT_WR);
-      answer.clear();
+      response.clear();
     }
     if (!ended) return true;
     grpc_client.reset();

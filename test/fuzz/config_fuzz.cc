@@ -42,10 +42,12 @@ void check(Outcome outcome) {
   }
 }
 
-Surroundings surroundings_with(std::string file) {
-  Surroundings surroundings;
-  surroundings.read_file = [file = std::move(file)](const std::string&) { return absl::StatusOr<std::string>(file); };
-  return surroundings;
+ProcessEnvironment surroundings_with(std::string file) {
+  ProcessEnvironment process_environment;
+  process_environment.read_file = [file = std::move(file)](const std::string&) {
+    return absl::StatusOr<std::string>(file);
+  };
+  return process_environment;
 }
 
 }  // namespace
@@ -55,23 +57,23 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view input(reinterpret_cast<const char*>(data) + 1, size - 1);
   switch (data[0] % 4) {
     case 0: {
-      Surroundings surroundings = surroundings_with("");
-      check(read_configuration(lines_of(input), surroundings));
+      ProcessEnvironment process_environment = surroundings_with("");
+      check(read_configuration(lines_of(input), process_environment));
       break;
     }
     case 1: {
-      Surroundings surroundings = surroundings_with("");
+      ProcessEnvironment process_environment = surroundings_with("");
       for (const std::string& line : lines_of(input)) {
         const size_t equal = line.find('=');
         if (equal != std::string::npos)
-          surroundings.environment.emplace_back(line.substr(0, equal), line.substr(equal + 1));
+          process_environment.environment.emplace_back(line.substr(0, equal), line.substr(equal + 1));
       }
-      check(read_configuration({}, surroundings));
+      check(read_configuration({}, process_environment));
       break;
     }
     case 2: {
-      Surroundings surroundings = surroundings_with(std::string(input));
-      check(read_configuration({"--config-file=x"}, surroundings));
+      ProcessEnvironment process_environment = surroundings_with(std::string(input));
+      check(read_configuration({"--config-file=x"}, process_environment));
       break;
     }
     case 3: {

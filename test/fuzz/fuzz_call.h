@@ -31,12 +31,12 @@ class FuzzCall final : public grpc::LocalClient {
   }
   ~FuzzCall() override { call->cancel(); }
 
-  void on_message(std::string_view head, std::string_view tail) override { answers.append(head).append(tail); }
+  void on_message(std::string_view head, std::string_view tail) override { responses.append(head).append(tail); }
   void on_end(const absl::Status& result) override { status = result; }
 
   const google::protobuf::MethodDescriptor& method;
   std::shared_ptr<grpc::LocalCall> call;
-  std::string answers;
+  std::string responses;
   std::optional<absl::Status> status;
 };
 

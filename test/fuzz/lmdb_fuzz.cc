@@ -44,18 +44,18 @@ std::string sound_file() {
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   static const std::string sound = sound_file();
-  std::string damaged = sound;
+  std::string corrupted = sound;
   for (FuzzInput input(data, size); !input.empty();) {
-    const size_t page = input.below(damaged.size() / kPageBytes), high = input.below(kPageBytes / 256);
+    const size_t page = input.below(corrupted.size() / kPageBytes), high = input.below(kPageBytes / 256);
     const size_t at = page * kPageBytes + high * 256 + input.byte();
     const std::string patch = input.bytes(input.below(16));
-    damaged.replace(at, patch.size(), patch);
+    corrupted.replace(at, patch.size(), patch);
   }
   sim::SimDisk disk(1);
   const auto written = disk.open("/db", env::OpenMode::create);
-  CHECK(written.ok() && (*written)->write_at(0, damaged).ok());
+  CHECK(written.ok() && (*written)->write_at(0, corrupted).ok());
   auto file = open_lmdb_file(disk, "/db");
   const absl::Status status = file.ok() ? (*file)->check([](auto, auto, auto) { return true; }) : file.status();
-  CHECK(status.ok() || damaged != sound, "{}", status.ToString());
+  CHECK(status.ok() || corrupted != sound, "{}", status.ToString());
   return 0;
 }

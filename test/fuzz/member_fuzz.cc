@@ -162,7 +162,7 @@ class MemberRun {
     if (root_changed_users_) return;
     CHECK(member_->authenticator().enabled() && member_->permissions().revision() == auth_revision_);
     for (const auto& [caller, call] : calls_)
-      CHECK(caller == 0 || call->answers.find(kSecret) == std::string::npos, "{}", call->method.name());
+      CHECK(caller == 0 || call->responses.find(kSecret) == std::string::npos, "{}", call->method.name());
   }
 
   static absl::Status check_audit_lines(std::string_view& lines) {

@@ -12,12 +12,12 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace holdfast;
   std::string bytes(reinterpret_cast<const char*>(data), size);
   wire::append_le64(bytes, crc32c(bytes));
-  CHECK(size != 0 || cluster::decode_repair_answer(bytes).has_value());
+  CHECK(size != 0 || cluster::decode_repair_response(bytes).has_value());
   if (const auto request = cluster::decode_repair_request(bytes)) {
     CHECK(request->keys.size() <= cluster::RepairRequest::kKeysMax);
     CHECK(encode(cluster::decode_repair_request(encode(*request)).value()) == encode(*request));
   }
-  if (const auto answer = cluster::decode_repair_answer(bytes))
-    CHECK(encode(cluster::decode_repair_answer(encode(*answer)).value()) == encode(*answer));
+  if (const auto response = cluster::decode_repair_response(bytes))
+    CHECK(encode(cluster::decode_repair_response(encode(*response)).value()) == encode(*response));
   return 0;
 }

@@ -21,7 +21,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
                              .name = "a",
                              .is_auto = true,
                              .wanted = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}}};
-  startup::find_prospect(self, {}, {{"b", *status}});
+  startup::decide_bootstrap(self, {}, {{"b", *status}});
 
   self.state = cluster::MemberStatus::State::running;
   self.leader = self.id;

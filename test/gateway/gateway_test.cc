@@ -21,8 +21,8 @@ constexpr char kHost[] = "Host: localhost\r\n";
 class RawClient {
  public:
   explicit RawClient(uint16_t port) : fd_(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)) {
-    timeval patience{20, 0};
-    setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
+    timeval wait_timeout{20, 0};
+    setsockopt(fd_, SOL_SOCKET, SO_RCVTIMEO, &wait_timeout, sizeof wait_timeout);
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port);
@@ -76,7 +76,7 @@ std::string ws_frame(unsigned first, std::string_view payload) {
 
 struct GatewayTest : testing::Test, rpc::RpcWorld {
   explicit GatewayTest(Options options = {}) : rpc::RpcWorld(std::move(options)) {}
-  rpc::HttpAnswer post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
+  rpc::HttpResult post(const std::string& target, const std::string& body, const std::string& fields = kHost) {
     return http_request("POST", target, fields, body);
   }
   void grant(int64_t id, int64_t ttl) { ASSERT_TRUE(server.leases.lessor.grant(LeaseId(id), ttl, clock.now()).ok()); }
@@ -100,76 +100,77 @@ struct GatewayTest : testing::Test, rpc::RpcWorld {
 };
 
 TEST_F(GatewayTest, Unary) {
-  rpc::HttpAnswer answer = post("/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.field("Content-Type"), "application/json");
-  EXPECT_EQ(answer.field("Grpc-Metadata-Content-Type"), "application/grpc");
-  EXPECT_EQ(answer.body, "{" + header(2) + "}");
+  rpc::HttpResult response = post("/v3/kv/put", R"({"key":"Zm9v","value":"YmFy"})");
+  EXPECT_EQ(response.status, 200);
+  EXPECT_EQ(response.field("Content-Type"), "application/json");
+  EXPECT_EQ(response.field("Grpc-Metadata-Content-Type"), "application/grpc");
+  EXPECT_EQ(response.body, "{" + header(2) + "}");
   // GW-06; unknown fields, and what follows the first value, are passed over.
-  answer = post("/v3beta/kv/range", R"({"key":"Zm9v","none":[]} trailing)");
-  EXPECT_EQ(answer.body, "{" + header(2) +
-                             R"(,"kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
-                             R"("version":"1","value":"YmFy"}],"count":"1"})");
+  response = post("/v3beta/kv/range", R"({"key":"Zm9v","none":[]} trailing)");
+  EXPECT_EQ(response.body, "{" + header(2) +
+                               R"(,"kvs":[{"key":"Zm9v","create_revision":"2","mod_revision":"2",)"
+                               R"("version":"1","value":"YmFy"}],"count":"1"})");
   EXPECT_EQ(w.metrics.value("grpc_server_handled_total{grpc_type=unary,grpc_service=etcdserverpb.KV,"
                             "grpc_method=Range,grpc_code=OK,}"),
             1);
 }
 
 TEST_F(GatewayTest, ErrorsHaveStatusAndBody) {
-  rpc::HttpAnswer answer = post("/v3/kv/range", "{}");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.field("Content-Type"), "application/json");
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"etcdserver: key is not provided"})");
-  EXPECT_EQ(post("/v3/kv/range", "").body, answer.body);  // an empty body is an empty message
-  answer = post("/v3/kv/range", "{'");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body,
+  rpc::HttpResult response = post("/v3/kv/range", "{}");
+  EXPECT_EQ(response.status, 400);
+  EXPECT_EQ(response.field("Content-Type"), "application/json");
+  EXPECT_EQ(response.body, R"({"code":3,"message":"etcdserver: key is not provided"})");
+  EXPECT_EQ(post("/v3/kv/range", "").body, response.body);  // an empty body is an empty message
+  response = post("/v3/kv/range", "{'");
+  EXPECT_EQ(response.status, 400);
+  EXPECT_EQ(response.body,
             R"({"code":3,"message":"invalid character '\\'' looking for beginning of object key string"})");
-  answer = post("/v3/kv/range", R"({"key":1})");
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"proto: (line 1:8): invalid value for bytes field key: 1"})");
-  answer = post("/v3/lease/revoke", R"({"ID":7})");
-  EXPECT_EQ(answer.status, 404);
-  EXPECT_EQ(answer.body, R"({"code":5,"message":"etcdserver: requested lease not found"})");
-  answer = post("/v3/kv/none", "{}");
-  EXPECT_EQ(answer.status, 404);
-  EXPECT_EQ(answer.body, R"({"code":5,"message":"Not Found"})");
-  answer = get("/v3/kv/put");
-  EXPECT_EQ(answer.status, 501);
-  EXPECT_EQ(answer.body, R"({"code":12,"message":"Method Not Allowed"})");
-  answer = post("/v3/election/leader", R"({"name":"eA=="})");
-  EXPECT_EQ(answer.status, 500);
-  EXPECT_EQ(answer.body, R"({"code":2,"message":"election: no leader"})");
-  answer = post("/v3/kv/range", "{}", std::string(kHost) + "Grpc-Timeout: soon\r\n");
-  EXPECT_EQ(answer.body, R"({"code":3,"message":"invalid grpc-timeout: soon"})");
+  response = post("/v3/kv/range", R"({"key":1})");
+  EXPECT_EQ(response.body, R"({"code":3,"message":"proto: (line 1:8): invalid value for bytes field key: 1"})");
+  response = post("/v3/lease/revoke", R"({"ID":7})");
+  EXPECT_EQ(response.status, 404);
+  EXPECT_EQ(response.body, R"({"code":5,"message":"etcdserver: requested lease not found"})");
+  response = post("/v3/kv/none", "{}");
+  EXPECT_EQ(response.status, 404);
+  EXPECT_EQ(response.body, R"({"code":5,"message":"Not Found"})");
+  response = get("/v3/kv/put");
+  EXPECT_EQ(response.status, 501);
+  EXPECT_EQ(response.body, R"({"code":12,"message":"Method Not Allowed"})");
+  response = post("/v3/election/leader", R"({"name":"eA=="})");
+  EXPECT_EQ(response.status, 500);
+  EXPECT_EQ(response.body, R"({"code":2,"message":"election: no leader"})");
+  response = post("/v3/kv/range", "{}", std::string(kHost) + "Grpc-Timeout: soon\r\n");
+  EXPECT_EQ(response.body, R"({"code":3,"message":"invalid grpc-timeout: soon"})");
 }
 
 TEST_F(GatewayTest, OversizedMessageGetsTheGrpcError) {
-  const rpc::HttpAnswer answer = post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
-  EXPECT_EQ(answer.status, 429);
-  EXPECT_THAT(answer.body, HasSubstr("grpc: received message larger than max"));
+  const rpc::HttpResult response =
+      post("/v3/kv/put", R"({"key":"YQ==","value":")" + std::string(2'800'000, 'A') + "\"}");
+  EXPECT_EQ(response.status, 429);
+  EXPECT_THAT(response.body, HasSubstr("grpc: received message larger than max"));
 }
 
-TEST_F(GatewayTest, EveryAnswerCarriesCors) {
+TEST_F(GatewayTest, EveryResponseCarriesCors) {
   EXPECT_EQ(post("/v3/kv/range", "{}").field("Access-Control-Allow-Origin"), "*");
   EXPECT_EQ(post("/v3/lease/keepalive", "{}").field("Access-Control-Allow-Origin"), "*");
   EXPECT_EQ(http_request("OPTIONS", "/v3/lease/keepalive").status, 200);
 }
 
-TEST_F(GatewayTest, KeepAliveAnswersInLines) {
+TEST_F(GatewayTest, KeepAliveRespondsInLines) {
   grant(7, 10);
-  const rpc::HttpAnswer answer = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":8})");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.field("Transfer-Encoding"), "chunked");
-  EXPECT_THAT(answer.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"7\",\"TTL\":\"10\"}}\n"));
-  EXPECT_THAT(answer.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"8\"}}\n"));
+  const rpc::HttpResult response = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":8})");
+  EXPECT_EQ(response.status, 200);
+  EXPECT_EQ(response.field("Transfer-Encoding"), "chunked");
+  EXPECT_THAT(response.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"7\",\"TTL\":\"10\"}}\n"));
+  EXPECT_THAT(response.body, HasSubstr("{\"result\":{" + header(1) + ",\"ID\":\"8\"}}\n"));
   // grpc-gateway: what can't be read ends the requests, without a word.
-  const rpc::HttpAnswer broken = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":)");
+  const rpc::HttpResult broken = post("/v3/lease/keepalive", R"({"ID":"7"}{"ID":)");
   EXPECT_EQ(broken.status, 200);
   EXPECT_THAT(broken.body, HasSubstr("\"TTL\":\"10\""));
   EXPECT_EQ(post("/v3/lease/keepalive", "?").body, "");
 }
 
-TEST_F(GatewayTest, AStreamAnswersBeforeTheBodyEnds) {
+TEST_F(GatewayTest, AStreamRespondsBeforeTheBodyEnds) {
   grant(7, 10);
   RawClient client(listener->port());
   client.send(std::string("POST /v3/lease/keepalive HTTP/1.1\r\n") + kHost + "Transfer-Encoding: chunked\r\n\r\n");
@@ -199,9 +200,9 @@ TEST_F(GatewayTest, StreamsEndWithAnErrorWhenTheMemberStops) {
 
 TEST_F(GatewayTest, StreamErrorIsSentAsALine) {
   w.member.learner = true;
-  const rpc::HttpAnswer answer = post("/v3/lease/keepalive", "{}");
-  EXPECT_EQ(answer.status, 400);
-  EXPECT_EQ(answer.body, "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
+  const rpc::HttpResult response = post("/v3/lease/keepalive", "{}");
+  EXPECT_EQ(response.status, 400);
+  EXPECT_EQ(response.body, "{\"error\":{\"code\":9,\"message\":\"etcdserver: rpc not supported for learner\"}}\n");
 }
 
 TEST_F(GatewayTest, DisconnectCancelsTheCall) {

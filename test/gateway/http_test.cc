@@ -15,18 +15,18 @@ class HttpTest : public testing::Test {
 };
 
 TEST_F(HttpTest, Health) {  // HTTP-04, MET-13, TRP-62, HTTP-06
-  rpc::HttpAnswer answer = rpc.get("/health");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.body, R"({"health":"true","reason":""})");
-  EXPECT_EQ(answer.field("Content-Type"), kPlain);
+  rpc::HttpResult response = rpc.get("/health");
+  EXPECT_EQ(response.status, 200);
+  EXPECT_EQ(response.body, R"({"health":"true","reason":""})");
+  EXPECT_EQ(response.field("Content-Type"), kPlain);
   EXPECT_EQ(rpc.w.reader.reads, 1);
   EXPECT_EQ(rpc.w.metrics.value("etcd_server_health_success{}"), 1);
 
   rpc.w.member.alarms_now = {{MemberId(1), apply::AlarmType::nospace}};
-  answer = rpc.get("/health");
-  EXPECT_EQ(answer.status, 503);
-  EXPECT_EQ(answer.body, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
-  EXPECT_EQ(answer.field("X-Content-Type-Options"), "nosniff");
+  response = rpc.get("/health");
+  EXPECT_EQ(response.status, 503);
+  EXPECT_EQ(response.body, "{\"health\":\"false\",\"reason\":\"ALARM NOSPACE\"}\n");
+  EXPECT_EQ(response.field("X-Content-Type-Options"), "nosniff");
   EXPECT_EQ(rpc.w.metrics.value("etcd_server_health_failures{}"), 1);
   EXPECT_EQ(rpc.get("/health?exclude=NOSPACE").status, 200);
   EXPECT_EQ(rpc.get("/health?exclude=CORRUPT").status, 503);
@@ -48,19 +48,19 @@ TEST_F(HttpTest, HealthWithoutLeaderOrQuorum) {  // HTTP-04
 
 TEST_F(HttpTest, OnlyGet) {
   for (const char* path : {"/health", "/livez", "/readyz", "/readyz/non_learner", "/version", "/debug/vars"}) {
-    const rpc::HttpAnswer answer = rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
-    EXPECT_EQ(answer.status, 405) << path;
-    EXPECT_EQ(answer.body, "Method Not Allowed\n") << path;
-    EXPECT_EQ(answer.field("Allow"), "GET") << path;
+    const rpc::HttpResult response = rpc.http_request("POST", path, "Host: localhost\r\nContent-Length: 0\r\n");
+    EXPECT_EQ(response.status, 405) << path;
+    EXPECT_EQ(response.body, "Method Not Allowed\n") << path;
+    EXPECT_EQ(response.field("Allow"), "GET") << path;
   }
 }
 
 TEST_F(HttpTest, Livez) {  // HTTP-05, MET-13, TRP-62, VD-05
-  rpc::HttpAnswer answer = rpc.get("/livez");
-  EXPECT_EQ(answer.status, 200);
-  EXPECT_EQ(answer.body, "ok\n");
-  EXPECT_EQ(answer.field("Content-Type"), kPlain);
-  EXPECT_EQ(answer.field("X-Content-Type-Options"), "nosniff");
+  rpc::HttpResult response = rpc.get("/livez");
+  EXPECT_EQ(response.status, 200);
+  EXPECT_EQ(response.body, "ok\n");
+  EXPECT_EQ(response.field("Content-Type"), kPlain);
+  EXPECT_EQ(response.field("X-Content-Type-Options"), "nosniff");
   EXPECT_EQ(rpc.get("/livez?verbose").body, "[+]serializable_read ok\nok\n");
   EXPECT_EQ(rpc.get("/livez/serializable_read").body, "ok\n");
   EXPECT_EQ(rpc.get("/livez/serializable_read?verbose=x").body, "[+]serializable_read ok\nok\n");
@@ -80,9 +80,9 @@ TEST_F(HttpTest, Readyz) {  // HTTP-05, TRP-62, VD-05
   rpc.w.member.alarms_now = {{MemberId(1), apply::AlarmType::corrupt}};
   rpc.w.reader.set(error(EtcdError::leader_changed));
   rpc.w.member.learner = true;
-  const rpc::HttpAnswer answer = rpc.get("/readyz");
-  EXPECT_EQ(answer.status, 503);
-  EXPECT_EQ(answer.body,
+  const rpc::HttpResult response = rpc.get("/readyz");
+  EXPECT_EQ(response.status, 503);
+  EXPECT_EQ(response.body,
             "[-]data_corruption failed: alarm activated: CORRUPT\n[+]serializable_read ok\n"
             "[-]linearizable_read failed: etcdserver: leader changed\n"
             "[-]non_learner failed: not supported for learner\n\n");
@@ -98,9 +98,9 @@ TEST_F(HttpTest, UnknownExclusionsAreLogged) {  // HTTP-05
 }
 
 TEST_F(HttpTest, Version) {  // HTTP-07
-  rpc::HttpAnswer answer = rpc.get("/version");
-  EXPECT_EQ(answer.body, R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
-  EXPECT_EQ(answer.field("Content-Type"), "application/json");
+  rpc::HttpResult response = rpc.get("/version");
+  EXPECT_EQ(response.body, R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
+  EXPECT_EQ(response.field("Content-Type"), "application/json");
   rpc.w.member.cluster_now = std::make_shared<membership::RaftCluster>();
   rpc.w.member.storage = "";
   EXPECT_EQ(rpc.get("/version").body, R"({"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"})");
@@ -110,7 +110,7 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
   const auto ask = [&](const std::string& accept) {
     return rpc.http_request("GET", "/metrics", "Host: localhost\r\nAccept-Encoding: " + accept + "\r\n");
   };
-  const rpc::HttpAnswer packed = ask("deflate, gzip;q=0.9");
+  const rpc::HttpResult packed = ask("deflate, gzip;q=0.9");
   EXPECT_EQ(packed.field("Content-Encoding"), "gzip");
   EXPECT_THAT(packed.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4"));
   EXPECT_EQ(packed.body, http::gzip("metric 1\n"));
@@ -121,11 +121,11 @@ TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08
 }
 
 TEST_F(HttpTest, MetricsAndDebugVars) {  // HTTP-08, HTTP-09
-  const rpc::HttpAnswer metrics = rpc.get("/metrics");
+  const rpc::HttpResult metrics = rpc.get("/metrics");
   EXPECT_EQ(metrics.body, "metric 1\n");
   EXPECT_THAT(metrics.field("Content-Type"), testing::StartsWith("text/plain; version=0.0.4; charset=utf-8"));
   EXPECT_EQ(rpc.w.metrics.value("promhttp_metric_handler_requests_total{code=200,}"), 1);
-  const rpc::HttpAnswer vars = rpc.get("/debug/vars");
+  const rpc::HttpResult vars = rpc.get("/debug/vars");
   EXPECT_EQ(vars.field("Content-Type"), "application/json; charset=utf-8");
   EXPECT_EQ(vars.body,
             "{\n\"cmdline\": [\"holdfast\"],\n\"file_descriptor_limit\": 1024,\n"
@@ -143,11 +143,11 @@ TEST_F(HttpTest, NoProfiles) {
 TEST_F(HttpTest, UnknownPath) {  // HTTP-13
   for (const char* path :
        {"/", "/v2", "/v2/keys", "/v2/members", "/v2/stats/self", "/members", "/v4/kv/range", "/healthz"}) {
-    const rpc::HttpAnswer answer = rpc.get(path);
-    EXPECT_EQ(answer.status, 404) << path;
-    EXPECT_EQ(answer.body, "404 page not found\n");
-    EXPECT_EQ(answer.field("Content-Type"), kPlain);
-    EXPECT_EQ(answer.field("Access-Control-Allow-Origin"), "*");
+    const rpc::HttpResult response = rpc.get(path);
+    EXPECT_EQ(response.status, 404) << path;
+    EXPECT_EQ(response.body, "404 page not found\n");
+    EXPECT_EQ(response.field("Content-Type"), kPlain);
+    EXPECT_EQ(response.field("Access-Control-Allow-Origin"), "*");
   }
 }
 
@@ -160,24 +160,24 @@ TEST_F(HttpTest, UncleanPathsAreRedirected) {
                                                         {"/../..", "/"},
                                                         {"/v3", "/v3/"},
                                                         {"/a//b%20c", "/a/b%2520c"}}) {
-    const rpc::HttpAnswer posted = rpc.http_request("POST", path);
+    const rpc::HttpResult posted = rpc.http_request("POST", path);
     EXPECT_EQ(posted.status, 307) << path;
     EXPECT_EQ(posted.field("Location"), location);
     EXPECT_EQ(posted.field("Access-Control-Allow-Origin"), "*");
     EXPECT_EQ(posted.body, "");
   }
-  const rpc::HttpAnswer got = rpc.get("//health?a=1&b=2");
+  const rpc::HttpResult got = rpc.get("//health?a=1&b=2");
   EXPECT_EQ(got.body, "<a href=\"/health?a=1&amp;b=2\">Temporary Redirect</a>.\n\n");
   EXPECT_EQ(got.field("Content-Type"), "text/html; charset=utf-8");
   EXPECT_EQ(rpc.get("/health/").status, 404);
 }
 
 TEST_F(HttpTest, CorsForAll) {  // HTTP-12
-  for (const rpc::HttpAnswer& answer : {rpc.get("/version"), rpc.http_request("OPTIONS", "/anything")}) {
-    EXPECT_EQ(answer.status, 200);
-    EXPECT_EQ(answer.field("Access-Control-Allow-Methods"), "POST, GET, OPTIONS, PUT, DELETE");
-    EXPECT_EQ(answer.field("Access-Control-Allow-Origin"), "*");
-    EXPECT_EQ(answer.field("Access-Control-Allow-Headers"), "accept, content-type, authorization");
+  for (const rpc::HttpResult& response : {rpc.get("/version"), rpc.http_request("OPTIONS", "/anything")}) {
+    EXPECT_EQ(response.status, 200);
+    EXPECT_EQ(response.field("Access-Control-Allow-Methods"), "POST, GET, OPTIONS, PUT, DELETE");
+    EXPECT_EQ(response.field("Access-Control-Allow-Origin"), "*");
+    EXPECT_EQ(response.field("Access-Control-Allow-Headers"), "accept, content-type, authorization");
   }
   EXPECT_EQ(rpc.http_request("OPTIONS", "/anything").body, "");
 }
@@ -196,9 +196,9 @@ TEST(HttpAccess, HostWhitelist) {  // HTTP-11
   rpc::RpcWorld rpc({.http = {.host_whitelist = {"good", "127.0.0.1"}}});
   EXPECT_EQ(rpc.http_request("GET", "/version", "Host: good:2379\r\n").status, 200);
   EXPECT_EQ(rpc.http_request("GET", "/version", "Host: 127.0.0.1\r\n").status, 200);
-  const rpc::HttpAnswer answer = rpc.http_request("GET", "/health", "Host: evil:2379\r\n");
-  EXPECT_EQ(answer.status, 421);
-  EXPECT_EQ(answer.body, R"(
+  const rpc::HttpResult response = rpc.http_request("GET", "/health", "Host: evil:2379\r\n");
+  EXPECT_EQ(response.status, 421);
+  EXPECT_EQ(response.body, R"(
 etcd received your request, but the Host header was unrecognized.
 
 To fix this, choose one of the following options:
@@ -209,7 +209,7 @@ To fix this, choose one of the following options:
 This requirement has been added to help prevent "DNS Rebinding" attacks (CVE-2018-5702).
 
 )");
-  EXPECT_EQ(answer.field("Content-Type"), kPlain);
+  EXPECT_EQ(response.field("Content-Type"), kPlain);
 }
 
 TEST(HttpAccess, MetricsPort) {  // HTTP-14

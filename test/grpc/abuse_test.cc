@@ -146,8 +146,8 @@ TEST(AbuseLimits, LargeRequestsTakeTurns) {
     client.run([&] {
       for (int i = 0; i < 100; ++i)
         client.client().unary("/test.Echo/Unary", std::string(1'000'000, 'p'), {},
-                              [&](const absl::Status& status, std::string_view answer) {
-                                good += status.ok() && answer.size() == 1'000'000;
+                              [&](const absl::Status& status, std::string_view response) {
+                                good += status.ok() && response.size() == 1'000'000;
                                 ++ended;
                               });
     });
@@ -217,7 +217,8 @@ TEST_F(AbuseTest, FourGibibyteMessage) {
   RawSocket raw(server.listener->port());
   raw.send(hello() + h2_headers(1, "/test.Echo/Unary") +
            h2_frame(0, 0, 1, std::string("\0\xff\xff\xff\xff", 5) + std::string(10000, 'x')));
-  EXPECT_NE(h2_answer(raw).find("grpc: received message larger than max (4294967295 vs. 2097152)"), std::string::npos);
+  EXPECT_NE(h2_response(raw).find("grpc: received message larger than max (4294967295 vs. 2097152)"),
+            std::string::npos);
   EXPECT_LT(stats().request_bytes_held, 1000u);
   expect_neighbour_served();
 }
@@ -244,7 +245,7 @@ TEST_F(AbuseTest, UnfinishedMessages) {
     ASSERT_TRUE(eventually([&] { return stats().bytes_in - before >= 60 * part.size(); }));
     most = std::max<size_t>(most, stats().request_bytes_held);
   }
-  EXPECT_NE(h2_answer(raw).find("grpc: too many unfinished messages on one connection"), std::string::npos);
+  EXPECT_NE(h2_response(raw).find("grpc: too many unfinished messages on one connection"), std::string::npos);
   EXPECT_GT(most, 10'000'000u);
   EXPECT_LT(most, 70'000'000u);
   expect_neighbour_served();
@@ -273,26 +274,26 @@ TEST_F(AbuseTimeouts, SlowLoris) {
 }
 
 TEST_F(AbuseTest, HttpLimits) {
-  auto answer = [&](const std::string& request) {
+  auto response = [&](const std::string& request) {
     RawSocket raw(server.listener->port());
     raw.send(request);
     return raw.read_all();
   };
-  EXPECT_TRUE(answer("GET / HTTP/1.1\r\nHost: x\r\nX: " + std::string(1'100'000, 'x')).starts_with("HTTP/1.1 431"));
+  EXPECT_TRUE(response("GET / HTTP/1.1\r\nHost: x\r\nX: " + std::string(1'100'000, 'x')).starts_with("HTTP/1.1 431"));
   EXPECT_TRUE(
-      answer("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n").starts_with("HTTP/1.1 413"));
+      response("POST /echo HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999\r\n\r\n").starts_with("HTTP/1.1 413"));
   std::string chunk = "100000\r\n" + std::string(0x100000, 'c') + "\r\n", chunked;
   for (int i = 0; i < 5; ++i) chunked += chunk;
-  EXPECT_TRUE(answer("POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunked)
+  EXPECT_TRUE(response("POST /echo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n" + chunked)
                   .starts_with("HTTP/1.1 413"));
-  EXPECT_TRUE(answer("GET / HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 400"));
-  EXPECT_TRUE(answer("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n").starts_with("HTTP/1.1 400"));
-  EXPECT_TRUE(answer("what is this\r\n\r\n").starts_with("HTTP/1.1 400"));
+  EXPECT_TRUE(response("GET / HTTP/1.1\r\n\r\n").starts_with("HTTP/1.1 400"));
+  EXPECT_TRUE(response("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n").starts_with("HTTP/1.1 400"));
+  EXPECT_TRUE(response("what is this\r\n\r\n").starts_with("HTTP/1.1 400"));
   // What stands in a body is never executed as a request.
   const std::string hidden = "POST /echo HTTP/1.1\r\nHost: a\r\nContent-Length: 6\r\n\r\nhidden";
   for (const char* fields :
        {"Transfer-Encoding: xchunked", "Transfer-Encoding: gzip", "Content-Length: 1\r\nContent-Length: 2"})
-    EXPECT_EQ(answer("POST / HTTP/1.1\r\nHost: a\r\n" + std::string(fields) + "\r\n\r\n" + hidden).find("hidden"),
+    EXPECT_EQ(response("POST / HTTP/1.1\r\nHost: a\r\n" + std::string(fields) + "\r\n\r\n" + hidden).find("hidden"),
               std::string::npos);
   expect_neighbour_served();
   expect_nothing_left();

@@ -20,7 +20,7 @@
 
 namespace holdfast::grpc {
 
-struct Answer {
+struct CallResult {
   absl::Status status;
   std::string message;
   std::shared_ptr<ClientCall> call;
@@ -38,8 +38,8 @@ class BlockingGrpc {
     run([this] { client_.reset(); });
     pool_.stop();
   }
-  Answer unary(std::string_view path, std::string request, GrpcCallOptions options = {}) {
-    std::promise<Answer> promise;
+  CallResult unary(std::string_view path, std::string request, GrpcCallOptions options = {}) {
+    std::promise<CallResult> promise;
     std::shared_ptr<ClientCall> call;
     pool_.at(0).post([&] {
       call =
@@ -47,13 +47,13 @@ class BlockingGrpc {
             promise.set_value({status, std::string(message), nullptr});
           });
     });
-    Answer answer = promise.get_future().get();
-    run([&] { answer.call = call; });
-    return answer;
+    CallResult response = promise.get_future().get();
+    run([&] { response.call = call; });
+    return response;
   }
   // Sends the messages and the half-close, and collects the responses.
-  Answer stream(std::string_view path, std::vector<std::string> messages, size_t* received_bytes,
-                std::vector<std::string>* received, GrpcCallOptions options = {}) {
+  CallResult stream(std::string_view path, std::vector<std::string> messages, size_t* received_bytes,
+                    std::vector<std::string>* received, GrpcCallOptions options = {}) {
     struct Events final : ClientCallEvents {
       void on_message(std::string_view m) override {
         if (bytes) *bytes += m.size();
@@ -62,9 +62,9 @@ class BlockingGrpc {
       void on_finished(const absl::Status& s) override { promise->set_value({s, "", nullptr}); }
       size_t* bytes = nullptr;
       std::vector<std::string>* list = nullptr;
-      std::promise<Answer>* promise = nullptr;
+      std::promise<CallResult>* promise = nullptr;
     };
-    std::promise<Answer> promise;
+    std::promise<CallResult> promise;
     pool_.at(0).post([&] {
       auto events = std::make_unique<Events>();
       events->bytes = received_bytes;
@@ -113,13 +113,13 @@ class RawSocket {
     if (fd_ >= 0) ::close(fd_);
     fd_ = -1;
   }
-  // Returns false if the peer has closed the connection or reads nothing for `patience_ms`.
-  bool send(std::string_view bytes, int patience_ms = 5000) {
+  // Returns false if the peer has closed the connection or reads nothing for `timeout_ms`.
+  bool send(std::string_view bytes, int timeout_ms = 5000) {
     while (!bytes.empty()) {
       ssize_t n = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL | MSG_DONTWAIT);
       if (n < 0 && errno == EAGAIN) {
         pollfd p{fd_, POLLOUT, 0};
-        if (::poll(&p, 1, patience_ms) <= 0) return false;
+        if (::poll(&p, 1, timeout_ms) <= 0) return false;
         continue;
       }
       if (n <= 0) return false;
@@ -190,7 +190,7 @@ inline std::string h2_headers(uint32_t stream, std::string_view path) {
 }
 
 // Reads the first response on a connection to its end, and returns its header fields as "name: value" lines.
-inline std::string h2_answer(RawSocket& socket) {
+inline std::string h2_response(RawSocket& socket) {
   nghttp2_hd_inflater* inflater = nullptr;
   nghttp2_hd_inflate_new(&inflater);
   std::string got, fields;

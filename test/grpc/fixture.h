@@ -25,8 +25,8 @@ class LostPieces final : public Pieces {
  private:
   absl::Status produce(std::string& out) override {
     if (read_ == 1 << 20) return absl::UnavailableError("lost");
-    out.append(kPieceBytesUsual, 'p');
-    read_ += kPieceBytesUsual;
+    out.append(kDefaultPieceBytes, 'p');
+    read_ += kDefaultPieceBytes;
     return absl::OkStatus();
   }
 

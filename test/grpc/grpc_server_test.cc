@@ -32,18 +32,18 @@ class GrpcServerTest : public ::testing::Test {
   EchoServer server{2, {}, {}, &observer};
   BlockingGrpc client{server.listener->port()};
 
-  void expect_error(const Answer& answer, StatusCode code, std::string_view text) {
-    EXPECT_EQ(answer.status.code(), code);
-    EXPECT_EQ(message(answer.status), text);
+  void expect_error(const CallResult& response, StatusCode code, std::string_view text) {
+    EXPECT_EQ(response.status.code(), code);
+    EXPECT_EQ(message(response.status), text);
   }
 };
 
 TEST_F(GrpcServerTest, UnaryOfManySizes) {
   for (size_t size : {0ul, 1ul, 100ul, 16384ul, 70000ul, 1500000ul}) {
     std::string request(size, 'q');
-    Answer answer = client.unary("/test.Echo/Unary", request);
-    ASSERT_TRUE(answer.status.ok()) << answer.status;
-    EXPECT_EQ(answer.message, request);
+    CallResult response = client.unary("/test.Echo/Unary", request);
+    ASSERT_TRUE(response.status.ok()) << response.status;
+    EXPECT_EQ(response.message, request);
   }
   EXPECT_EQ(observer.started, 6u);
   EXPECT_EQ(observer.in, observer.out);  // GEN-14
@@ -64,11 +64,11 @@ TEST_F(GrpcServerTest, UnknownMethodErrorsMatchGrpcGo) {
 }
 
 TEST_F(GrpcServerTest, MetadataBothWays) {
-  Answer answer = client.unary("/test.Echo/Metadata", "token", {.metadata = {{"token", "abc"}}});
-  EXPECT_EQ(answer.message, "abc");
-  EXPECT_EQ(answer.call->metadata("seen"), "token");
-  EXPECT_EQ(answer.call->metadata("raw-bin"), std::string("\0\1\2\xff", 4));
-  EXPECT_EQ(answer.call->metadata("after"), "all");
+  CallResult response = client.unary("/test.Echo/Metadata", "token", {.metadata = {{"token", "abc"}}});
+  EXPECT_EQ(response.message, "abc");
+  EXPECT_EQ(response.call->metadata("seen"), "token");
+  EXPECT_EQ(response.call->metadata("raw-bin"), std::string("\0\1\2\xff", 4));
+  EXPECT_EQ(response.call->metadata("after"), "all");
   EXPECT_EQ(client.unary("/test.Echo/Metadata", "k-bin", {.metadata = {{"k-bin", "\xff\xfe"}}}).message, "\xff\xfe");
   EXPECT_EQ(client.unary("/test.Echo/Metadata", "te").message, "<none>");
   EXPECT_EQ(client.unary("/test.Echo/Metadata", "user-agent").message, "holdfast");
@@ -88,7 +88,7 @@ TEST_F(GrpcServerTest, AnUnreadableResponseIsAnErrorDespiteTheServersOk) {
 }
 
 // Makes a call to a server that answers it with these frames.
-Answer call_answered_with(const std::string& frames) {
+CallResult call_responded_with(const std::string& frames) {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
   socklen_t size = sizeof address;
@@ -108,10 +108,10 @@ Answer call_answered_with(const std::string& frames) {
 
 TEST_F(GrpcServerTest, TheClientReportsBodiesThatAreNoMessages) {
   const auto head = [](const char* status) { return h2_frame(1, 4, 1, h2_literal(":status", status)); };
-  expect_error(call_answered_with(head("503") + h2_frame(0, 1, 1, "<html>busy</html>")), StatusCode::kUnavailable,
+  expect_error(call_responded_with(head("503") + h2_frame(0, 1, 1, "<html>busy</html>")), StatusCode::kUnavailable,
                "unexpected HTTP status code received from server: 503");
   const std::string ok = h2_frame(1, 5, 1, h2_literal("grpc-status", "0"));
-  expect_error(call_answered_with(head("200") + h2_frame(0, 0, 1, std::string(7, '\0')) + ok), StatusCode::kInternal,
+  expect_error(call_responded_with(head("200") + h2_frame(0, 0, 1, std::string(7, '\0')) + ok), StatusCode::kInternal,
                "unexpected EOF");
 }
 
@@ -122,10 +122,10 @@ TEST_F(GrpcServerTest, DeadlineEndsTheCallOnTheServerToo) {
   std::string block = h2_request_block("/test.Echo/Hang") + h2_literal("grpc-timeout", "20m");
   raw.send(std::string(kPrefaceText) + h2_settings() + h2_frame(1, 4, 1, block) +
            h2_frame(0, 1, 1, std::string(5, '\0')));
-  EXPECT_NE(h2_answer(raw).find("grpc-message: context deadline exceeded"), std::string::npos);
+  EXPECT_NE(h2_response(raw).find("grpc-message: context deadline exceeded"), std::string::npos);
   EXPECT_TRUE(eventually([&] { return server.cancelled == 1; }));
-  Answer answer = client.unary("/test.Echo/Hang", "", {.timeout = 20ms});
-  expect_error(answer, StatusCode::kDeadlineExceeded, "context deadline exceeded");
+  CallResult response = client.unary("/test.Echo/Hang", "", {.timeout = 20ms});
+  expect_error(response, StatusCode::kDeadlineExceeded, "context deadline exceeded");
   EXPECT_TRUE(eventually([&] { return server.cancelled == 2; }));
 }
 
@@ -148,11 +148,11 @@ TEST_F(GrpcServerTest, CancelledAndLostCallsReachTheHandler) {
 
 TEST_F(GrpcServerTest, CallsAreFinishedFromOtherThreads) {
   constexpr int kCalls = 200;
-  std::vector<std::promise<std::string>> answers(kCalls);
+  std::vector<std::promise<std::string>> responses(kCalls);
   client.io().post([&] {
-    for (auto& answer : answers)
+    for (auto& response : responses)
       client.client().unary("/test.Echo/Hang", "", {}, [&](const absl::Status& s, std::string_view m) {
-        answer.set_value(s.ok() ? std::string(m) : s.ToString());
+        response.set_value(s.ok() ? std::string(m) : s.ToString());
       });
   });
   ASSERT_TRUE(eventually([&] {
@@ -168,36 +168,36 @@ TEST_F(GrpcServerTest, CallsAreFinishedFromOtherThreads) {
     SharedBytes tail("tail");
     finish_on_own_thread(std::move(call), OutMessage{"head ", tail});
   }
-  for (auto& answer : answers) EXPECT_EQ(answer.get_future().get(), "head tail");
+  for (auto& response : responses) EXPECT_EQ(response.get_future().get(), "head tail");
 }
 
 TEST_F(GrpcServerTest, HandlesDroppedOnOtherThreads) {
-  std::promise<absl::Status> answer;
+  std::promise<absl::Status> response;
   client.io().post([&] {
     client.client().unary("/test.Echo/Hang", "", {},
-                          [&](const absl::Status& s, std::string_view) { answer.set_value(s); });
+                          [&](const absl::Status& s, std::string_view) { response.set_value(s); });
   });
   ASSERT_TRUE(eventually([&] {
     std::lock_guard lock(server.mutex);
     return !server.hanging.empty();
   }));
   server.release_hanging();
-  EXPECT_EQ(message(answer.get_future().get()), "call dropped");
+  EXPECT_EQ(message(response.get_future().get()), "call dropped");
 }
 
 TEST_F(GrpcServerTest, BidiEcho) {
   std::vector<std::string> sent, received;
   for (int i = 0; i < 500; ++i) sent.push_back(std::string(static_cast<size_t>(i) * 7, 'b'));
-  Answer answer = client.stream("/test.Echo/Bidi", sent, nullptr, &received);
-  EXPECT_TRUE(answer.status.ok()) << answer.status;
+  CallResult response = client.stream("/test.Echo/Bidi", sent, nullptr, &received);
+  EXPECT_TRUE(response.status.ok()) << response.status;
   EXPECT_EQ(received, sent);
 }
 
 // A slow or stopped reader costs the server no more than the producer's own bound.
 TEST_F(GrpcServerTest, FlowControlBoundsAStream) {
   size_t bytes = 0;
-  Answer answer = client.stream("/test.Echo/Flood", {"3000 20000"}, &bytes, nullptr);
-  EXPECT_TRUE(answer.status.ok()) << answer.status;
+  CallResult response = client.stream("/test.Echo/Flood", {"3000 20000"}, &bytes, nullptr);
+  EXPECT_TRUE(response.status.ok()) << response.status;
   EXPECT_EQ(bytes, 60'000'000u);
 
   RawSocket raw(server.listener->port());
@@ -213,46 +213,46 @@ TEST_F(GrpcServerTest, FlowControlBoundsAStream) {
 }
 
 TEST_F(GrpcServerTest, ServerStreamTakesExactlyOneMessage) {
-  Answer none = client.stream("/test.Echo/Flood", {}, nullptr, nullptr);
+  CallResult none = client.stream("/test.Echo/Flood", {}, nullptr, nullptr);
   expect_error(none, StatusCode::kInternal,
                "cardinality violation: received no request message from non-client-streaming RPC");
-  Answer two = client.stream("/test.Echo/Flood", {"1 1", "1 1"}, nullptr, nullptr);
+  CallResult two = client.stream("/test.Echo/Flood", {"1 1", "1 1"}, nullptr, nullptr);
   expect_error(two, StatusCode::kInternal,
                "cardinality violation: received multiple request messages for non-client-streaming RPC");
 }
 
 TEST_F(GrpcServerTest, NonGrpcRequests) {
-  auto answer_to = [&](std::string_view block, std::string_view data, std::string_view wanted) {
+  auto response_to = [&](std::string_view block, std::string_view data, std::string_view wanted) {
     RawSocket raw(server.listener->port());
     raw.send(std::string(kPrefaceText) + h2_settings() + h2_frame(1, data.data() ? 4 : 5, 1, block) +
              (data.data() ? h2_frame(0, 1, 1, data) : ""));
-    std::string got = h2_answer(raw);
+    std::string got = h2_response(raw);
     EXPECT_NE(got.find(wanted), std::string::npos) << wanted << "\n" << got;
   };
   std::string head =
       h2_literal(":scheme", "http") + h2_literal(":path", "/test.Echo/Unary") + h2_literal(":authority", "x");
   std::string post = h2_literal(":method", "POST") + head;
   std::string grpc = h2_literal("content-type", "application/grpc");
-  answer_to(post + h2_literal("content-type", "text/html"), {}, "invalid gRPC request content-type \"text/html\"");
-  answer_to(h2_literal(":method", "GET") + head + grpc, {},
-            "Received a HEADERS frame with :method \"GET\" which should be POST");
-  answer_to(post + grpc + h2_literal("grpc-timeout", "5x"), {},
-            "malformed grpc-timeout: transport: timeout unit is not recognized: \"5x\"");
-  answer_to(post + grpc + h2_literal("grpc-timeout", "0S"), {}, "context deadline exceeded");
+  response_to(post + h2_literal("content-type", "text/html"), {}, "invalid gRPC request content-type \"text/html\"");
+  response_to(h2_literal(":method", "GET") + head + grpc, {},
+              "Received a HEADERS frame with :method \"GET\" which should be POST");
+  response_to(post + grpc + h2_literal("grpc-timeout", "5x"), {},
+              "malformed grpc-timeout: transport: timeout unit is not recognized: \"5x\"");
+  response_to(post + grpc + h2_literal("grpc-timeout", "0S"), {}, "context deadline exceeded");
   const std::string nowhere =
       h2_literal(":method", "POST") + h2_literal(":scheme", "http") + h2_literal(":path", "/test.Echo/Unary") + grpc;
-  answer_to(nowhere, {}, "no host or :authority header present");
-  answer_to(post + grpc + h2_literal("host", "y") + h2_literal("host", "z"), {},
-            "num values of :authority: 1, num values of host: 2, both must only have 1 value as per HTTP/2 spec");
-  answer_to(nowhere + h2_literal("host", "x"), std::string_view("\0\0\0", 3), "unexpected EOF");
-  answer_to(post + grpc + h2_literal("x-bin", "*"), {}, "malformed binary metadata \"*\" in header \"x-bin\"");
-  answer_to(post + grpc + h2_literal("grpc-encoding", "snappy"), std::string_view("\1\0\0\0\0", 5),
-            "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
-  answer_to(post + grpc, std::string_view("\1\0\0\0\0", 5),
-            "grpc: compressed flag set with identity or empty encoding");
-  answer_to(post + grpc, std::string_view("\0\0\0", 3), "unexpected EOF");
-  answer_to(post + grpc, std::string_view("\0\xff\xff\xff\xff", 5),
-            "grpc: received message larger than max (4294967295 vs. 2097152)");
+  response_to(nowhere, {}, "no host or :authority header present");
+  response_to(post + grpc + h2_literal("host", "y") + h2_literal("host", "z"), {},
+              "num values of :authority: 1, num values of host: 2, both must only have 1 value as per HTTP/2 spec");
+  response_to(nowhere + h2_literal("host", "x"), std::string_view("\0\0\0", 3), "unexpected EOF");
+  response_to(post + grpc + h2_literal("x-bin", "*"), {}, "malformed binary metadata \"*\" in header \"x-bin\"");
+  response_to(post + grpc + h2_literal("grpc-encoding", "snappy"), std::string_view("\1\0\0\0\0", 5),
+              "grpc: Decompressor is not installed for grpc-encoding \"snappy\"");
+  response_to(post + grpc, std::string_view("\1\0\0\0\0", 5),
+              "grpc: compressed flag set with identity or empty encoding");
+  response_to(post + grpc, std::string_view("\0\0\0", 3), "unexpected EOF");
+  response_to(post + grpc, std::string_view("\0\xff\xff\xff\xff", 5),
+              "grpc: received message larger than max (4294967295 vs. 2097152)");
 }
 
 // GEN-04, TRP-38, CSV-06
@@ -341,8 +341,8 @@ TEST(GrpcClientErrors, ConnectionRefused) {
     port = server.listener->port();
   }
   BlockingGrpc client(port);
-  Answer answer = client.unary("/test.Echo/Unary", "");
-  EXPECT_EQ(answer.status.code(), StatusCode::kUnavailable);
+  CallResult response = client.unary("/test.Echo/Unary", "");
+  EXPECT_EQ(response.status.code(), StatusCode::kUnavailable);
 }
 
 }  // namespace

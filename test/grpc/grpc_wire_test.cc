@@ -160,9 +160,9 @@ TEST(MessageReader, InvalidGzip) {
   EXPECT_EQ(error(""), "grpc: failed to decompress the message: EOF");
   EXPECT_EQ(error("hello, I'm plain text"), "grpc: failed to decompress the message: gzip: invalid header");
   EXPECT_EQ(error(valid.substr(0, valid.size() - 1)), "grpc: failed to read decompressed data: unexpected EOF");
-  std::string damaged = valid;
-  damaged[damaged.size() - 8] ^= 1;
-  EXPECT_EQ(error(damaged), "grpc: failed to read decompressed data: gzip: invalid checksum");
+  std::string corrupted = valid;
+  corrupted[corrupted.size() - 8] ^= 1;
+  EXPECT_EQ(error(corrupted), "grpc: failed to read decompressed data: gzip: invalid checksum");
   // A small message may not become a large one.
   EXPECT_EQ(error(http::gzip(std::string(1'000'000, 'x')).substr(0, 1000)),
             "grpc: received message after decompression larger than max 1000");

@@ -35,34 +35,34 @@ class Grpcpp : public ::testing::Test {
     ASSERT_TRUE(queue.Next(&tag, &ok));
   }
   ::grpc::Status unary(::grpc::ClientContext& context, const std::string& path, const std::string& request,
-                       std::string* answer) {
+                       std::string* response) {
     auto rpc = stub.PrepareUnaryCall(&context, path, buffer_of(request), &queue);
     ::grpc::ByteBuffer got;
     ::grpc::Status status;
     rpc->StartCall();
     rpc->Finish(&got, &status, nullptr);
     wait();
-    if (status.ok()) *answer = text_of(got);
+    if (status.ok()) *response = text_of(got);
     return status;
   }
 };
 
 TEST_F(Grpcpp, UnaryAndErrors) {
-  std::string answer;
+  std::string response;
   for (size_t size : {0ul, 10ul, 100000ul, 2000000ul}) {
     ::grpc::ClientContext context;
-    ASSERT_TRUE(unary(context, "/test.Echo/Unary", std::string(size, 'g'), &answer).ok());
-    EXPECT_EQ(answer, std::string(size, 'g'));
+    ASSERT_TRUE(unary(context, "/test.Echo/Unary", std::string(size, 'g'), &response).ok());
+    EXPECT_EQ(response, std::string(size, 'g'));
   }
   ::grpc::ClientContext fail, unknown, late;
-  ::grpc::Status status = unary(fail, "/test.Echo/Fail", "", &answer);
+  ::grpc::Status status = unary(fail, "/test.Echo/Fail", "", &response);
   EXPECT_EQ(status.error_code(), ::grpc::StatusCode::FAILED_PRECONDITION);
   EXPECT_EQ(status.error_message(), "because: 100% ü");
-  status = unary(unknown, "/no.Such/Method", "", &answer);
+  status = unary(unknown, "/no.Such/Method", "", &response);
   EXPECT_EQ(status.error_code(), ::grpc::StatusCode::UNIMPLEMENTED);
   EXPECT_EQ(status.error_message(), "unknown service no.Such");
   late.set_deadline(std::chrono::system_clock::now() + std::chrono::milliseconds(50));
-  EXPECT_EQ(unary(late, "/test.Echo/Hang", "", &answer).error_code(), ::grpc::StatusCode::DEADLINE_EXCEEDED);
+  EXPECT_EQ(unary(late, "/test.Echo/Hang", "", &response).error_code(), ::grpc::StatusCode::DEADLINE_EXCEEDED);
 }
 
 // GEN-18
@@ -70,19 +70,19 @@ TEST_F(Grpcpp, Gzip) {
   for (size_t size : {0ul, 10ul, 100000ul, 2000000ul}) {
     ::grpc::ClientContext context;
     context.set_compression_algorithm(GRPC_COMPRESS_GZIP);
-    std::string answer;
-    const ::grpc::Status status = unary(context, "/test.Echo/Unary", std::string(size, 'z'), &answer);
+    std::string response;
+    const ::grpc::Status status = unary(context, "/test.Echo/Unary", std::string(size, 'z'), &response);
     ASSERT_TRUE(status.ok()) << status.error_message();
-    EXPECT_EQ(answer, std::string(size, 'z'));
+    EXPECT_EQ(response, std::string(size, 'z'));
   }
 }
 
 TEST_F(Grpcpp, Metadata) {
   ::grpc::ClientContext context;
   context.AddMetadata("token-bin", std::string("\0\xff", 2));
-  std::string answer;
-  ASSERT_TRUE(unary(context, "/test.Echo/Metadata", "token-bin", &answer).ok());
-  EXPECT_EQ(answer, std::string("\0\xff", 2));
+  std::string response;
+  ASSERT_TRUE(unary(context, "/test.Echo/Metadata", "token-bin", &response).ok());
+  EXPECT_EQ(response, std::string("\0\xff", 2));
   EXPECT_EQ(context.GetServerInitialMetadata().count("raw-bin"), 1u);
   EXPECT_EQ(context.GetServerTrailingMetadata().count("after"), 1u);
 }

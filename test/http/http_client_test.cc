@@ -12,7 +12,7 @@
 namespace holdfast::http {
 namespace {
 
-constexpr auto kPatience = std::chrono::seconds(30);
+constexpr auto kWaitTimeout = std::chrono::seconds(30);
 
 // /count answers how many bytes it got, in pieces; /refuse answers 412 before the body's end; /flood sends a body of 64
 // MiB, never holding more than 256 KiB of it.
@@ -85,7 +85,7 @@ class HttpClientTest : public testing::Test {
   template <class T>
   T get(std::promise<T>& promise) {
     auto future = promise.get_future();
-    if (future.wait_for(kPatience) != std::future_status::ready) ADD_FAILURE() << "no answer";
+    if (future.wait_for(kWaitTimeout) != std::future_status::ready) ADD_FAILURE() << "no answer";
     return future.get();
   }
 
@@ -113,7 +113,7 @@ struct Writer {
 };
 
 TEST_F(HttpClientTest, UploadIsStreamedWithoutFullBuffering) {
-  std::promise<HttpResponse> answer;
+  std::promise<HttpResponse> reply;
   std::shared_ptr<Writer> writer;  // shared by the two hooks
   run([&] {
     writer = std::make_shared<Writer>(Writer{*client_, 64 << 20});
@@ -121,25 +121,25 @@ TEST_F(HttpClientTest, UploadIsStreamedWithoutFullBuffering) {
                     {.on_open = [writer] { (*writer)(); }, .on_drained = [writer] { (*writer)(); }},
                     [&](const absl::Status& status, HttpResponse response) {
                       EXPECT_TRUE(status.ok()) << status;
-                      answer.set_value(std::move(response));
+                      reply.set_value(std::move(response));
                     });
   });
-  const HttpResponse response = get(answer);
+  const HttpResponse response = get(reply);
   EXPECT_EQ(response.status, 200);
   EXPECT_EQ(response.body, std::to_string(64 << 20));
   EXPECT_LT(writer->held_max, 1u << 20);
 }
 
 TEST_F(HttpClientTest, AcceptsResponseBeforeUploadEnds) {
-  std::promise<HttpResponse> answer;
+  std::promise<HttpResponse> reply;
   run([&] {
     client_->upload({.method = "POST", .target = "/refuse"}, {.on_open = [&] { client_->write("begin"); }},
                     [&](const absl::Status& status, HttpResponse response) {
                       EXPECT_TRUE(status.ok()) << status;
-                      answer.set_value(std::move(response));
+                      reply.set_value(std::move(response));
                     });
   });
-  const HttpResponse response = get(answer);
+  const HttpResponse response = get(reply);
   EXPECT_EQ(response.status, 412);
   EXPECT_EQ(response.body, "no\n");
   // The next request gets a connection of its own.
@@ -153,7 +153,7 @@ TEST_F(HttpClientTest, AcceptsResponseBeforeUploadEnds) {
   EXPECT_EQ(get(next).status, 404);
 }
 
-TEST_F(HttpClientTest, PausedAnswerWaitsAtTheServer) {
+TEST_F(HttpClientTest, PausedResponseWaitsAtTheServer) {
   struct Counter final : HttpClient::Sink {
     explicit Counter(std::function<void(size_t)> f) : on_bytes(std::move(f)) {}
     void on_piece(std::string_view piece) override { on_bytes(piece.size()); }
@@ -195,16 +195,16 @@ TEST_F(HttpClientTest, PausedAnswerWaitsAtTheServer) {
 
 TEST_F(HttpClientTest, ReconnectsAfterIdleConnectionIsClosed) {
   for (int i = 0; i < 3; ++i) {
-    std::promise<HttpResponse> answer;
+    std::promise<HttpResponse> reply;
     run([&] {
       client_->send({.target = "/other"}, [&](const absl::Status& status, HttpResponse r) {
         EXPECT_TRUE(status.ok()) << status;
-        answer.set_value(std::move(r));
+        reply.set_value(std::move(r));
       });
     });
-    EXPECT_EQ(get(answer).status, 404);
+    EXPECT_EQ(get(reply).status, 404);
     // Closed by the server, after its idle time.
-    const auto end = clock_.now() + kPatience;
+    const auto end = clock_.now() + kWaitTimeout;
     while (listener_->stats().connections_open > 0 && clock_.now() < end) run([] {});
     EXPECT_EQ(listener_->stats().connections_open, 0u);
   }
@@ -212,13 +212,13 @@ TEST_F(HttpClientTest, ReconnectsAfterIdleConnectionIsClosed) {
 }
 
 TEST_F(HttpClientTest, UnresolvableNameIsAnError) {
-  std::promise<absl::Status> answer;
+  std::promise<absl::Status> reply;
   std::unique_ptr<HttpClient> client;
   run([&] {
     client = std::make_unique<HttpClient>(pool_.at(0), HttpClientOptions{.address = "no-such-host.invalid", .port = 1});
-    client->send({.target = "/"}, [&](const absl::Status& status, const HttpResponse&) { answer.set_value(status); });
+    client->send({.target = "/"}, [&](const absl::Status& status, const HttpResponse&) { reply.set_value(status); });
   });
-  const absl::Status status = get(answer);
+  const absl::Status status = get(reply);
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
   EXPECT_NE(std::string(status.message()).find("lookup no-such-host.invalid"), std::string::npos) << status;
   run([&] { client.reset(); });

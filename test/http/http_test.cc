@@ -6,7 +6,7 @@
 namespace holdfast::http {
 namespace {
 
-struct HttpAnswer {
+struct HttpResult {
   absl::Status status;
   HttpResponse response;
 };
@@ -26,8 +26,8 @@ class HttpTest : public ::testing::Test {
     client.reset();
     pool.stop();
   }
-  std::future<HttpAnswer> send(HttpClientRequest request) {
-    auto promise = std::make_shared<std::promise<HttpAnswer>>();
+  std::future<HttpResult> send(HttpClientRequest request) {
+    auto promise = std::make_shared<std::promise<HttpResult>>();
     auto future = promise->get_future();
     pool.at(0).post([this, promise, r = std::move(request)]() mutable {
       client->send(std::move(r), [promise](const absl::Status& s, HttpResponse response) {
@@ -39,16 +39,16 @@ class HttpTest : public ::testing::Test {
 };
 
 TEST_F(HttpTest, KeepsOneConnectionForManyRequests) {
-  std::vector<std::future<HttpAnswer>> answers;
+  std::vector<std::future<HttpResult>> responses;
   for (int i = 0; i < 50; ++i)
-    answers.push_back(
+    responses.push_back(
         send({.method = "POST", .target = "/echo", .body = std::string(static_cast<size_t>(i) * 1000, 'b')}));
-  for (size_t i = 0; i < answers.size(); ++i) {
-    HttpAnswer answer = answers[i].get();
-    ASSERT_TRUE(answer.status.ok()) << answer.status;
-    EXPECT_EQ(answer.response.status, 200);
-    EXPECT_EQ(answer.response.body.size(), i * 1000);
-    EXPECT_TRUE(answer.response.field("date"));
+  for (size_t i = 0; i < responses.size(); ++i) {
+    HttpResult reply = responses[i].get();
+    ASSERT_TRUE(reply.status.ok()) << reply.status;
+    EXPECT_EQ(reply.response.status, 200);
+    EXPECT_EQ(reply.response.body.size(), i * 1000);
+    EXPECT_TRUE(reply.response.field("date"));
   }
   EXPECT_EQ(server.listener->stats().connections_accepted, 1u);
 }
@@ -56,7 +56,7 @@ TEST_F(HttpTest, KeepsOneConnectionForManyRequests) {
 TEST_F(HttpTest, ChunksAsyncHeadAndErrors) {
   EXPECT_EQ(send({.target = "/chunks"}).get().response.body, "piece 0\npiece 1\npiece 2\n");
   EXPECT_EQ(send({.target = "/later"}).get().response.body, "later\n");
-  HttpAnswer head = send({.method = "HEAD", .target = "/later"}).get();
+  HttpResult head = send({.method = "HEAD", .target = "/later"}).get();
   EXPECT_EQ(head.response.field("content-length"), "6");
   EXPECT_EQ(send({.target = "/drop"}).get().response.status, 500);
   EXPECT_EQ(send({.target = "/nothing"}).get().response.status, 404);  // HTTP-13
@@ -64,7 +64,7 @@ TEST_F(HttpTest, ChunksAsyncHeadAndErrors) {
 }
 
 TEST_F(HttpTest, TimeoutAndThenANewConnection) {
-  HttpAnswer late = send({.target = "/hang", .timeout = std::chrono::milliseconds(20)}).get();
+  HttpResult late = send({.target = "/hang", .timeout = std::chrono::milliseconds(20)}).get();
   EXPECT_EQ(late.status.code(), absl::StatusCode::kDeadlineExceeded);
   EXPECT_EQ(send({.target = "/later"}).get().response.body, "later\n");
   EXPECT_EQ(server.listener->stats().connections_accepted, 2u);

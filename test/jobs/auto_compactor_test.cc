@@ -26,11 +26,11 @@ class Compactions : public consensus::Proposer {
     EXPECT_FALSE(parsed.physical());
     revisions.push_back(parsed.revision());
     auto result = std::make_unique<apply::Result>();
-    result->status = answer;
+    result->status = response;
     context.reply_on->post([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
   std::vector<int64_t> revisions;
-  absl::Status answer;
+  absl::Status response;
 };
 
 struct AutoCompactorTest : ::testing::Test {
@@ -87,13 +87,13 @@ TEST_F(AutoCompactorTest, LongPeriodIsCheckedHourly) {
 // OPS-12
 TEST_F(AutoCompactorTest, AFailureIsTriedAgainAtTheNextStep) {
   start({Mode::periodic, minutes(30), 0});
-  compactions.answer = error(EtcdError::no_leader);
+  compactions.response = error(EtcdError::no_leader);
   pass(minutes(30));
-  compactions.answer = absl::OkStatus();
+  compactions.response = absl::OkStatus();
   pass(minutes(3));
   EXPECT_EQ(compactions.revisions, (Revisions{1, 1}));
   // Somebody else has compacted: as good.
-  compactions.answer = error(EtcdError::compacted);
+  compactions.response = error(EtcdError::compacted);
   pass(minutes(60));
   EXPECT_EQ(compactions.revisions.size(), 4u);
 }

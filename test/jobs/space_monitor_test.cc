@@ -89,7 +89,7 @@ TEST_F(SpaceMonitorTest, WarnsFrom80PercentOn) {
   EXPECT_THAT(w_.log.lines()[0], testing::HasSubstr("used-percent=81"));
 }
 
-TEST_F(SpaceMonitorTest, ClearsItsAlarmWhenThereIsRoomAgain) {
+TEST_F(SpaceMonitorTest, ClearsItsAlarmWhenThereIsSpaceAgain) {
   raise();
   w_.member.size = kQuota;
   start();
@@ -127,7 +127,7 @@ TEST_F(SpaceMonitorTest, AFullDiskRaisesTheAlarm) {
   EXPECT_FALSE(has_alarm() || stops_puts_);
 }
 
-TEST_F(SpaceMonitorTest, HandsOverAgainWhileOthersWithSpaceAreAMajority) {
+TEST_F(SpaceMonitorTest, TransfersLeadershipAgainWhileOthersWithSpaceAreAMajority) {
   for (uint64_t id = 1; id <= 4; ++id) add_voter(id, true, id == 1);
   w_.member.full = true;
   start();

@@ -38,7 +38,7 @@ class StallMonitorTest : public testing::Test {
   StallMonitor monitor_{parts(), {milliseconds(100), seconds(2)}};
 };
 
-TEST_F(StallMonitorTest, HandsOverAfterTwoElectionTimeouts) {
+TEST_F(StallMonitorTest, TransfersLeadershipAfterTwoElectionTimeouts) {
   monitor_.start();
   w_.world.pass(milliseconds(1900));
   EXPECT_EQ(transfers_, 0);
@@ -86,7 +86,7 @@ TEST_F(StallMonitorTest, FollowersWait) {
   EXPECT_EQ(transfers_, 0);
 }
 
-TEST_F(StallMonitorTest, HandsOverIfADiskHangs) {
+TEST_F(StallMonitorTest, TransfersLeadershipIfADiskHangs) {
   cpu_time_ = [this] { return w_.world.clock.now() - env::Instant{}; };
   ManualExecutor writer(w_.world.clock);
   StallMonitor::Parts with_writer = parts();

@@ -57,14 +57,14 @@ TEST(StopToken, KeepsItsFirstReason) {
 
 TEST(StopToken, IsCancelledOnlyIfTheClientHasGone) {  // KV-15
   FakeRequester client;
-  StopToken brief(client, 10), patient(client);
+  StopToken brief(client, 10), unbounded(client);
   EXPECT_FALSE(brief.step(9));
   EXPECT_TRUE(brief.step());
   EXPECT_EQ(brief.reason(), StopReason::budget_spent);
   EXPECT_FALSE(absl::IsCancelled(brief.status()) || is_held_back(brief.status()));
   client.leave();
-  EXPECT_TRUE(patient.step());
-  EXPECT_TRUE(absl::IsCancelled(patient.status()));
+  EXPECT_TRUE(unbounded.step());
+  EXPECT_TRUE(absl::IsCancelled(unbounded.status()));
 }
 
 TEST(StopToken, APartStopsWithTheWholeButDoesNotStopIt) {

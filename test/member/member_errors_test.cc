@@ -123,7 +123,7 @@ absl::Status send_snapshot(FailingMember& world) {
   raft::Snapshot snapshot{.metadata = {{}, Index(100), Term(2)}};
   backend::Contents contents = {{{"key", std::string(backend::RevisionKeyBytes(backend::RevisionPair{50, 0}))},
                                  "\x0a\x01k\x10\x32\x18\x32\x20\x01"}};
-  const auto members = membership::founding_members(world.config.initial_cluster, world.config.initial_cluster_token);
+  const auto members = membership::bootstrap_members(world.config.initial_cluster, world.config.initial_cluster_token);
   for (const membership::MemberRecord& member : *members) {
     contents[{"members", membership::member_key(member.id)}] = membership::to_json(member);
     snapshot.metadata.conf_state.voters.push_back(member.id);
@@ -242,7 +242,7 @@ TEST(MemberErrors, FullDiskOnlyPostponesASnapshot) {
 }
 
 // The proposer doesn't check the quota, like a member whose own database still has room.
-TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeItIsAnswered) {
+TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeTheResponse) {
   MemberWorld world(1);
   world.config.quota_backend_bytes = 2000;
   world.boot();
@@ -257,7 +257,7 @@ TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeItIsAnswered) {
   EXPECT_EQ(world.member->info().alarms().size(), 1u);
 }
 
-TEST(MemberErrors, DamagedBackendOrUnusableKeyIsRefusedAtTheStart) {
+TEST(MemberErrors, CorruptBackendOrUnusableKeyIsRefusedAtTheStart) {
   MemberWorld world(1);
   world.boot();
   world.stop();

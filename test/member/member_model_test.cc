@@ -23,8 +23,8 @@ bool is_read(const Request& request) {
 // Returns a callback that passes the response's text to `done`. Of the header, the oracle knows only the revision.
 template <class Response>
 auto as_text(std::function<void(std::string)> done, std::shared_ptr<std::string> request = nullptr) {
-  return [done = std::move(done), request = std::move(request)](const auto& answer) {
-    absl::StatusOr<Response> response = server::parse_answer<Response>(answer);
+  return [done = std::move(done), request = std::move(request)](const auto& reply) {
+    absl::StatusOr<Response> response = server::parse_reply<Response>(reply);
     if (!response.ok()) return done(std::string(message(response.status())));
     const int64_t revision = response->header().revision();
     response->mutable_header()->Clear();
@@ -39,7 +39,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
   struct Write {
     Request request;
     std::string wanted;
-    std::string answer;  // empty while under way
+    std::string reply;  // empty while under way
   };
 
   void send(const Request& request, std::function<void(std::string)> done) {
@@ -73,21 +73,21 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
   void write(Request request) {
     writes_.push_back({request, ask(oracle_, request), ""});
     const size_t number = writes_.size() - 1;
-    send(request, [this, number, life = life_](std::string answer) {
+    send(request, [this, number, life = life_](std::string reply) {
       if (life != life_) return;
-      EXPECT_EQ(answered_, number) << "answered out of order";
-      ++answered_;
-      EXPECT_EQ(answer, writes_[number].wanted) << writes_[number].request.ShortDebugString();
+      EXPECT_EQ(responded_, number) << "answered out of order";
+      ++responded_;
+      EXPECT_EQ(reply, writes_[number].wanted) << writes_[number].request.ShortDebugString();
     });
   }
   void wait_for_writes() {
-    ASSERT_TRUE(world_.run_until([this] { return answered_ == writes_.size(); })) << "no answer";
+    ASSERT_TRUE(world_.run_until([this] { return responded_ == writes_.size(); })) << "no answer";
   }
   void read(const Request& request) {
     wait_for_writes();
     bool done = false;
-    send(request, [&](std::string answer) {
-      EXPECT_EQ(answer, ask(oracle_, request)) << request.ShortDebugString();
+    send(request, [&](std::string reply) {
+      EXPECT_EQ(reply, ask(oracle_, request)) << request.ShortDebugString();
       done = true;
     });
     ASSERT_TRUE(world_.run_until([&] { return done; })) << request.ShortDebugString();
@@ -100,7 +100,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
       write(request);
     Random& random = requests_.random();
     // A compaction's header tells the revision at the time of its answer (KV-31).
-    if (request.has_compaction() || writes_.size() - answered_ >= 12 || random.chance(1, 4)) wait_for_writes();
+    if (request.has_compaction() || writes_.size() - responded_ >= 12 || random.chance(1, 4)) wait_for_writes();
     if (random.chance(1, 20)) world_.run_for(std::chrono::milliseconds(random.between(0, 300)));
   }
 
@@ -110,7 +110,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     everything.mutable_range()->set_key(std::string(1, '\0'));
     everything.mutable_range()->set_range_end(std::string(1, '\0'));
     std::string state;
-    send(everything, [&](std::string answer) { state = std::move(answer); });
+    send(everything, [&](std::string reply) { state = std::move(reply); });
     EXPECT_TRUE(world_.run_until([&] { return !state.empty(); }));
     return state;
   }
@@ -125,7 +125,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     const std::string now = state();
     apply::KvOracle oracle;
     size_t number = 0;
-    for (; number < answered_; ++number) ask(oracle, writes_[number].request);
+    for (; number < responded_; ++number) ask(oracle, writes_[number].request);
     // The longest prefix that fits: the last writes may have changed nothing.
     std::optional<size_t> fits;
     std::optional<apply::KvOracle> fitting;
@@ -137,9 +137,9 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
       if (number == writes_.size()) break;
       ask(oracle, writes_[number].request);
     }
-    ASSERT_TRUE(fits) << "after a crash: " << now << "\nwith " << answered_ << " of " << writes_.size() << " answered";
+    ASSERT_TRUE(fits) << "after a crash: " << now << "\nwith " << responded_ << " of " << writes_.size() << " answered";
     writes_.resize(*fits);
-    answered_ = *fits;
+    responded_ = *fits;
     oracle_ = *fitting;
   }
   void check_hash() {
@@ -149,9 +149,9 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     world_.io->post([&] {
       world_.member->v3().hash_kv(world_.context(), limits::kOwnRequest, Revision(0),
                                   [&](const absl::StatusOr<std::string>& bytes) {
-                                    const auto answer = server::parse_answer<pb::HashKVResponse>(bytes);
-                                    ASSERT_TRUE(answer.ok()) << answer.status();
-                                    EXPECT_EQ(answer->hash(), oracle_.store.hash(oracle_.revision()));
+                                    const auto reply = server::parse_reply<pb::HashKVResponse>(bytes);
+                                    ASSERT_TRUE(reply.ok()) << reply.status();
+                                    EXPECT_EQ(reply->hash(), oracle_.store.hash(oracle_.revision()));
                                     done = true;
                                   });
     });
@@ -162,7 +162,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
   apply::RandomRequests requests_{GetParam(), apply::RandomRequests::Leases::long_lived};
   apply::KvOracle oracle_;
   std::deque<Write> writes_;
-  size_t answered_ = 0;
+  size_t responded_ = 0;
   int life_ = 0;  // answers of earlier ones no longer count
 };
 

@@ -312,15 +312,15 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
   world.emplace(1);
   world->boot();
   for (int i = 0; i < 400; ++i) put(10);
-  const std::string folder = world->config.snap_dir();
+  const std::string directory = world->config.snap_dir();
   const auto snapshots = [&] {
-    auto names = *world->disk.list(folder);
+    auto names = *world->disk.list(directory);
     std::erase_if(names, [](const std::string& name) { return !name.ends_with(".snap"); });
     return names;
   };
   ASSERT_TRUE(world->run_until([&] { return !snapshots().empty(); }));
   const auto decoded =
-      wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + snapshots().back(), 1 << 20));
+      wal::decode_snapshot_file(*env::read_file(world->disk, directory + "/" + snapshots().back(), 1 << 20));
   ASSERT_TRUE(decoded.ok());
   EXPECT_NE(decoded->data.view().find("/0/members/"), std::string_view::npos);
   world->stop();
@@ -329,7 +329,7 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
       wal::valid_snapshot_entries({world->disk, world->clock, world->log, world->metrics}, world->config.wal_path());
   ASSERT_TRUE(noted.ok()) << noted.status();
   for (const std::string& name : snapshots()) {
-    const auto file = wal::decode_snapshot_file(*env::read_file(world->disk, folder + "/" + name, 1 << 20));
+    const auto file = wal::decode_snapshot_file(*env::read_file(world->disk, directory + "/" + name, 1 << 20));
     ASSERT_TRUE(file.ok());
     const wal::SnapshotRecord* record = nullptr;
     for (const wal::SnapshotRecord& r : *noted)
@@ -339,7 +339,7 @@ TEST_F(MemberPeers, StartsWithoutSnapshotFiles) {
     ASSERT_TRUE(record->conf_state);
     EXPECT_EQ(record->conf_state->voters, file->metadata.conf_state.voters);
   }
-  for (const std::string& name : snapshots()) ASSERT_TRUE(world->disk.remove(folder + "/" + name).ok());
+  for (const std::string& name : snapshots()) ASSERT_TRUE(world->disk.remove(directory + "/" + name).ok());
   world->boot();
   EXPECT_EQ(world->member->info().cluster()->members().size(), 1u);
 }
@@ -426,7 +426,7 @@ TEST_F(MemberPeers, LongApplyDelaysNoHeartbeatAndNoSerializableRead) {
   EXPECT_GE(phantoms->count(MessageType::heartbeat), 2 * 9u);
   bool read = false;
   world->member->v3().range(world->context(), {.key = "k", .serializable = true}, limits::kOwnRequest,
-                            [&](absl::StatusOr<api::Answer>&& answer) { read = answer.ok(); });
+                            [&](absl::StatusOr<api::EncodedResponse>&& answer) { read = answer.ok(); });
   EXPECT_TRUE(read);
 }
 

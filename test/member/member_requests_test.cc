@@ -23,38 +23,38 @@ class MemberRequests : public testing::Test {
     config().initial_cluster = {{"one", {"http://one"}}, {"two", {"http://two"}}, {"three", {"http://three"}}};
     world_.start();
   }
-  struct Answer {
+  struct EncodedResponse {
     std::string text;  // empty: none yet; "ok"
     env::Duration after{};
   };
-  std::shared_ptr<Answer> propose(api::Command command, std::string bytes,
-                                  env::Instant deadline = consensus::kNoDeadline) {
-    auto answer = std::make_shared<Answer>();
+  std::shared_ptr<EncodedResponse> propose(api::Command command, std::string bytes,
+                                           env::Instant deadline = consensus::kNoDeadline) {
+    auto response = std::make_shared<EncodedResponse>();
     consensus::CallContext context = world_.context();
     context.deadline = deadline;
     const env::Instant began = world_.clock.now();
     world_.member->proposer().propose(
-        context, command, bytes, [this, answer, began](std::unique_ptr<apply::Result> result) {
-          *answer = {result->status.ok() ? "ok" : std::string(message(result->status)), world_.clock.now() - began};
+        context, command, bytes, [this, response, began](std::unique_ptr<apply::Result> result) {
+          *response = {result->status.ok() ? "ok" : std::string(message(result->status)), world_.clock.now() - began};
         });
-    return answer;
+    return response;
   }
-  std::shared_ptr<Answer> put(size_t value_bytes = 1, env::Instant deadline = consensus::kNoDeadline) {
+  std::shared_ptr<EncodedResponse> put(size_t value_bytes = 1, env::Instant deadline = consensus::kNoDeadline) {
     etcdserverpb::PutRequest request;
     request.set_key("k");
     request.set_value(std::string(value_bytes, 'v'));
     return propose(api::Command::put, request.SerializeAsString(), deadline);
   }
-  std::shared_ptr<Answer> read() {
-    auto answer = std::make_shared<Answer>();
+  std::shared_ptr<EncodedResponse> read() {
+    auto response = std::make_shared<EncodedResponse>();
     const env::Instant began = world_.clock.now();
-    world_.member->proposer().wait_read(world_.context(), [this, answer, began](absl::Status status) {
-      *answer = {status.ok() ? "ok" : std::string(message(status)), world_.clock.now() - began};
+    world_.member->proposer().wait_read(world_.context(), [this, response, began](absl::Status status) {
+      *response = {status.ok() ? "ok" : std::string(message(status)), world_.clock.now() - began};
     });
-    return answer;
+    return response;
   }
-  void wait_for(const Answer& answer) {
-    EXPECT_TRUE(world_.run_until([&] { return !answer.text.empty(); }));
+  void wait_for(const EncodedResponse& response) {
+    EXPECT_TRUE(world_.run_until([&] { return !response.text.empty(); }));
   }
   double metric(const std::string& name) { return world_.metrics.value(name + "{}").value_or(-1); }
 
@@ -112,7 +112,7 @@ TEST_F(MemberRequests, TooManyWhileApplyIsBehind) {
   config().priority_requests = true;
   world_.boot();
   world_.commit_time = std::chrono::hours(24);
-  std::vector<std::shared_ptr<Answer>> taken;
+  std::vector<std::shared_ptr<EncodedResponse>> taken;
   for (int i = 0; i < 7000; ++i) {
     taken.push_back(put());
     if (i % 100 == 0) world_.run_for(milliseconds(20));
@@ -131,7 +131,7 @@ TEST_F(MemberRequests, TimeOutWithoutLeader) {
   start_alone_of_three();
   world_.run_for(seconds(1));
   const double before = metric("etcd_server_proposals_pending");  // the member's own
-  const auto patient = put();
+  const auto long_waiting = put();
   const auto hurried = put(1, world_.clock.now() + seconds(1));
   world_.run_for(milliseconds(100));
   EXPECT_EQ(metric("etcd_server_proposals_pending"), before + 2);
@@ -139,11 +139,11 @@ TEST_F(MemberRequests, TimeOutWithoutLeader) {
   EXPECT_EQ(hurried->text, "etcdserver: request timed out");
   EXPECT_GE(hurried->after, seconds(1));
   EXPECT_LT(hurried->after, seconds(2));
-  EXPECT_EQ(patient->text, "");
-  wait_for(*patient);
-  EXPECT_EQ(patient->text, "etcdserver: request timed out");
-  EXPECT_GE(patient->after, seconds(7));
-  EXPECT_LT(patient->after, seconds(8));
+  EXPECT_EQ(long_waiting->text, "");
+  wait_for(*long_waiting);
+  EXPECT_EQ(long_waiting->text, "etcdserver: request timed out");
+  EXPECT_GE(long_waiting->after, seconds(7));
+  EXPECT_LT(long_waiting->after, seconds(8));
   EXPECT_LE(metric("etcd_server_proposals_pending"), 1) << "but for the member's own";
   EXPECT_GE(metric("etcd_server_proposals_failed_total"), 2);
   EXPECT_EQ(metric("etcd_server_has_leader"), 0);
@@ -153,10 +153,10 @@ TEST_F(MemberRequests, TimeOutWithoutLeader) {
 TEST_F(MemberRequests, ReadsTimeOutWithoutLeader) {
   start_alone_of_three();
   world_.run_for(seconds(1));
-  const auto answer = read();
-  wait_for(*answer);
-  EXPECT_NE(answer->text, "ok");
-  EXPECT_LT(answer->after, seconds(8));
+  const auto response = read();
+  wait_for(*response);
+  EXPECT_NE(response->text, "ok");
+  EXPECT_LT(response->after, seconds(8));
 }
 
 // PUT-11, ERR-48
@@ -183,11 +183,11 @@ TEST_F(MemberRequests, ReadsWaitForWhatIsCommitted) {
     const auto write = put();
     wait_for(*write);
     const int64_t revision = world_.member->info().store()->current_revision().value;
-    std::vector<std::shared_ptr<Answer>> reads;
+    std::vector<std::shared_ptr<EncodedResponse>> reads;
     for (int i = 0; i < 5; ++i) reads.push_back(read());
-    for (const auto& answer : reads) {
-      wait_for(*answer);
-      EXPECT_EQ(answer->text, "ok");
+    for (const auto& response : reads) {
+      wait_for(*response);
+      EXPECT_EQ(response->text, "ok");
     }
     EXPECT_EQ(world_.member->info().store()->current_revision().value, revision);
     EXPECT_EQ(revision, round + 2);
@@ -202,14 +202,14 @@ TEST_F(MemberRequests, MemberWithoutOthersReadsAtOnce) {
   world_.boot();
   for (int i = 0; i < 50; ++i) wait_for(*put());
   EXPECT_TRUE(can_read_now());
-  const int64_t answered = revision();
+  const int64_t responded = revision();
 
   world_.crash();
   world_.start();
-  EXPECT_LT(revision(), answered) << "the test needs writes that are only in the log";
+  EXPECT_LT(revision(), responded) << "the test needs writes that are only in the log";
   EXPECT_FALSE(can_read_now());
   EXPECT_TRUE(world_.run_until(can_read_now));
-  EXPECT_GE(revision(), answered);
+  EXPECT_GE(revision(), responded);
 
   const MemberId learner(7);
   raft::ConfChange change{.type = raft::ConfChangeType::add_learner_node, .node_id = learner};
@@ -258,12 +258,12 @@ TEST_F(MemberRequests, ApplyPausesInsideABatchWhileTheBackendIsBehind) {
   config().backend_batch_limit = 10;
   world_.boot();
   world_.commit_time = milliseconds(200);
-  std::vector<std::shared_ptr<Answer>> answers;
-  for (int i = 0; i < 150; ++i) answers.push_back(put());
+  std::vector<std::shared_ptr<EncodedResponse>> responses;
+  for (int i = 0; i < 150; ++i) responses.push_back(put());
   world_.run_for(milliseconds(100));
-  EXPECT_EQ(answers.front()->text, "ok");
-  EXPECT_EQ(answers.back()->text, "");
-  wait_for(*answers.back());
+  EXPECT_EQ(responses.front()->text, "ok");
+  EXPECT_EQ(responses.back()->text, "");
+  wait_for(*responses.back());
   EXPECT_EQ(world_.member->info().store()->current_revision(), Revision(151));
 }
 
@@ -275,21 +275,23 @@ TEST_F(MemberRequests, PutsThatCopyValuesWaitForTheirTurn) {
   request.set_ignore_value(true);
   const std::string bytes = request.SerializeAsString();
   for (int round = 0; round < 2; ++round) {
-    int late = 0, patient = 0;
+    int late = 0, long_waiting = 0;
     world_.block_apply(seconds(3));
     for (int i = 0; i < 2100; ++i) {
       consensus::CallContext context = world_.context();
       context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
-      world_.member->v3().put(context, *api::parse_put(bytes), [&](const absl::StatusOr<api::Answer>& answer) {
-        late += is(answer.status(), EtcdError::timeout);
-      });
+      world_.member->v3().put(context, *api::parse_put(bytes),
+                              [&](const absl::StatusOr<api::EncodedResponse>& response) {
+                                late += is(response.status(), EtcdError::timeout);
+                              });
       world_.run_for(milliseconds(1));
     }
-    world_.member->v3().put(world_.context(), *api::parse_put(bytes),
-                            [&](const absl::StatusOr<api::Answer>& answer) { patient += answer.ok(); });
+    world_.member->v3().put(
+        world_.context(), *api::parse_put(bytes),
+        [&](const absl::StatusOr<api::EncodedResponse>& response) { long_waiting += response.ok(); });
     world_.run_for(seconds(2));
     EXPECT_EQ(late, 2100 - 2048);
-    EXPECT_EQ(patient, 1);
+    EXPECT_EQ(long_waiting, 1);
   }
 }
 

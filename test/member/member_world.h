@@ -137,9 +137,9 @@ struct MemberWorld {
   absl::StatusOr<std::unique_ptr<backend::Engine>> open_engine(const std::string& path) {
     auto file = disk.open(path, env::OpenMode::create_or_open);
     if (!file.ok()) return file.status();
-    for (std::string folder = path; folder.size() > 1;) {
-      folder.resize(folder.rfind('/'));
-      if (absl::Status s = disk.sync_directory(folder.empty() ? "/" : folder); !s.ok()) return s;
+    for (std::string directory = path; directory.size() > 1;) {
+      directory.resize(directory.rfind('/'));
+      if (absl::Status s = disk.sync_directory(directory.empty() ? "/" : directory); !s.ok()) return s;
     }
     return make_engine(image);
   }

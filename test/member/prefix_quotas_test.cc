@@ -27,7 +27,7 @@ class Prefixes : public testing::Test {
   }
   void send(api::Command command, const google::protobuf::Message& request, char mark = '+') {
     w.member->proposer().propose(w.context(), command, request.SerializeAsString(), [this, mark](auto result) {
-      answers += result->status.ok() ? mark : is(result->status, EtcdError::no_space) ? '-' : '?';
+      responses += result->status.ok() ? mark : is(result->status, EtcdError::no_space) ? '-' : '?';
     });
   }
   void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
@@ -35,7 +35,7 @@ class Prefixes : public testing::Test {
   }
   std::string in_order() {
     w.run_for(6s);
-    return std::exchange(answers, {});
+    return std::exchange(responses, {});
   }
   std::string outcomes() {
     std::string all = in_order();
@@ -43,7 +43,7 @@ class Prefixes : public testing::Test {
     return all;
   }
 
-  std::string file, answers;
+  std::string file, responses;
   MemberWorld w{1};
 };
 
@@ -71,7 +71,7 @@ TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
   EXPECT_EQ(outcomes(), "+++-");
 }
 
-TEST_F(Prefixes, ATransactionNeedsRoomForItsLargerBranchAndForKeptValues) {
+TEST_F(Prefixes, ATransactionNeedsSpaceForItsLargerBranchAndForKeptValues) {
   boot("k limit=3kB");
   pb::TxnRequest txn;
   *txn.add_failure()->mutable_request_txn()->add_success()->mutable_request_put() = put_of("k", 2000);

@@ -120,23 +120,23 @@ class Cluster {
   }
   // Until all are answered.
   void put(int from, int to) {
-    int answered = 0;
+    int responded = 0;
     for (int i = from; i < to; ++i) {
       etcdserverpb::PutRequest request;
       request.set_key(fmt::format("key {}", i % 50));
       request.set_value(fmt::format("value {} {}", i, std::string(300, 'v')));
       Machine& at = *leader();
-      at.client().post([&answered, &at, bytes = request.SerializeAsString()] {
+      at.client().post([&responded, &at, bytes = request.SerializeAsString()] {
         at.member()->proposer().propose({.reply_on = &at.client()}, api::Command::put, bytes,
-                                        [&answered](std::unique_ptr<apply::Result> result) {
+                                        [&responded](std::unique_ptr<apply::Result> result) {
                                           EXPECT_TRUE(result->status.ok()) << result->status;
-                                          ++answered;
+                                          ++responded;
                                         });
       });
       if (i % 20 == 0) run(milliseconds(100));
     }
-    for (int i = 0; i < 100 && answered < to - from; ++i) run(milliseconds(100));
-    EXPECT_EQ(answered, to - from);
+    for (int i = 0; i < 100 && responded < to - from; ++i) run(milliseconds(100));
+    EXPECT_EQ(responded, to - from);
   }
   bool converged() {
     std::set<int64_t> revisions;

@@ -142,11 +142,11 @@ TEST(Cluster, IsReadBack) {  // MEM-07
   EXPECT_EQ(cluster->downgrade(), (DowngradeInfo{true, "3.6.0"}));
   EXPECT_EQ(cluster->find(MemberId(1))->name, "a");
 
-  for (const StoredRecords& damaged :
+  for (const StoredRecords& corrupted :
        {StoredRecords{.members = {{"xyz", to_json(member(1))}}}, StoredRecords{.members = {{"1", "{"}}},
         StoredRecords{.members_removed = {""}}, StoredRecords{.cluster_version = "3"},
         StoredRecords{.downgrade = R"({"target-version":"x","enabled":true})"}})
-    EXPECT_EQ(RaftCluster::from_records(ClusterId(9), damaged).status().code(), absl::StatusCode::kDataLoss);
+    EXPECT_EQ(RaftCluster::from_records(ClusterId(9), corrupted).status().code(), absl::StatusCode::kDataLoss);
 }
 
 TEST(StrictReconfiguration, Quorums) {                                // CLU-03, CLU-06, CLU-09

@@ -102,12 +102,12 @@ TEST(InitialCluster, RefusesOtherUrls) {
     EXPECT_TRUE(parse_urls({url}).ok()) << url;
 }
 
-TEST(InitialCluster, AllFoundersMakeTheSameEntries) {  // RAL-15, TRP-40, MEM-03
+TEST(InitialCluster, AllInitialMembersMakeTheSameEntries) {  // RAL-15, TRP-40, MEM-03
   const auto cluster = parse_initial_cluster("x=http://h1:1,y=http://h2:1,z=http://h3:1");
-  const auto members = founding_members(*cluster, "token");
+  const auto members = bootstrap_members(*cluster, "token");
   ASSERT_TRUE(members.ok());
   ASSERT_TRUE(std::ranges::is_sorted(*members, {}, &MemberRecord::id));
-  const auto entries = founding_entries({members->rbegin(), members->rend()});
+  const auto entries = bootstrap_entries({members->rbegin(), members->rend()});
   ASSERT_EQ(entries.size(), 3u);
   for (size_t i = 0; i < 3; ++i) {
     const MemberRecord& member = (*members)[i];
@@ -116,7 +116,7 @@ TEST(InitialCluster, AllFoundersMakeTheSameEntries) {  // RAL-15, TRP-40, MEM-03
     EXPECT_EQ(raft::decode_conf_change(entries[i].data).value(),
               (raft::ConfChange{.node_id = member.id, .context = SharedBytes(to_json(member))}));
   }
-  EXPECT_FALSE(founding_members({{"a", {"http://h:1"}}, {"b", {"http://h:1"}}}, "t").ok());
+  EXPECT_FALSE(bootstrap_members({{"a", {"http://h:1"}}, {"b", {"http://h:1"}}}, "t").ok());
 }
 
 }  // namespace

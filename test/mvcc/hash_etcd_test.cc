@@ -29,13 +29,13 @@ class Etcd {
   Etcd() {
     const std::string client = client_port_.url(), peer = peer_port_.url();
     endpoint_ = client;
-    const std::string log = folder_.path() + "/log";
+    const std::string log = directory_.path() + "/log";
     process_ = fork();
     if (process_ == 0) {
       const int fd = open(log.c_str(), O_CREAT | O_WRONLY, 0600);
       dup2(fd, 1);
       dup2(fd, 2);
-      execl(kEtcd, kEtcd, "--data-dir", (folder_.path() + "/data").c_str(), "--listen-client-urls", client.c_str(),
+      execl(kEtcd, kEtcd, "--data-dir", (directory_.path() + "/data").c_str(), "--listen-client-urls", client.c_str(),
             "--advertise-client-urls", client.c_str(), "--listen-peer-urls", peer.c_str(),
             "--initial-advertise-peer-urls", peer.c_str(), "--initial-cluster", ("default=" + peer).c_str(),
             "--unsafe-no-fsync", nullptr);
@@ -52,7 +52,7 @@ class Etcd {
   // What etcdctl printed; nullopt if it failed.
   std::optional<std::string> ctl(std::vector<std::string> arguments, const std::string& input = "") {
     arguments.insert(arguments.begin(), {kEtcdctl, "--endpoints", endpoint_});
-    const std::string in_path = folder_.path() + "/in";
+    const std::string in_path = directory_.path() + "/in";
     std::ofstream(in_path) << input;
     int ends[2];
     CHECK(pipe(ends) == 0);
@@ -93,7 +93,7 @@ class Etcd {
   }
 
  private:
-  TemporaryDirectory folder_;
+  TemporaryDirectory directory_;
   test::ReservedPort client_port_, peer_port_;
   std::string endpoint_;
   pid_t process_ = -1;

@@ -45,7 +45,7 @@ TEST(KeyValueCodec, RoundTrip) {
   }
 }
 
-TEST(KeyValueCodec, DamageIsNoticed) {
+TEST(KeyValueCodec, CorruptionIsNoticed) {
   const std::string bytes = encode(pair("key", "value", 1, 2, 3, 4));
   KeyValueView read;
   for (size_t n = 1; n < bytes.size(); ++n) decode(std::string_view(bytes).substr(0, n), read);

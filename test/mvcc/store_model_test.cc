@@ -64,8 +64,8 @@ class Model : public StoreWorld {
  private:
   void start() {
     if (on_lmdb_) {
-      auto engine =
-          backend::open_lmdb_engine({.path = folder_.path() + "/db", .sync = backend::Sync::no}, files_, process, log);
+      auto engine = backend::open_lmdb_engine({.path = directory_.path() + "/db", .sync = backend::Sync::no}, files_,
+                                              process, log);
       ASSERT_TRUE(engine.ok()) << engine.status();
       open_backend(*std::move(engine));
     } else {
@@ -144,7 +144,7 @@ class Model : public StoreWorld {
     EXPECT_EQ(compactions_open_, 0);
   }
 
-  void damage_index_snapshot() {
+  void corrupt_index_snapshot() {
     run_ready();
     backend::SideBatch side;
     backend->view().scan(backend::Bucket::index, {}, {}, [&](std::string_view key, std::string_view chunk) {
@@ -162,7 +162,7 @@ class Model : public StoreWorld {
       backend->force_commit({});
       run_ready();
     }
-    if (random_.chance(1, 3)) damage_index_snapshot();
+    if (random_.chance(1, 3)) corrupt_index_snapshot();
     close();
     compactions_open_ = 0;
     start();
@@ -237,7 +237,7 @@ class Model : public StoreWorld {
 
   Random random_;
   const bool on_lmdb_;
-  TemporaryDirectory folder_;
+  TemporaryDirectory directory_;
   os::PosixFileSystem files_;
   StoreOracle oracle_;
   std::vector<Entry> log_entries_;
@@ -268,10 +268,10 @@ TEST(IndexSnapshot, StartDoesNotReadTheValues) {
   const std::string keys = world.text("a", "z", {.kind = RangeKind::keys_only});
   const auto leases = world.leases.attached;
 
-  backend::SideBatch damage;
+  backend::SideBatch corruption;
   for (const auto& [revision, record] : world.image->state->buckets[0])
-    damage.puts.push_back({backend::Bucket::key, revision, "\xff"});
-  world.backend->commit_side(std::move(damage), [] {});
+    corruption.puts.push_back({backend::Bucket::key, revision, "\xff"});
+  world.backend->commit_side(std::move(corruption), [] {});
   world.run_ready();
   world.close();
   ASSERT_NO_FATAL_FAILURE(world.open());

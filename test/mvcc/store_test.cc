@@ -421,7 +421,7 @@ TEST_F(StoreTest, CompactionHashEqualsHashBeforeCompaction) {  // MNT-07; etcd's
   EXPECT_EQ(store->compaction_hashes().size(), kCompactionHashesMax);
 }
 
-TEST_F(StoreTest, DamagedRecordIsAnError) {
+TEST_F(StoreTest, CorruptRecordIsAnError) {
   put("a", "1");
   backend->force_commit({});
   run_ready();
@@ -438,7 +438,7 @@ TEST_F(StoreTest, AWatcherDoesNotSkipAMissingRecord) {
   auto& stored = image->state->buckets[0];
   stored.erase(std::next(stored.begin()));
   int changes = 0;
-  EXPECT_TRUE(backend::is_damaged_read(
+  EXPECT_TRUE(backend::is_corrupt_read(
       store->visit_changes(Revision(2), Revision(4), [&](const Change&) { return ++changes; })));
   EXPECT_EQ(changes, 1);
 }
@@ -475,10 +475,10 @@ TEST_F(StoreTest, StoreIsDestroyedDuringCompaction) {
 
 TEST(StoreOnLmdb, SurvivesReopening) {
   StoreWorld world;
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
   os::PosixFileSystem files;
   for (int round = 0; round < 4; ++round) {
-    auto engine = backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files,
+    auto engine = backend::open_lmdb_engine({.path = directory.path() + "/db", .sync = backend::Sync::no}, files,
                                             world.process, world.log);
     ASSERT_TRUE(engine.ok()) << engine.status();
     world.open_backend(*std::move(engine));

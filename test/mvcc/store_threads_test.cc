@@ -36,7 +36,7 @@ int64_t sum_of(ReadTxn& txn, Revision at, int64_t& accounts) {
 }
 
 TEST(StoreThreads, EverySnapshotIsConsistent) {
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
   os::PosixFileSystem files;
   os::SystemClock clock;
   ThrowingProcess process;
@@ -45,7 +45,7 @@ TEST(StoreThreads, EverySnapshotIsConsistent) {
   NoLeases leases;
   os::ThreadExecutor owner("owner", clock), committer("committer", clock), background("background", clock);
   auto engine =
-      backend::open_lmdb_engine({.path = folder.path() + "/db", .sync = backend::Sync::no}, files, process, log);
+      backend::open_lmdb_engine({.path = directory.path() + "/db", .sync = backend::Sync::no}, files, process, log);
   ASSERT_TRUE(engine.ok());
   std::unique_ptr<backend::Backend> backend;
   std::unique_ptr<Store> store;

@@ -16,12 +16,12 @@ TEST(LeaseMessages, Renewal) {
   EXPECT_EQ(decode_renew_request(""), LeaseId(0));
   EXPECT_EQ(decode_renew_request("\x08"), std::nullopt);
   // etcd's answer has no header, but may have one.
-  EXPECT_EQ(encode_renew_answer(LeaseId(7), 30), "\x10\x07\x18\x1e");
-  const auto answer = decode_renew_answer("\x0a\x02\x08\x01\x10\x07\x18\x1e");
-  ASSERT_TRUE(answer);
-  EXPECT_EQ(answer->id, LeaseId(7));
-  EXPECT_EQ(answer->ttl, 30);
-  EXPECT_FALSE(decode_renew_answer("\x10"));
+  EXPECT_EQ(encode_renew_response(LeaseId(7), 30), "\x10\x07\x18\x1e");
+  const auto response = decode_renew_response("\x0a\x02\x08\x01\x10\x07\x18\x1e");
+  ASSERT_TRUE(response);
+  EXPECT_EQ(response->id, LeaseId(7));
+  EXPECT_EQ(response->ttl, 30);
+  EXPECT_FALSE(decode_renew_response("\x10"));
 }
 
 TEST(LeaseMessages, Lookup) {
@@ -34,18 +34,18 @@ TEST(LeaseMessages, Lookup) {
   EXPECT_FALSE(decode_lookup_request(""));
   EXPECT_FALSE(decode_lookup_request("\x0a\x04\x08"));
 
-  const std::string bytes = encode_lookup_answer(LeaseId(7), {20, 30, {"a", "bc"}});
+  const std::string bytes = encode_lookup_response(LeaseId(7), {20, 30, {"a", "bc"}});
   EXPECT_EQ(bytes, std::string("\x0a\x0f\x0a\x00\x10\x07\x18\x14\x20\x1e\x2a\x01"
                                "a\x2a\x02"
                                "bc",
                                17));
-  const auto answer = decode_lookup_answer(bytes);
-  ASSERT_TRUE(answer);
-  EXPECT_EQ(answer->id, LeaseId(7));
-  EXPECT_EQ(answer->info.ttl, 20);
-  EXPECT_EQ(answer->info.granted_ttl, 30);
-  EXPECT_THAT(answer->info.keys, ElementsAre("a", "bc"));
-  EXPECT_FALSE(decode_lookup_answer(""));
+  const auto response = decode_lookup_response(bytes);
+  ASSERT_TRUE(response);
+  EXPECT_EQ(response->id, LeaseId(7));
+  EXPECT_EQ(response->info.ttl, 20);
+  EXPECT_EQ(response->info.granted_ttl, 30);
+  EXPECT_THAT(response->info.keys, ElementsAre("a", "bc"));
+  EXPECT_FALSE(decode_lookup_response(""));
 }
 
 }  // namespace

@@ -34,7 +34,7 @@ struct PeerPort {
   template <class T, class Ask>
   static absl::StatusOr<T> wait(Ask ask) {
     std::promise<absl::StatusOr<T>> promise;
-    ask([&](absl::StatusOr<T> answer) { promise.set_value(std::move(answer)); });
+    ask([&](absl::StatusOr<T> response) { promise.set_value(std::move(response)); });
     return promise.get_future().get();
   }
 

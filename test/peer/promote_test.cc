@@ -25,10 +25,10 @@ struct PromoteTest : ::testing::Test, PeerPort {
   absl::StatusOr<Members> promote(uint64_t id) {
     return wait<Members>([&](auto done) { remote.promote(request(), MemberId(id), "token", std::move(done)); });
   }
-  http::HttpResponse ask(const std::string& method, const std::string& target) {
+  http::HttpResponse send_request(const std::string& method, const std::string& target) {
     return *wait<http::HttpResponse>([&](auto done) {
-      remote.ask(request(), {.method = method, .target = target, .fields = {}, .body = "", .timeout = {}},
-                 std::move(done));
+      remote.send_request(request(), {.method = method, .target = target, .fields = {}, .body = "", .timeout = {}},
+                          std::move(done));
     });
   }
 
@@ -76,14 +76,14 @@ TEST_F(PromoteTest, TheClientIsIdentifiedByItsToken) {
 
 // PEERH-03
 TEST_F(PromoteTest, RejectsWrongMethodOrMemberId) {
-  const http::HttpResponse get = ask("GET", "/members/promote/1");
+  const http::HttpResponse get = send_request("GET", "/members/promote/1");
   EXPECT_EQ(get.status, 405);
   EXPECT_EQ(get.field("Allow"), "POST");
   EXPECT_EQ(get.field("X-Etcd-Cluster-ID"), std::nullopt);
   for (const char* target : {"/members/promote/", "/members/promote/x", "/members/promote/1x"}) {
-    const http::HttpResponse answer = ask("POST", target);
-    EXPECT_EQ(answer.status, 404) << target;
-    EXPECT_EQ(answer.field("X-Etcd-Cluster-ID"), "def");
+    const http::HttpResponse response = send_request("POST", target);
+    EXPECT_EQ(response.status, 404) << target;
+    EXPECT_EQ(response.field("X-Etcd-Cluster-ID"), "def");
   }
 }
 

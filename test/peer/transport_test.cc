@@ -36,7 +36,7 @@ using raft::Message;
 using raft::MessageType;
 
 // How long something that must come about may take on a busy machine.
-constexpr auto kPatience = std::chrono::seconds(30);
+constexpr auto kWaitTimeout = std::chrono::seconds(30);
 constexpr size_t kPostedBytesMax = 8 << 20;
 
 class Notes : public consensus::PeerListener {
@@ -86,12 +86,12 @@ class Notes : public consensus::PeerListener {
 
   template <class Condition>
   bool wait(Condition condition) {
-    return wait_for(kPatience, condition);
+    return wait_for(kWaitTimeout, condition);
   }
   template <class Condition>
-  bool wait_for(std::chrono::nanoseconds patience, Condition condition) {
+  bool wait_for(std::chrono::nanoseconds wait_timeout, Condition condition) {
     std::unique_lock lock(mutex_);
-    return changed_.wait_for(lock, patience, [&] { return condition(*this); });
+    return changed_.wait_for(lock, wait_timeout, [&] { return condition(*this); });
   }
   void remove(MemberId id) {
     std::lock_guard lock(mutex_);
@@ -125,15 +125,15 @@ class Notes : public consensus::PeerListener {
 
 // One member's transport and port.
 struct Node {
-  explicit Node(uint64_t member, env::Duration write_timeout = kPatience)
+  explicit Node(uint64_t member, env::Duration write_timeout = kWaitTimeout)
       : id(member),
-        folder(std::filesystem::temp_directory_path() /
-               ("holdfast-peer-" + std::to_string(getpid()) + "-" + std::to_string(member))),
+        directory(std::filesystem::temp_directory_path() /
+                  ("holdfast-peer-" + std::to_string(getpid()) + "-" + std::to_string(member))),
         io(clock, 1, "peer"),
         transfers("transfer", clock) {
-    std::filesystem::create_directories(folder);
+    std::filesystem::create_directories(directory);
     TransportSettings settings;
-    settings.snap_dir = folder;
+    settings.snap_dir = directory;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
     transport = std::make_unique<RaftTransport>(RaftTransport::Parts{io.at(0), transfers, files, metrics, log},
@@ -154,7 +154,7 @@ struct Node {
     listener.reset();
     io.stop();
     transfers.stop();
-    std::filesystem::remove_all(folder);
+    std::filesystem::remove_all(directory);
   }
   void serve() { EXPECT_TRUE(listener->start(grpc::choose_protocol({.http = endpoints.get()})).ok()); }
   void add(const Node& other) { transport->add(other.id, {other.url}); }
@@ -177,7 +177,7 @@ struct Node {
   }
 
   const MemberId id;
-  const std::string folder;
+  const std::string directory;
   grpc::SystemClock clock;
   RecordingLogger log{LogLevel::debug};
   env::NullMetrics metrics;
@@ -229,7 +229,7 @@ TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
   a.transport->update(b.id, {"http://127.0.0.1:1"});
   a.send(b.id, MessageType::snap, 1);  // is posted, and fails beside the open streams
   ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.unreachable_.contains(b.id); }));
-  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  const auto deadline = std::chrono::steady_clock::now() + kWaitTimeout;
   for (size_t sent = 1;
        a.transport->active_since(b.id) == env::Instant{} && std::chrono::steady_clock::now() < deadline; ++sent) {
     b.send(a.id, MessageType::heartbeat, sent);
@@ -324,12 +324,12 @@ TEST(Transport, ANewerStreamReplacesTheOlder) {
   io.start();
   {
     Dialled older(io.at(0), b, one);
-    ASSERT_EQ(older.opened.wait_for(kPatience), std::future_status::ready);
+    ASSERT_EQ(older.opened.wait_for(kWaitTimeout), std::future_status::ready);
     Dialled newer(io.at(0), b, one);
-    ASSERT_EQ(newer.opened.wait_for(kPatience), std::future_status::ready);
-    EXPECT_EQ(older.ended.wait_for(kPatience), std::future_status::ready);
+    ASSERT_EQ(newer.opened.wait_for(kWaitTimeout), std::future_status::ready);
+    EXPECT_EQ(older.ended.wait_for(kWaitTimeout), std::future_status::ready);
     b.send(one.member, MessageType::heartbeat, 1);
-    EXPECT_EQ(newer.got.wait_for(kPatience), std::future_status::ready);
+    EXPECT_EQ(newer.got.wait_for(kWaitTimeout), std::future_status::ready);
     EXPECT_EQ(newer.ended.wait_for(std::chrono::seconds(0)), std::future_status::timeout);
   }
   io.stop();
@@ -358,14 +358,14 @@ TEST(Transport, UnreachablePeerIsReported) {
 }
 
 // Answers every request alike: what an address says that isn't a peer's any more.
-class SameAnswer final : public http::HttpHandler {
+class SameResponse final : public http::HttpHandler {
  public:
-  SameAnswer() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_) {
+  SameResponse() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_) {
     EXPECT_TRUE(listener_.bind().ok());
     io_.start();
     EXPECT_TRUE(listener_.start(grpc::choose_protocol({.http = this})).ok());
   }
-  ~SameAnswer() override { io_.stop(); }
+  ~SameResponse() override { io_.stop(); }
   void handle(http::HttpExchangeRef exchange) override {
     const std::lock_guard lock(mutex_);
     exchange->respond(status_, {{"X-Etcd-Cluster-ID", cluster_}}, body_);
@@ -376,7 +376,7 @@ class SameAnswer final : public http::HttpHandler {
   bool give(int status, std::string cluster, std::string body) {
     std::unique_lock lock(mutex_);
     status_ = status, cluster_ = std::move(cluster), body_ = std::move(body);
-    return changed_.wait_for(lock, kPatience, [this, enough = given_ + 5] { return given_ >= enough; });
+    return changed_.wait_for(lock, kWaitTimeout, [this, enough = given_ + 5] { return given_ >= enough; });
   }
   std::string url() const { return "http://127.0.0.1:" + std::to_string(listener_.port()); }
 
@@ -394,12 +394,12 @@ class SameAnswer final : public http::HttpHandler {
 
 // RAFT-07, RAFT-16. Taking another refusal for a removal ends the member for good.
 TEST(Transport, IgnoresRemovalNoticeFromAnotherCluster) {
-  SameAnswer stranger;
+  SameResponse foreign;
   Node a(1);
-  a.transport->add(MemberId(2), {stranger.url()});
+  a.transport->add(MemberId(2), {foreign.url()});
   const auto give = [&](int status, const char* cluster, const char* body) {
     a.send(MemberId(2), MessageType::pre_vote, 1);
-    return stranger.give(status, cluster, body);
+    return foreign.give(status, cluster, body);
   };
   EXPECT_TRUE(give(403, "7", "cannot process message from removed member"));
   EXPECT_TRUE(give(403, "7", "removed member\n"));
@@ -463,9 +463,9 @@ TEST(Transport, PostsShareOneLimit) {
   // The one of which too much came is sent away, and the other one waits.
   ASSERT_EQ(::poll(posts.data(), posts.size(), 30'000), 1);
   EXPECT_EQ(status_of(posts[posts[0].revents == 0 ? 1 : 0].fd), "413");
-  const int stranger = post("/raft", "8", "");
-  EXPECT_EQ(status_of(stranger), "412");
-  for (const int fd : {posts[0].fd, posts[1].fd, stranger}) {
+  const int foreign = post("/raft", "8", "");
+  EXPECT_EQ(status_of(foreign), "412");
+  for (const int fd : {posts[0].fd, posts[1].fd, foreign}) {
     ::shutdown(fd, SHUT_WR);
     for (char rest[4096]; ::recv(fd, rest, sizeof rest, 0) > 0;) {
     }

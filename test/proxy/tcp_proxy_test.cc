@@ -95,19 +95,19 @@ TEST_F(TcpProxyTest, ForwardsBothDirectionsUntilBothHaveEnded) {
   client.connect(address_);
   tcp::socket accepted = server.accept();
 
-  const std::string question(300'000, 'q'), answer(500'000, 'a');
+  const std::string question(300'000, 'q'), response(500'000, 'a');
   std::thread writer([&] {
     asio::write(client, asio::buffer(question));
     client.shutdown(tcp::socket::shutdown_send);
   });
   EXPECT_EQ(read_all(accepted), question);
   writer.join();
-  std::thread answering([&] {
-    asio::write(accepted, asio::buffer(answer));
+  std::thread responding([&] {
+    asio::write(accepted, asio::buffer(response));
     accepted.close();
   });
-  EXPECT_EQ(read_all(client), answer);
-  answering.join();
+  EXPECT_EQ(read_all(client), response);
+  responding.join();
 }
 
 TEST_F(TcpProxyTest, AvoidsAnEndpointThatIsDownAndTriesItAgainLater) {

@@ -81,7 +81,7 @@ TEST(Progress, ProbingStartsAfterTheKnownIndex) {
   EXPECT_EQ(progress.next, Index(2));
 }
 
-TEST(Progress, AProbePausesUntilAnswered) {
+TEST(Progress, AProbePausesUntilTheResponse) {
   Progress progress = fresh(0, 5, ProgressState::probe);
   progress.sent_entries(0, 0);
   EXPECT_FALSE(progress.paused());

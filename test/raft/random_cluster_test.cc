@@ -17,7 +17,7 @@ namespace holdfast::raft {
 namespace {
 
 constexpr size_t kMembers = 5;
-constexpr size_t kFounders = 3;
+constexpr size_t kInitialMembers = 3;
 
 class SilentLogger : public TextLogger {
  public:
@@ -61,8 +61,8 @@ class RandomCluster {
     for (size_t i = 0; i < kMembers; ++i) {
       members_.push_back(std::make_unique<Member>());
       Member& member = *members_.back();
-      if (i < kFounders) {
-        for (uint64_t id = 1; id <= kFounders; ++id) member.machine.members.voters.emplace_back(id);
+      if (i < kInitialMembers) {
+        for (uint64_t id = 1; id <= kInitialMembers; ++id) member.machine.members.voters.emplace_back(id);
         EXPECT_TRUE(member.disk.apply_snapshot(member.machine.snapshot(Term(1))));
         member.disk.set_hard_state({Term(1), kNone, Index(1)});
         member.durable_commit = Index(1);

@@ -53,7 +53,7 @@ TEST(Reads, ManyAreConfirmedByOneHeartbeat) {
   EXPECT_EQ(cluster.at(1).reads.size(), 10u);
 }
 
-TEST(Reads, ANewLeaderAnswersAfterItsFirstCommit) {  // RD-07
+TEST(Reads, ANewLeaderRespondsAfterItsFirstCommit) {  // RD-07
   Cluster cluster(3);
   cluster.elect(1);
   cluster.put(1, "a");
@@ -80,7 +80,7 @@ TEST(Reads, WithALeaseNeedNoRound) {
   EXPECT_EQ(cluster.at(1).reads.size(), 1u);
 }
 
-TEST(Reads, AMemberAloneAnswersAtOnce) {
+TEST(Reads, AMemberAloneRespondsAtOnce) {
   Cluster cluster(1, 1);
   cluster.elect(1);
   cluster.isolate(2);

@@ -17,10 +17,10 @@ namespace {
 
 namespace fs = std::filesystem;
 
-std::vector<fs::path> files_below(const fs::path& folder) {
+std::vector<fs::path> files_below(const fs::path& directory) {
   std::vector<fs::path> files;
-  if (!fs::is_directory(folder)) return files;
-  for (const auto& entry : fs::recursive_directory_iterator(folder)) {
+  if (!fs::is_directory(directory)) return files;
+  for (const auto& entry : fs::recursive_directory_iterator(directory)) {
     if (entry.path().extension() == ".txt") files.push_back(entry.path());
   }
   std::sort(files.begin(), files.end());
@@ -55,10 +55,10 @@ void check(const fs::path& path) {
 }
 
 TEST(Transcripts, EtcdTranscriptsMatchExactly) {
-  const fs::path folder = etcd_transcripts();
-  const std::vector<fs::path> files = files_below(folder);
+  const fs::path directory = etcd_transcripts();
+  const std::vector<fs::path> files = files_below(directory);
   if (files.empty())
-    GTEST_SKIP() << "no transcripts in " << folder << "; tools/reference_etcd.py downloads them, or "
+    GTEST_SKIP() << "no transcripts in " << directory << "; tools/reference_etcd.py downloads them, or "
                  << "set HOLDFAST_RAFT_TRANSCRIPTS to their folder";
   for (const fs::path& file : files) check(file);
 }

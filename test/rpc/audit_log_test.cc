@@ -26,7 +26,7 @@ struct AuditLogTest : testing::Test {
     for (int i = 0; i < times; ++i) audit.on_refused({"/M", user, &client, error(EtcdError::permission_denied)});
   }
   absl::Status write(std::string_view& lines) {
-    const std::string_view part = lines.substr(0, room - file.size());
+    const std::string_view part = lines.substr(0, capacity - file.size());
     file += part;
     lines.remove_prefix(part.size());
     return lines.empty() ? absl::OkStatus() : absl::ResourceExhaustedError("full");
@@ -37,7 +37,7 @@ struct AuditLogTest : testing::Test {
   server::MapMetrics metrics;
   NullLogger log;
   std::string file;
-  size_t room = SIZE_MAX;
+  size_t capacity = SIZE_MAX;
   AuditLog audit{{writer, [this](std::string_view& lines) { return write(lines); }, metrics, log}, {2}};
 };
 
@@ -74,7 +74,7 @@ TEST_F(AuditLogTest, RefusalsBeyondTheLimitAreCounted) {
 }
 
 TEST_F(AuditLogTest, ChangesWaitWhileTheDiskIsFullAndAreCountedIfTheyAreLost) {
-  room = 10;
+  capacity = 10;
   const std::string user(1000, 'u');
   constexpr size_t kChanges = AuditLog::kWaitingBytesMax / 1000;
   for (size_t i = 1; i <= kChanges; ++i) audit.on_applied(Index(i), {.method = "/M", .user = user});
@@ -82,7 +82,7 @@ TEST_F(AuditLogTest, ChangesWaitWhileTheDiskIsFullAndAreCountedIfTheyAreLost) {
   EXPECT_EQ(metrics.value("holdfast_audit_write_errors_total{}"), 1);
   const auto lost = static_cast<size_t>(metrics.value("holdfast_audit_lost_lines_total{}").value_or(0));
   EXPECT_GT(lost, 0u);
-  room = SIZE_MAX;
+  capacity = SIZE_MAX;
   clock.advance(std::chrono::seconds(1));
   EXPECT_EQ(count(R"("event":"change")"), kChanges - lost);
   EXPECT_EQ(count("{\"ts\""), count("}\n")) << "no line is torn";

@@ -343,11 +343,11 @@ TEST(SlowRequestLog, SizesOnly) {  // GEN-13
   range.set_key("a");
   range.set_range_end("z");
   range.set_limit(1);
-  pb::RangeResponse answer;
-  ASSERT_TRUE(rpc.call(kRange, range, &answer).ok());
+  pb::RangeResponse reply;
+  ASSERT_TRUE(rpc.call(kRange, range, &reply).ok());
   EXPECT_THAT(rpc.w.log.lines(),
               testing::Contains(HasSubstr(fmt::format(
-                  "request count=0 request size=8 response count=3 response size={}", answer.ByteSizeLong()))));
+                  "request count=0 request size=8 response count=3 response size={}", reply.ByteSizeLong()))));
 }
 
 TEST_F(GrpcTest, RangeStreamOverTheWire) {  // RS-01, back-pressure
@@ -510,7 +510,7 @@ TEST(Identification, TokenIsLookedUp) {  // GEN-11
 
 TEST(ToWire, KeepsTheCodesOfEtcdAndGrpc) {  // GEN-12
   EXPECT_EQ(to_wire(error(EtcdError::no_space)).code(), absl::StatusCode::kResourceExhausted);
-  EXPECT_EQ(to_wire(apply::answer_too_large(size_t{3} << 30)).code(), absl::StatusCode::kResourceExhausted);
+  EXPECT_EQ(to_wire(apply::response_too_large(size_t{3} << 30)).code(), absl::StatusCode::kResourceExhausted);
   EXPECT_EQ(to_wire(absl::ResourceExhaustedError("another")).code(), absl::StatusCode::kUnknown);
 }
 

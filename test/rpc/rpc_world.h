@@ -22,7 +22,7 @@
 
 namespace holdfast::rpc {
 
-struct HttpAnswer {
+struct HttpResult {
   int status = 0;
   std::string head;  // status line and fields, as sent
   std::string body;
@@ -78,7 +78,7 @@ struct RpcWorld {
     pool.stop();
   }
 
-  HttpAnswer http_request(const std::string& method, const std::string& target,
+  HttpResult http_request(const std::string& method, const std::string& target,
                           const std::string& fields = "Host: localhost\r\n", const std::string& body = "") {
     const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in address{};
@@ -94,16 +94,16 @@ struct RpcWorld {
     char buffer[4096];
     for (ssize_t n; (n = ::read(fd, buffer, sizeof buffer)) > 0;) all.append(buffer, n);
     close(fd);
-    HttpAnswer answer;
+    HttpResult response;
     const size_t end = all.find("\r\n\r\n");
     EXPECT_NE(end, std::string::npos) << all;
-    if (end == std::string::npos) return answer;
-    answer.head = all.substr(0, end + 2);
-    answer.body = all.substr(end + 4);
-    answer.status = std::stoi(all.substr(9, 3));
-    return answer;
+    if (end == std::string::npos) return response;
+    response.head = all.substr(0, end + 2);
+    response.body = all.substr(end + 4);
+    response.status = std::stoi(all.substr(9, 3));
+    return response;
   }
-  HttpAnswer get(const std::string& target) { return http_request("GET", target); }
+  HttpResult get(const std::string& target) { return http_request("GET", target); }
 
   server::V3World w;
   os::SystemClock clock;

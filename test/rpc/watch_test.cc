@@ -114,9 +114,9 @@ TEST_F(WatchTest, RefusedCreates) {
 
 class NobodyMay : public api::Watch {
  public:
-  absl::Status may_watch(const auth::Caller&, std::string_view, std::string_view) const override { return answer; }
+  absl::Status may_watch(const auth::Caller&, std::string_view, std::string_view) const override { return reply; }
   void append_header(std::string&, Revision) const override {}
-  absl::Status answer;
+  absl::Status reply;
 };
 
 // WAT-06 TRP-15
@@ -141,13 +141,13 @@ TEST_F(WatchTest, PermissionFailureIsWrapped) {
     EXPECT_TRUE(sink.last.created() && sink.last.canceled());
     return sink.last.cancel_reason();
   };
-  access.answer = error(EtcdError::permission_denied);
+  access.reply = error(EtcdError::permission_denied);
   EXPECT_EQ(reason(), "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-  access.answer = error(EtcdError::auth_old_revision);
+  access.reply = error(EtcdError::auth_old_revision);
   EXPECT_EQ(reason(), "rpc error: code = InvalidArgument desc = etcdserver: revision of auth store is old");
-  access.answer = error(EtcdError::user_empty);
+  access.reply = error(EtcdError::user_empty);
   EXPECT_EQ(reason(), "rpc error: code = InvalidArgument desc = etcdserver: user name is empty");
-  access.answer = absl::InternalError("something else");
+  access.reply = absl::InternalError("something else");
   EXPECT_EQ(reason(), "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
   who = error(EtcdError::invalid_auth_token);
   EXPECT_EQ(reason(), "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");

@@ -54,13 +54,13 @@ struct AuthenticatorTest : testing::Test {
     EXPECT_TRUE(users.enable().ok());
   }
   absl::StatusOr<std::string> log_in(const std::string& user, const std::string& password) {
-    answer.reset();
+    response.reset();
     authenticator.log_in(w.context(), {user, password},
-                         [this](absl::StatusOr<std::string> token) { answer = std::move(token); });
+                         [this](absl::StatusOr<std::string> token) { response = std::move(token); });
     w.world.run_ready();
-    return answer.value();
+    return response.value();
   }
-  std::optional<absl::StatusOr<std::string>> answer;
+  std::optional<absl::StatusOr<std::string>> response;
 };
 
 TEST_F(AuthenticatorTest, LogsIn) {  // AUT-05, AUT-06, AUT-09

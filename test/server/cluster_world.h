@@ -42,7 +42,8 @@ class FakeRaft : public consensus::RaftControl {
     transfers.push_back(to);
     if (transfers_succeed) member_.leader_id = to.value;
   }
-  void ask_match(MemberId id, env::Executor& reply_on, UniqueFunction<void(absl::StatusOr<Match>)> done) override {
+  void query_match_index(MemberId id, env::Executor& reply_on,
+                         UniqueFunction<void(absl::StatusOr<Match>)> done) override {
     absl::StatusOr<Match> match = error(EtcdError::member_not_found);
     if (member_.leader_id != member_.member_id().value)
       match = error(EtcdError::not_leader);

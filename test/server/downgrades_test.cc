@@ -15,14 +15,14 @@ using std::chrono::seconds;
 struct DowngradesTest : ::testing::Test {
   DowngradesTest() : cluster(w, w.world.owner, w.world.clock) {}
   Downgrades::Done note() {
-    answer.reset();
-    return [this](absl::StatusOr<std::string> result) { answer = std::move(result); };
+    response.reset();
+    return [this](absl::StatusOr<std::string> result) { response = std::move(result); };
   }
   // The cluster's version, or the error's text.
   std::string text() {
     w.world.run_ready();
-    if (!answer) return "no answer";
-    return answer->ok() ? **answer : std::string(message(answer->status()));
+    if (!response) return "no answer";
+    return response->ok() ? **response : std::string(message(response->status()));
   }
   std::string validate(const std::string& target) {
     cluster.downgrades.validate(w.context(), target, note());
@@ -50,7 +50,7 @@ struct DowngradesTest : ::testing::Test {
 
   V3World w;
   ClusterWorld cluster;
-  std::optional<absl::StatusOr<std::string>> answer;
+  std::optional<absl::StatusOr<std::string>> response;
 };
 
 // MNT-10

@@ -19,26 +19,26 @@ struct LeaderTransferTest : ::testing::Test {
                                 records);
   }
   LeaderTransfer::Done note() {
-    answer.reset();
-    return [this](absl::Status status) { answer = std::move(status); };
+    response.reset();
+    return [this](absl::Status status) { response = std::move(status); };
   }
   void move(MemberId to) { cluster.transfer.move(w.context(), to, note()); }
-  void hand_over() { cluster.transfer.step_down(w.world.owner, cluster::StepDownReason::shutdown, note()); }
+  void transfer_leadership() { cluster.transfer.step_down(w.world.owner, cluster::StepDownReason::shutdown, note()); }
 
   V3World w;
   ClusterWorld cluster;
-  std::optional<absl::Status> answer;
+  std::optional<absl::Status> response;
 };
 
 // MNT-09
 TEST_F(LeaderTransferTest, MovesToAnotherVoter) {
   move(kTwo);
   w.world.run_ready();
-  ASSERT_TRUE(answer && answer->ok());
+  ASSERT_TRUE(response && response->ok());
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));
   move(kThree);
   w.world.run_ready();
-  EXPECT_TRUE(is(*answer, EtcdError::not_leader)) << "it leads no more";
+  EXPECT_TRUE(is(*response, EtcdError::not_leader)) << "it leads no more";
 }
 
 // MNT-09
@@ -46,7 +46,7 @@ TEST_F(LeaderTransferTest, OnlyVotersCanLead) {
   for (const MemberId id : {kLearner, MemberId(0x77)}) {
     move(id);
     w.world.run_ready();
-    EXPECT_TRUE(is(*answer, EtcdError::bad_leader_transferee));
+    EXPECT_TRUE(is(*response, EtcdError::bad_leader_transferee));
   }
   EXPECT_TRUE(cluster.raft.transfers.empty());
 }
@@ -56,14 +56,14 @@ TEST_F(LeaderTransferTest, GivesUpAtTheDeadline) {
   cluster.raft.transfers_succeed = false;
   move(kTwo);
   w.world.pass(milliseconds(6900));
-  EXPECT_FALSE(answer);
+  EXPECT_FALSE(response);
   w.world.pass(milliseconds(200));
-  EXPECT_TRUE(is(*answer, EtcdError::leader_transfer_timeout));
+  EXPECT_TRUE(is(*response, EtcdError::leader_transfer_timeout));
   consensus::CallContext context = w.context();
   context.deadline = w.world.clock.now() + seconds(1);
   cluster.transfer.move(context, kTwo, note());
   w.world.pass(seconds(1));
-  EXPECT_TRUE(is(*answer, EtcdError::leader_transfer_timeout)) << "the client's deadline counts";
+  EXPECT_TRUE(is(*response, EtcdError::leader_transfer_timeout)) << "the client's deadline counts";
 }
 
 // RAL-10: raft says nothing, so it is looked for.
@@ -71,18 +71,18 @@ TEST_F(LeaderTransferTest, DetectsCompletion) {
   cluster.raft.transfers_succeed = false;
   move(kTwo);
   w.world.pass(milliseconds(250));
-  EXPECT_FALSE(answer);
+  EXPECT_FALSE(response);
   w.member.leader_id = kTwo.value;
   w.world.pass(milliseconds(100));
-  EXPECT_TRUE(answer && answer->ok());
+  EXPECT_TRUE(response && response->ok());
 }
 
 // OPS-11
 TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}, {kLearner, env::Instant{1}}};
-  hand_over();
+  transfer_leadership();
   w.world.run_ready();
-  ASSERT_TRUE(answer && answer->ok());
+  ASSERT_TRUE(response && response->ok());
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree}));
 }
 
@@ -90,7 +90,7 @@ TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
   cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
                              {"http://3", cluster::MemberStatus{.id = kThree, .has_slow_disk = true}}};
-  hand_over();
+  transfer_leadership();
   w.world.run_ready();
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));
 }
@@ -99,25 +99,25 @@ TEST_F(LeaderTransferTest, TriesAnotherVoterAfterAFailure) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
   cluster.raft.transfers_succeed = false;
   for (int i = 0; i < 2; ++i) {
-    hand_over();
+    transfer_leadership();
     w.world.pass(seconds(8));
   }
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo}));
 }
 
 // OPS-11
-TEST_F(LeaderTransferTest, NothingToHandOver) {
+TEST_F(LeaderTransferTest, NoLeadershipToTransfer) {
   w.member.leader_id = kTwo.value;
-  hand_over();
-  EXPECT_TRUE(answer && answer->ok()) << "another leads";
+  transfer_leadership();
+  EXPECT_TRUE(response && response->ok()) << "another leads";
   w.member.leader_id = kSelf.value;
-  hand_over();
-  EXPECT_TRUE(answer && is(*answer, EtcdError::unhealthy)) << "nobody is connected";
+  transfer_leadership();
+  EXPECT_TRUE(response && is(*response, EtcdError::unhealthy)) << "nobody is connected";
   membership::RecordChanges records;
   w.member.cluster_now->remove(kTwo, records);
   w.member.cluster_now->remove(kThree, records);
-  hand_over();
-  EXPECT_TRUE(answer && answer->ok()) << "the only voter";
+  transfer_leadership();
+  EXPECT_TRUE(response && response->ok()) << "the only voter";
   EXPECT_TRUE(cluster.raft.transfers.empty());
 }
 
@@ -125,17 +125,17 @@ TEST_F(LeaderTransferTest, NothingToHandOver) {
 TEST_F(LeaderTransferTest, DoesNotTransferToDisconnectedMembers) {
   cluster.raft.transfers_succeed = false;
   cluster.peers.active[kTwo] = env::Instant{1};
-  hand_over();
+  transfer_leadership();
   w.world.pass(milliseconds(2000));
-  EXPECT_FALSE(answer) << "it is connected, and may be slow";
+  EXPECT_FALSE(response) << "it is connected, and may be slow";
   cluster.peers.active[kTwo] = env::Instant{};
   w.world.pass(milliseconds(300));
   cluster.peers.active[kTwo] = env::Instant{2};
   w.world.pass(milliseconds(300));
-  EXPECT_FALSE(answer) << "it was away for a moment";
+  EXPECT_FALSE(response) << "it was away for a moment";
   cluster.peers.active[kTwo] = env::Instant{};
   w.world.pass(milliseconds(700));
-  EXPECT_TRUE(answer && is(*answer, EtcdError::unhealthy));
+  EXPECT_TRUE(response && is(*response, EtcdError::unhealthy));
 }
 
 }  // namespace

@@ -30,27 +30,27 @@ struct LeaseRequestsTest : testing::Test {
     }
   }
   struct Pending {
-    std::optional<absl::StatusOr<int64_t>> answer;
+    std::optional<absl::StatusOr<int64_t>> response;
   };
   std::shared_ptr<Pending> renew(int64_t id) {
     auto pending = std::make_shared<Pending>();
     l.requests.renew(w.context(), LeaseId(id),
-                     [pending](absl::StatusOr<int64_t> ttl) { pending->answer = std::move(ttl); });
+                     [pending](absl::StatusOr<int64_t> ttl) { pending->response = std::move(ttl); });
     w.world.run_ready();
     return pending;
   }
   struct PendingInfo {
-    std::optional<absl::StatusOr<LeaseInfo>> answer;
+    std::optional<absl::StatusOr<LeaseInfo>> response;
   };
   std::shared_ptr<PendingInfo> look_up(int64_t id, LeaseKeys keys = LeaseKeys::left_out) {
     auto pending = std::make_shared<PendingInfo>();
     l.requests.time_to_live(w.context(), LeaseId(id), keys, limits::kOwnRequest,
-                            [pending](absl::StatusOr<LeaseInfo> info) { pending->answer = std::move(info); });
+                            [pending](absl::StatusOr<LeaseInfo> info) { pending->response = std::move(info); });
     w.world.run_ready();
     return pending;
   }
   static bool failed(const std::shared_ptr<Pending>& pending, EtcdError with) {
-    return pending->answer && is(pending->answer->status(), with);
+    return pending->response && is(pending->response->status(), with);
   }
 
   V3World w;
@@ -65,8 +65,8 @@ TEST_F(LeaseRequestsTest, TheLeaderRenewsAtOnce) {
   grant(7, 10);
   pass(seconds(6));
   ASSERT_TRUE(l.requests.renew_at_once(w.context(), LeaseId(7)));
-  EXPECT_EQ(renew(7)->answer->value(), 10);
-  EXPECT_EQ(look_up(7)->answer->value().ttl, 10);
+  EXPECT_EQ(renew(7)->response->value(), 10);
+  EXPECT_EQ(look_up(7)->response->value().ttl, 10);
   EXPECT_EQ(w.metrics.value("etcd_debugging_lease_renewed_total{}"), 2);
 }
 
@@ -75,13 +75,13 @@ TEST_F(LeaseRequestsTest, WaitsForApplyIfLeaseIsMissing) {
   l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
   const auto pending = renew(7);
-  EXPECT_FALSE(pending->answer);
+  EXPECT_FALSE(pending->response);
   grant(7, 10);
   l.raft_state.set_applied(Index(5));
   l.applied.on_applied(Index(5), Term(1));
   w.world.run_ready();
-  ASSERT_TRUE(pending->answer);
-  EXPECT_EQ(pending->answer->value(), 10);
+  ASSERT_TRUE(pending->response);
+  EXPECT_EQ(pending->response->value(), 10);
 }
 
 TEST_F(LeaseRequestsTest, WaitForAppliedIndexTimesOut) {
@@ -89,15 +89,15 @@ TEST_F(LeaseRequestsTest, WaitForAppliedIndexTimesOut) {
   const auto renewal = renew(7);
   const auto lookup = look_up(7);
   pass(milliseconds(999));
-  EXPECT_FALSE(renewal->answer);
+  EXPECT_FALSE(renewal->response);
   pass(milliseconds(1));
   EXPECT_TRUE(failed(renewal, EtcdError::timeout_wait_applied_index));
-  EXPECT_TRUE(is(lookup->answer->status(), EtcdError::timeout_wait_applied_index));
+  EXPECT_TRUE(is(lookup->response->status(), EtcdError::timeout_wait_applied_index));
 }
 
 TEST_F(LeaseRequestsTest, AnUnknownLeaseIsNotFound) {
   EXPECT_TRUE(failed(renew(7), EtcdError::lease_not_found));
-  EXPECT_TRUE(is(look_up(7)->answer->status(), EtcdError::lease_not_found));
+  EXPECT_TRUE(is(look_up(7)->response->status(), EtcdError::lease_not_found));
 }
 
 // VD-17
@@ -106,11 +106,11 @@ TEST_F(SlowLeaseRequestsTest, WithoutTheGateEveryRenewalWaits) {
   l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
   const auto pending = renew(7);
-  EXPECT_FALSE(pending->answer);
+  EXPECT_FALSE(pending->response);
   l.raft_state.set_applied(Index(5));
   l.applied.on_applied(Index(5), Term(1));
   w.world.run_ready();
-  EXPECT_EQ(pending->answer->value(), 10);
+  EXPECT_EQ(pending->response->value(), 10);
 }
 
 // TRP-27: an expired lease does not come back to life.
@@ -120,18 +120,18 @@ TEST_F(LeaseRequestsTest, AnExpiredLeaseWaitsForItsRevocation) {
   pass(seconds(3));
   const auto seven = renew(7);
   const auto eight = renew(8);
-  EXPECT_FALSE(seven->answer);
+  EXPECT_FALSE(seven->response);
   l.lessor.revoke(LeaseId(7));
   w.world.run_ready();
   EXPECT_TRUE(failed(seven, EtcdError::lease_not_found));
-  EXPECT_FALSE(eight->answer);
+  EXPECT_FALSE(eight->response);
   // The leader changes before it is revoked: whoever leads now is asked.
   l.leader.ttls.push_back(2);
   w.member.leader_id = 0xfff;
   l.follow(MemberId(0xfff));
   w.world.run_ready();
-  ASSERT_TRUE(eight->answer);
-  EXPECT_EQ(eight->answer->value(), 2);
+  ASSERT_TRUE(eight->response);
+  EXPECT_EQ(eight->response->value(), 2);
   EXPECT_EQ(l.leader.asked.size(), 1u);
 }
 
@@ -140,7 +140,7 @@ TEST_F(LeaseRequestsTest, PausedLeaderConfirmsLeadership) {
   grant(7, 10);
   w.world.pass(milliseconds(301));  // no tick
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
-  EXPECT_EQ(renew(7)->answer->value(), 10);
+  EXPECT_EQ(renew(7)->response->value(), 10);
   EXPECT_EQ(w.reader.reads, 1);
   w.reader.set(error(EtcdError::timeout));
   EXPECT_TRUE(failed(renew(7), EtcdError::not_primary_lessor));
@@ -154,17 +154,17 @@ TEST_F(LeaseRequestsTest, FollowersForwardToTheLeader) {
   w.member.leader_id = 0xfff;
   l.leader.ttls = {absl::StatusOr<int64_t>(error(EtcdError::timeout)), 30};
   const auto pending = renew(7);
-  EXPECT_FALSE(pending->answer);  // the pause after a round
+  EXPECT_FALSE(pending->response);  // the pause after a round
   pass(milliseconds(50));
-  ASSERT_TRUE(pending->answer);
-  EXPECT_EQ(pending->answer->value(), 30);
+  ASSERT_TRUE(pending->response);
+  EXPECT_EQ(pending->response->value(), 30);
   EXPECT_EQ(l.leader.asked[0].question.url, "http://p2");
   EXPECT_EQ(l.leader.asked[0].question.id, LeaseId(7));
   l.leader.infos = {LeaseInfo{20, 30, {"k"}}};
   const auto info = look_up(7, LeaseKeys::included);
-  EXPECT_EQ(info->answer->value().ttl, 20);
-  EXPECT_EQ(info->answer->value().granted_ttl, 30);
-  EXPECT_THAT(info->answer->value().keys, ElementsAre("k"));
+  EXPECT_EQ(info->response->value().ttl, 20);
+  EXPECT_EQ(info->response->value().granted_ttl, 30);
+  EXPECT_THAT(info->response->value().keys, ElementsAre("k"));
   l.leader.ttls = {absl::StatusOr<int64_t>(error(EtcdError::lease_not_found))};
   EXPECT_TRUE(failed(renew(7), EtcdError::lease_not_found));
 }
@@ -175,11 +175,11 @@ TEST_F(LeaseRequestsTest, ForwardingStopsAtTheRequestTimeout) {
   const auto renewal = renew(7);
   const auto lookup = look_up(7);
   pass(seconds(7) - milliseconds(100));
-  EXPECT_FALSE(renewal->answer);
-  EXPECT_FALSE(lookup->answer);
+  EXPECT_FALSE(renewal->response);
+  EXPECT_FALSE(lookup->response);
   pass(milliseconds(200));
   EXPECT_TRUE(failed(renewal, EtcdError::timeout));
-  EXPECT_TRUE(is(lookup->answer->status(), EtcdError::timeout));
+  EXPECT_TRUE(is(lookup->response->status(), EtcdError::timeout));
 }
 
 TEST_F(LeaseRequestsTest, WaitsForElectionWithoutALeader) {
@@ -187,11 +187,11 @@ TEST_F(LeaseRequestsTest, WaitsForElectionWithoutALeader) {
   w.member.leader_id = 0;
   const auto first = renew(7);
   pass(seconds(2));
-  EXPECT_FALSE(first->answer);
+  EXPECT_FALSE(first->response);
   l.leader.ttls.push_back(9);
   w.member.leader_id = 0xfff;
   pass(seconds(1));
-  EXPECT_EQ(first->answer->value(), 9);
+  EXPECT_EQ(first->response->value(), 9);
   w.member.leader_id = 0;
   const auto second = renew(7);
   pass(seconds(8));
@@ -206,7 +206,7 @@ TEST_F(LeaseRequestsTest, MemberElectedWhileWaitingRespondsLocally) {
   w.member.leader_id = 0xabc;
   l.lead(w.world.clock.now());
   pass(seconds(1));
-  EXPECT_EQ(pending->answer->value(), 10);
+  EXPECT_EQ(pending->response->value(), 10);
   EXPECT_TRUE(l.leader.asked.empty());
 }
 
@@ -214,7 +214,7 @@ TEST_F(LeaseRequestsTest, MemberElectedWhileWaitingRespondsLocally) {
 TEST_F(LeaseRequestsTest, DemotedLessorDoesNotReturnTtl) {
   grant(7, 10);
   l.lessor.demote();
-  EXPECT_TRUE(is(look_up(7)->answer->status(), EtcdError::leader_changed));
+  EXPECT_TRUE(is(look_up(7)->response->status(), EtcdError::leader_changed));
   absl::Status for_peer;
   l.requests.time_to_live_for_peer(w.world.owner, LeaseId(7), LeaseKeys::left_out,
                                    [&](absl::StatusOr<LeaseInfo> info) { for_peer = info.status(); });
@@ -224,20 +224,20 @@ TEST_F(LeaseRequestsTest, DemotedLessorDoesNotReturnTtl) {
 
 TEST_F(LeaseRequestsTest, PeerRequestsAreNotForwarded) {
   grant(7, 10);
-  std::vector<absl::StatusOr<int64_t>> answers;
+  std::vector<absl::StatusOr<int64_t>> responses;
   const auto ask = [&](int64_t id) {
     l.requests.renew_for_peer(w.world.owner, LeaseId(id),
-                              [&](absl::StatusOr<int64_t> ttl) { answers.push_back(std::move(ttl)); });
+                              [&](absl::StatusOr<int64_t> ttl) { responses.push_back(std::move(ttl)); });
     w.world.run_ready();
   };
   ask(7);
   ask(8);
   l.follow(MemberId(0xfff));
   ask(7);
-  ASSERT_EQ(answers.size(), 3u);
-  EXPECT_EQ(answers[0].value(), 10);
-  EXPECT_TRUE(is(answers[1].status(), EtcdError::lease_not_found));
-  EXPECT_TRUE(is(answers[2].status(), EtcdError::not_primary_lessor));
+  ASSERT_EQ(responses.size(), 3u);
+  EXPECT_EQ(responses[0].value(), 10);
+  EXPECT_TRUE(is(responses[1].status(), EtcdError::lease_not_found));
+  EXPECT_TRUE(is(responses[2].status(), EtcdError::not_primary_lessor));
   EXPECT_TRUE(l.leader.asked.empty());
 }
 
@@ -245,7 +245,7 @@ TEST_F(LeaseRequestsTest, PeerRequestsAreNotForwarded) {
 TEST_F(LeaseRequestsTest, ACheckpointIsResetBeforeARenewal) {
   grant(7, 1000);
   l.lessor.with([&](lease::Lessor& lessor) { lessor.checkpoint(LeaseId(7), 600, w.world.clock.now()); });
-  EXPECT_EQ(renew(7)->answer->value(), 1000);
+  EXPECT_EQ(renew(7)->response->value(), 1000);
   ASSERT_EQ(w.proposer.seen().size(), 1u);
   EXPECT_EQ(w.proposer.seen()[0].command, api::Command::lease_checkpoint);
   EXPECT_EQ(w.proposer.seen()[0].request, std::string("\x0a\x02\x08\x07", 4));
@@ -255,16 +255,16 @@ TEST_F(LeaseRequestsTest, ACheckpointIsResetBeforeARenewal) {
 TEST_F(LeaseRequestsTest, ALeaseRevokedDuringItsRenewalIsNotFound) {
   grant(7, 1000);
   l.lessor.with([&](lease::Lessor& lessor) { lessor.checkpoint(LeaseId(7), 600, w.world.clock.now()); });
-  std::optional<absl::StatusOr<int64_t>> answer;
-  l.requests.renew(w.context(), LeaseId(7), [&](absl::StatusOr<int64_t> ttl) { answer = std::move(ttl); });
+  std::optional<absl::StatusOr<int64_t>> response;
+  l.requests.renew(w.context(), LeaseId(7), [&](absl::StatusOr<int64_t> ttl) { response = std::move(ttl); });
   while (w.proposer.seen().empty() && w.world.owner.run_one()) {
   }
   ASSERT_EQ(w.proposer.seen().size(), 1u) << "the checkpoint is on its way";
-  ASSERT_FALSE(answer);
+  ASSERT_FALSE(response);
   ASSERT_TRUE(l.lessor.revoke(LeaseId(7)));
   w.world.run_ready();
-  ASSERT_TRUE(answer);
-  EXPECT_TRUE(is(answer->status(), EtcdError::lease_not_found));
+  ASSERT_TRUE(response);
+  EXPECT_TRUE(is(response->status(), EtcdError::lease_not_found));
   EXPECT_FALSE(l.lessor.contains(LeaseId(7)));
 }
 
@@ -282,14 +282,14 @@ TEST_F(LeaseRequestsTest, LeaseAccessRequiresPermissionOnItsKeys) {
   l.lessor.attach(LeaseId(2), "secret");
   l.access.admin = error(EtcdError::permission_denied);
   l.access.forbidden = "secret";
-  EXPECT_EQ(renew(1)->answer->value(), 300);
+  EXPECT_EQ(renew(1)->response->value(), 300);
   EXPECT_TRUE(failed(renew(2), EtcdError::permission_denied));
-  EXPECT_TRUE(look_up(2)->answer->ok());
-  EXPECT_TRUE(is(look_up(2, LeaseKeys::included)->answer->status(), EtcdError::permission_denied));
+  EXPECT_TRUE(look_up(2)->response->ok());
+  EXPECT_TRUE(is(look_up(2, LeaseKeys::included)->response->status(), EtcdError::permission_denied));
   EXPECT_TRUE(is(l.requests.list(w.context()).status(), EtcdError::permission_denied));
   l.access.user = error(EtcdError::user_empty);
   EXPECT_TRUE(failed(renew(1), EtcdError::user_empty));
-  EXPECT_TRUE(is(look_up(1)->answer->status(), EtcdError::user_empty));
+  EXPECT_TRUE(is(look_up(1)->response->status(), EtcdError::user_empty));
 }
 
 // --- chores ---

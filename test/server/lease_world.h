@@ -22,24 +22,24 @@ class FakeLeaderLessor : public LeaderLessor {
     LeaseKeys keys = LeaseKeys::left_out;
   };
   void renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) override {
-    absl::StatusOr<int64_t> answer = error(EtcdError::timeout);
+    absl::StatusOr<int64_t> response = error(EtcdError::timeout);
     if (!ttls.empty()) {
-      answer = ttls.front();
+      response = ttls.front();
       ttls.pop_front();
     }
     env::Executor& reply_on = *question.reply_on;
     asked.push_back({std::move(question)});
-    reply_on.post([done = std::move(done), answer = std::move(answer)]() mutable { done(std::move(answer)); });
+    reply_on.post([done = std::move(done), response = std::move(response)]() mutable { done(std::move(response)); });
   }
   void time_to_live(Question question, LeaseKeys keys, UniqueFunction<void(absl::StatusOr<LeaseInfo>)> done) override {
-    absl::StatusOr<LeaseInfo> answer = error(EtcdError::timeout);
+    absl::StatusOr<LeaseInfo> response = error(EtcdError::timeout);
     if (!infos.empty()) {
-      answer = infos.front();
+      response = infos.front();
       infos.pop_front();
     }
     env::Executor& reply_on = *question.reply_on;
     asked.push_back({std::move(question), keys});
-    reply_on.post([done = std::move(done), answer = std::move(answer)]() mutable { done(std::move(answer)); });
+    reply_on.post([done = std::move(done), response = std::move(response)]() mutable { done(std::move(response)); });
   }
   std::deque<absl::StatusOr<int64_t>> ttls;  // next responses; after them, calls time out
   std::deque<absl::StatusOr<LeaseInfo>> infos;

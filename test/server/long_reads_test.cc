@@ -4,7 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "server/shared_runs.h"
+#include "server/single_flight.h"
 #include "test/backend/test_world.h"
 #include "test/limits/fake_requester.h"
 #include "test/manual_executor.h"
@@ -35,7 +35,7 @@ class LongReadsTest : public testing::Test {
           return true;
         },
         [this](Read& read, bool complete) {
-          answers_.push_back(std::string(read.client.address()) + (complete ? "" : " cancelled"));
+          responses_.push_back(std::string(read.client.address()) + (complete ? "" : " cancelled"));
         });
   }
   // Runs one task of a reader thread, and what it has posted to the I/O thread.
@@ -48,14 +48,14 @@ class LongReadsTest : public testing::Test {
   backend::TestWorld world_;
   ManualExecutor io_{world_.clock}, first_{world_.clock}, second_{world_.clock};
   LongReads reads_{{&first_, &second_}};
-  std::vector<std::string> answers_;
+  std::vector<std::string> responses_;
   int attempts_ = 0;
 };
 
 TEST_F(LongReadsTest, ShortReadsStayOnTheIoThread) {
   const limits::FakeRequester client{"10.0.0.1", 1};
   start(client, 10);
-  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:1"));
+  EXPECT_THAT(responses_, ElementsAre("10.0.0.1:1"));
 }
 
 // The first reader thread always has time for a read of medium length.
@@ -63,12 +63,12 @@ TEST_F(LongReadsTest, LongestReadsLeaveOneThreadFree) {
   const limits::FakeRequester greedy{"10.0.0.1", 1}, modest{"10.0.0.2", 1};
   for (int i = 0; i < 3; ++i) start(greedy, 10 * Thresholds().medium_read_steps);
   for (int i = 0; i < 10; ++i) run(first_);  // finds out how long they take
-  EXPECT_THAT(answers_, ElementsAre());
+  EXPECT_THAT(responses_, ElementsAre());
   start(modest, 2 * Thresholds().short_read_steps);
   run(first_);
-  EXPECT_THAT(answers_, ElementsAre("10.0.0.2:1"));
+  EXPECT_THAT(responses_, ElementsAre("10.0.0.2:1"));
   for (int i = 0; i < 10; ++i) run(second_);
-  EXPECT_THAT(answers_, ElementsAre("10.0.0.2:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"));
+  EXPECT_THAT(responses_, ElementsAre("10.0.0.2:1", "10.0.0.1:1", "10.0.0.1:1", "10.0.0.1:1"));
 }
 
 TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
@@ -76,7 +76,7 @@ TEST_F(LongReadsTest, ManyReadsFromOneConnectionMoveOffTheIoThread) {
   for (int i = 0; i < 100; ++i) start(greedy, 2 * Thresholds().short_read_steps);
   EXPECT_EQ(attempts_, 5);
   start(modest, 10);
-  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:2"));
+  EXPECT_THAT(responses_, ElementsAre("10.0.0.1:2"));
 }
 
 TEST_F(LongReadsTest, ReadsEndWhenTheirClientHasGone) {  // KV-15
@@ -84,7 +84,7 @@ TEST_F(LongReadsTest, ReadsEndWhenTheirClientHasGone) {  // KV-15
   start(client, 10 * Thresholds().medium_read_steps);
   client.leave();
   run(first_);
-  EXPECT_THAT(answers_, ElementsAre("10.0.0.1:1 cancelled"));
+  EXPECT_THAT(responses_, ElementsAre("10.0.0.1:1 cancelled"));
 }
 
 }  // namespace

@@ -25,18 +25,18 @@ struct MembershipChangesTest : ::testing::Test {
     if (connected) cluster->peers.active[id] = env::Instant{1};
   }
   MembershipChanges::MembersDone note() {
-    answer.reset();
+    response.reset();
     return [this](absl::StatusOr<MembershipChanges::Members> members) {
-      ASSERT_FALSE(answer) << "answered twice";
-      answer = members.status();
+      ASSERT_FALSE(response) << "answered twice";
+      response = members.status();
       if (members.ok()) listed = *std::move(members);
     };
   }
   absl::Status add(const std::vector<std::string>& urls,
                    MembershipChanges::Role role = MembershipChanges::Role::voter) {
-    answer.reset();
+    response.reset();
     cluster->membership.add(w.context(), urls, role, [this](absl::StatusOr<MembershipChanges::Added> result) {
-      answer = result.status();
+      response = result.status();
       if (result.ok()) added = *std::move(result);
     });
     return wait();
@@ -51,14 +51,14 @@ struct MembershipChangesTest : ::testing::Test {
   }
   absl::Status wait(env::Duration time = {}) {
     w.world.pass(time);
-    if (!answer) return absl::InternalError("no answer");
-    return *answer;
+    if (!response) return absl::InternalError("no answer");
+    return *response;
   }
   const std::vector<raft::ConfChange>& changes() { return cluster->conf_changes.changes; }
 
   V3World w;
   std::optional<ClusterWorld> cluster;
-  std::optional<absl::Status> answer;
+  std::optional<absl::Status> response;
   std::vector<membership::MemberRecord> listed;
   MembershipChanges::Added added;
 };
@@ -187,7 +187,7 @@ TEST_F(MembershipChangesTest, FollowerRetriesUntilTheDeadline) {
   w.member.leader_id = kTwo.value;
   cluster->membership.promote(w.context(), kLearner, "", note());
   w.world.pass(seconds(6));
-  EXPECT_FALSE(answer);
+  EXPECT_FALSE(response);
   EXPECT_GT(cluster->remote.promoted.size(), 1u);
   EXPECT_TRUE(is(wait(seconds(2)), EtcdError::timeout));
 
@@ -207,7 +207,7 @@ TEST_F(MembershipChangesTest, PromotionWaitsForWhatIsCommitted) {
   cluster->raft_state.set_committed(Index(5));
   cluster->membership.promote(w.context(), kLearner, "", note());
   w.world.run_ready();
-  EXPECT_FALSE(answer);
+  EXPECT_FALSE(response);
   cluster->raft_state.set_applied(Index(5));
   cluster->applied.on_applied(Index(5), Term(1));
   EXPECT_TRUE(wait().ok());

@@ -33,7 +33,7 @@ class RangeStreamTest : public testing::Test {
   }
   static pb::RangeResponse next(api::ResponseStream& stream) { return read(stream).value().range_response(); }
   static pb::RangeResponse next(RangeStream& stream) {
-    return parse_answer<pb::RangeStreamResponse>(stream.next()).value().range_response();
+    return parse_reply<pb::RangeStreamResponse>(stream.next()).value().range_response();
   }
   std::string bytes;
   V3World w;

@@ -11,7 +11,7 @@
 namespace holdfast::server {
 
 template <class Response>
-absl::StatusOr<Response> parse_answer(const absl::StatusOr<std::string>& bytes) {
+absl::StatusOr<Response> parse_reply(const absl::StatusOr<std::string>& bytes) {
   if (!bytes.ok()) return bytes.status();
   Response response;
   if (!response.ParseFromString(*bytes)) return absl::InternalError("malformed");
@@ -19,19 +19,19 @@ absl::StatusOr<Response> parse_answer(const absl::StatusOr<std::string>& bytes) 
 }
 
 template <class Response>
-absl::StatusOr<Response> parse_answer(const absl::StatusOr<api::Answer>& answer) {
-  if (!answer.ok()) return answer.status();
-  return parse_answer<Response>(answer->pieces != nullptr ? read_whole(*answer->pieces)
-                                                          : absl::StatusOr<std::string>(answer->bytes));
+absl::StatusOr<Response> parse_reply(const absl::StatusOr<api::EncodedResponse>& reply) {
+  if (!reply.ok()) return reply.status();
+  return parse_reply<Response>(reply->pieces != nullptr ? read_whole(*reply->pieces)
+                                                        : absl::StatusOr<std::string>(reply->bytes));
 }
 
 // Keeps the answer to one request.
 template <class Response>
 class Reply {
  public:
-  // Returns an api::Done or api::AnswerDone.
+  // Returns an api::Done or api::ResponseDone.
   auto done() {
-    return [kept = kept_](const auto& answer) { *kept = parse_answer<Response>(answer); };
+    return [kept = kept_](const auto& reply) { *kept = parse_reply<Response>(reply); };
   }
   bool arrived() const { return kept_->has_value(); }
   absl::StatusOr<Response> get() const { return kept_->value_or(absl::InternalError("no answer")); }

@@ -61,7 +61,8 @@ TEST_F(V3ServerTest, RangeIsWrittenAsGoWritesIt) {
   request.set_serializable(true);
   const std::string bytes = request.SerializeAsString();
   std::string answer;
-  v3.range(w.context(), *api::parse_range(bytes), client, [&](absl::StatusOr<api::Answer>&& a) { answer = a->bytes; });
+  v3.range(w.context(), *api::parse_range(bytes), client,
+           [&](absl::StatusOr<api::EncodedResponse>&& a) { answer = a->bytes; });
   pb::RangeResponse response;
   ASSERT_TRUE(response.ParseFromString(answer));
   EXPECT_EQ(response.SerializeAsString(), answer);  // same order of fields, nothing superfluous
@@ -198,7 +199,7 @@ TEST_F(V3ServerTest, SlowReadIsLoggedWithoutValues) {  // RD-11
   pb::RangeRequest request;
   request.set_key("a");
   const std::string bytes = request.SerializeAsString();
-  v3.range(w.context(), *api::parse_range(bytes), client, [](absl::StatusOr<api::Answer>&&) {});
+  v3.range(w.context(), *api::parse_range(bytes), client, [](absl::StatusOr<api::EncodedResponse>&&) {});
   w.world.clock.advance(std::chrono::milliseconds(150));  // the read index took that long
   w.world.run_ready();
   ASSERT_FALSE(w.log.lines().empty());
@@ -233,7 +234,7 @@ TEST_F(V3ServerTest, PutChecks) {
   EXPECT_TRUE(w.proposer.proposals.empty());
 }
 
-TEST_F(V3ServerTest, NoRoomRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TRP-01, PUT-01
+TEST_F(V3ServerTest, NoSpaceRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, TRP-01, PUT-01
   w.member.size = (int64_t{2} << 30) - 256 - 2;
   pb::PutRequest request;
   request.set_key("k");
@@ -356,7 +357,7 @@ TEST_F(V3ServerTest, Status) {  // MNT-04, TRP-36
 TEST_F(V3ServerTest, MemberList) {  // CLU-10, GEN-06, VD-06, RD-09, TRP-36
   std::optional<pb::MemberListResponse> list;
   const auto take = [&](const absl::StatusOr<std::string>& r) {
-    list = parse_answer<pb::MemberListResponse>(r).value();
+    list = parse_reply<pb::MemberListResponse>(r).value();
   };
   v3.member_list(w.context(), api::Consistency::local, take);
   ASSERT_NE(list, std::nullopt);
@@ -403,16 +404,16 @@ TEST_F(V3ServerTest, HashAndDefragment) {  // MNT-06, MNT-07, VD-05
 // Calls wait while one runs. They share the next run, unless their clients have gone.
 TEST_F(V3ServerTest, EqualCallsShareARun) {
   w.put("a", "1");
-  int answers = 0;
+  int response_count = 0;
   const auto hash = [&](const limits::Requester& client, int revision) {
     v3.hash_kv(w.context(), client, Revision(revision),
-               [&](const absl::StatusOr<std::string>& r) { answers += r.ok(); });
+               [&](const absl::StatusOr<std::string>& r) { response_count += r.ok(); });
   };
   for (int i = 0; i < 100; ++i) hash(limits::kOwnRequest, 0);
   for (int i = 0; i < 5; ++i) hash(client, 2);
   client.leave();
   w.world.run_ready();
-  EXPECT_EQ(answers, 100);
+  EXPECT_EQ(response_count, 100);
   EXPECT_EQ(w.member.hashes, 2);
 
   for (int i = 0; i < 500; ++i) v3.defragment(w.context(), client, [](const absl::StatusOr<std::string>&) {});
@@ -422,14 +423,14 @@ TEST_F(V3ServerTest, EqualCallsShareARun) {
 
 TEST_F(V3ServerTest, HostsTakeTurnsWithTheirRuns) {
   const limits::FakeRequester other("10.0.0.9");
-  std::string answers;
+  std::string response_count;
   for (int i = 0; i < 20; ++i) w.put("a", "1");
   for (int i = 1; i <= 20; ++i)
     v3.hash_kv(w.context(), i < 20 ? client : other, Revision(i), [&, i](const absl::StatusOr<std::string>& r) {
-      answers += !r.ok() ? '!' : i < 20 ? '.' : 'o';
+      response_count += !r.ok() ? '!' : i < 20 ? '.' : 'o';
     });
   w.world.run_ready();
-  EXPECT_EQ(answers, "..o" + std::string(17, '.'));
+  EXPECT_EQ(response_count, "..o" + std::string(17, '.'));
 }
 
 TEST_F(V3ServerTest, OpenSnapshotsAreLimited) {

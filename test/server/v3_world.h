@@ -315,17 +315,17 @@ class FakeReader : public consensus::LinearizableReader {
     absl::Status status;
     {
       const std::lock_guard lock(mutex);
-      status = answer;
+      status = reply;
     }
     context.reply_on->post([status, done = std::move(done)]() mutable { done(status); });
   }
   void set(absl::Status status) {
     const std::lock_guard lock(mutex);
-    answer = std::move(status);
+    reply = std::move(status);
   }
   std::atomic<int> reads{0};
   std::mutex mutex;
-  absl::Status answer;
+  absl::Status reply;
 };
 
 struct V3World {

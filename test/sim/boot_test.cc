@@ -22,7 +22,7 @@ TEST_P(BootMarkers, AreNotHiddenByAnIoError) {
   cluster.start();
   cluster.end();
   Machine& machine = cluster[0];
-  machine.expects_damage = true;
+  machine.expects_corruption = true;
   Machine::Backup data = machine.back_up();
   if (std::string_view(GetParam().path).starts_with("snap/cluster-"))
     std::erase_if(data.files, [](const auto& file) { return file.first.find("/cluster-") != std::string::npos; });

@@ -50,15 +50,15 @@ class RightsCheckerTest : public testing::Test {
     checker.on_applied(checker.committed(), revision);
   }
   bool accepts_read(const char* end, Index began, int64_t revision) {
-    checker.on_answer("ann", {.key = "k1", .end = end}, began,
-                      {.outcome = Outcome::ok, .result = {.revision = revision}});
+    checker.on_response("ann", {.key = "k1", .end = end}, began,
+                        {.outcome = Outcome::ok, .result = {.revision = revision}});
     return checker.check({}).holds();
   }
   bool accepts_value(const char* value) {
     return checker.check({{2, {WatchEvent{.key = "k1", .value = value}}}}).holds();
   }
 
-  RightsChecker checker;
+  PermissionChecker checker;
 };
 
 TEST_F(RightsCheckerTest, FindsAReadBeyondThePermission) {
@@ -71,10 +71,10 @@ TEST_F(RightsCheckerTest, FindsAReadOfALaterRevision) { EXPECT_FALSE(accepts_rea
 TEST_F(RightsCheckerTest, FindsAReadAfterTheRevocation) { EXPECT_FALSE(accepts_read("k2", Index(10), 2)); }
 
 TEST_F(RightsCheckerTest, FindsAWrongDenial) {
-  const KvAnswer denied{.outcome = Outcome::refused, .status = error(EtcdError::permission_denied)};
-  checker.on_answer("ann", {.key = "k1"}, Index(8), denied);
+  const KvResponse denied{.outcome = Outcome::refused, .status = error(EtcdError::permission_denied)};
+  checker.on_response("ann", {.key = "k1"}, Index(8), denied);
   EXPECT_TRUE(checker.check({}).holds());
-  checker.on_answer("root", {.key = "k1"}, Index(8), denied);
+  checker.on_response("root", {.key = "k1"}, Index(8), denied);
   EXPECT_TRUE(checker.check({}).violated());
 }
 
@@ -267,7 +267,7 @@ void change_first_value(Machine& machine) {
 }
 
 // Three members, and one that comes back with a value in its database that nobody wrote.
-std::unique_ptr<SimCluster> with_damaged_member(const cluster::CorruptionChecks& checks) {
+std::unique_ptr<SimCluster> with_corrupt_member(const cluster::CorruptionChecks& checks) {
   Knobs knobs = quiet_knobs(3, 3);
   knobs.config.corruption_checks = checks;
   auto cluster = std::make_unique<SimCluster>(knobs);
@@ -275,23 +275,23 @@ std::unique_ptr<SimCluster> with_damaged_member(const cluster::CorruptionChecks&
   Workload workload(cluster->scheduler, cluster->machines, cluster->knobs.clients);
   workload.probe(0, [](bool served) { EXPECT_TRUE(served); });
   cluster->run(seconds(10));
-  Machine& damaged = *cluster->find([&](Machine& m) { return &m != cluster->leader(); });
-  damaged.crash(Machine::Loss::process);
-  change_first_value(damaged);
-  damaged.start();
+  Machine& corrupted = *cluster->find([&](Machine& m) { return &m != cluster->leader(); });
+  corrupted.crash(Machine::Loss::process);
+  change_first_value(corrupted);
+  corrupted.start();
   cluster->run(seconds(30));
   return cluster;
 }
 
 // OPS-14
 TEST(CorruptionChecks, DivergedMemberDoesNotRejoin) {
-  const auto cluster = with_damaged_member({.initial = true});
+  const auto cluster = with_corrupt_member({.initial = true});
   ASSERT_EQ(cluster->ended.size(), 1u);
   EXPECT_NE(cluster->ended[0].find("found data inconsistency with peers"), std::string::npos) << cluster->ended[0];
 }
 
 TEST(CorruptionChecks, DivergedMemberGetsTheAlarm) {
-  const auto cluster = with_damaged_member({.interval = seconds(2)});
+  const auto cluster = with_corrupt_member({.interval = seconds(2)});
   EXPECT_TRUE(cluster->ended.empty());
   for (const auto& machine : cluster->machines) {
     const auto alarms = machine->member().info().alarms();
@@ -371,11 +371,11 @@ TEST(RemoteCalls, CompleteExactlyOnceUnderFaults) {
   SimRemoteCalls calls(cluster.scheduler, cluster.network, cluster[0], [&](const std::string& url) {
     return cluster.find([&](Machine& m) { return m.peer_url() == url; });
   });
-  std::vector<absl::Status> answers;
+  std::vector<absl::Status> responses;
   const auto ask = [&](const std::string& url) {
     cluster[0].rpc().post([&, url] {
       calls.get_members({url, seconds(3), &cluster[0].rpc()}, [&](const auto& membership) {
-        answers.push_back(membership.status());
+        responses.push_back(membership.status());
         if (!membership.ok()) return;
         EXPECT_EQ(membership->members.size(), 2u);
       });
@@ -383,16 +383,16 @@ TEST(RemoteCalls, CompleteExactlyOnceUnderFaults) {
     cluster.run(seconds(10));
   };
   ask(cluster[1].peer_url());
-  ASSERT_EQ(answers.size(), 1u);
-  EXPECT_TRUE(answers[0].ok()) << answers[0];
+  ASSERT_EQ(responses.size(), 1u);
+  EXPECT_TRUE(responses[0].ok()) << responses[0];
   ask("http://10.9.9.9:2380");
   cluster.network.block(Address{1}, Address{0});  // the question arrives, the answer does not
   ask(cluster[1].peer_url());
   cluster.network.unblock(Address{1}, Address{0});
   cluster[1].crash(Machine::Loss::process);
   ask(cluster[1].peer_url());
-  ASSERT_EQ(answers.size(), 4u);
-  for (size_t i = 1; i < 4; ++i) EXPECT_TRUE(absl::IsUnavailable(answers[i])) << i << answers[i];
+  ASSERT_EQ(responses.size(), 4u);
+  for (size_t i = 1; i < 4; ++i) EXPECT_TRUE(absl::IsUnavailable(responses[i])) << i << responses[i];
 }
 
 // --- membership ---

@@ -41,17 +41,17 @@ class HoldfastSim(unittest.TestCase):
         self.assertEqual(match[2], "4")
         self.assertGreater(float(match[3]), 72)
 
-    def test_marks_come_from_the_source(self):
+    def test_probes_come_from_the_source(self):
         sources = [path for top in ("src", "dev") for path in (pathlib.Path(__file__).resolve().parents[2] / top).glob("*/*")]
-        code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "mark.h")
+        code = "".join(path.read_text() for path in sources if path.suffix in (".h", ".cc") and path.name != "coverage_probe.h")
         result = run("--seeds=1..4", "--all-modes", "--jobs=2", "--require-coverage")
         runs = {name: int(count) for name, count in re.findall(r" (\S+): (\d+) runs$", result.stdout, re.MULTILINE)}
-        self.assertEqual(sorted(runs), sorted(re.findall(r'\bmark<"(.*?)">', code)))
+        self.assertEqual(sorted(runs), sorted(re.findall(r'\bcoverage_probe<"(.*?)">', code)))
         self.assertGreater(max(runs.values()), 2, "both processes count")
         self.assertRegex(result.stdout, r"NEVER REACHED \S+: 0 runs")
-        self.assertNotRegex(result.stdout, r"(?m)^mark \S+: 0 runs")
+        self.assertNotRegex(result.stdout, r"(?m)^probe \S+: 0 runs")
         self.assertNotIn("VIOLATION", result.stdout)
-        self.assertEqual(result.returncode, 1, "four runs can't reach all marks")
+        self.assertEqual(result.returncode, 1, "four runs can't reach all probes")
 
     def test_until(self):
         match = LINE.match(run("--seed=7", "--until=10.5").stdout.strip())

@@ -48,15 +48,15 @@ class Script {
     return recorder_.invoke(client, MemberId(1), std::move(op));
   }
   KvResult run(size_t entry) { return results_[entry] = model_.apply(ops_[entry]); }
-  void answer(size_t entry) { recorder_.finish(entry, Outcome::ok, results_[entry]); }
-  void answer(size_t entry, KvResult result) { recorder_.finish(entry, Outcome::ok, std::move(result)); }
+  void respond(size_t entry) { recorder_.finish(entry, Outcome::ok, results_[entry]); }
+  void respond(size_t entry, KvResult result) { recorder_.finish(entry, Outcome::ok, std::move(result)); }
   void lose(size_t entry) { recorder_.finish(entry, Outcome::unknown); }
   void end(size_t entry, Outcome outcome) { recorder_.finish(entry, outcome); }
   // Asked, done and answered at once.
   KvResult whole(int client, KvOp op) {
     const size_t entry = ask(client, std::move(op));
     KvResult result = run(entry);
-    answer(entry);
+    respond(entry);
     return result;
   }
   Verdict check(const LinearizabilityLimits& limits = {}, const ChangesByRevision& changes = {}) const {
@@ -91,8 +91,8 @@ TEST(Linearizability, ConcurrentOnesInAnyOrder) {
   const size_t second = s.ask(2, put("a", "2"));
   s.run(second);
   s.run(first);
-  s.answer(first);
-  s.answer(second);
+  s.respond(first);
+  s.respond(second);
   s.whole(3, get("a"));
   EXPECT_TRUE(s.check().holds());
 }
@@ -102,10 +102,10 @@ TEST(Linearizability, AStaleReadIsFound) {
   s.whole(1, put("a", "1"));
   const size_t probe = s.ask(2, get("a"));
   const KvResult before = s.run(probe);
-  s.answer(probe);
+  s.respond(probe);
   s.whole(1, put("a", "2"));
   const size_t late = s.ask(2, get("a"));
-  s.answer(late, before);
+  s.respond(late, before);
   const Verdict verdict = s.check();
   EXPECT_TRUE(verdict.violated());
   EXPECT_NE(verdict.what.find("older"), std::string::npos) << verdict.what;
@@ -116,7 +116,7 @@ TEST(Linearizability, TheSameReadMayBeSerializable) {
   s.whole(1, put("a", "1"));
   const KvResult before = s.model().read(get("a"), s.model().revision());
   s.whole(1, put("a", "2"));
-  s.answer(s.ask(2, get_serializable("a")), before);
+  s.respond(s.ask(2, get_serializable("a")), before);
   EXPECT_TRUE(s.check().holds());
 }
 
@@ -125,7 +125,7 @@ TEST(Linearizability, DetectsSerializableReadOfUnwrittenValue) {
   s.whole(1, put("a", "1"));
   KvResult wrong = s.model().read(get("a"), s.model().revision());
   wrong.pairs[0].value = "x";
-  s.answer(s.ask(2, get_serializable("a")), wrong);
+  s.respond(s.ask(2, get_serializable("a")), wrong);
   EXPECT_TRUE(s.check().violated());
 }
 
@@ -146,7 +146,7 @@ TEST(Linearizability, AnAcknowledgedWriteThatVanishedIsFound) {
   const int64_t revision = s.model().revision();
   KvResult nothing;
   nothing.revision = revision;
-  s.answer(s.ask(2, get("a")), nothing);
+  s.respond(s.ask(2, get("a")), nothing);
   EXPECT_TRUE(s.check().violated());
 }
 
@@ -227,7 +227,7 @@ TEST(Linearizability, HistoricalReadsDetermineWriteOrder) {
     for (const size_t entry : lost) s.lose(entry);
     const KvResult absent = s.whole(9, get_at("a", 2));
     for (const char* key : {"b", "e"}) s.whole(9, get_at(key, 2));
-    if (!possible) s.answer(s.ask(9, get_at("c", 2)), absent);
+    if (!possible) s.respond(s.ask(9, get_at("c", 2)), absent);
     EXPECT_EQ(s.check().holds(), possible) << s.check().what;
   }
 }
@@ -265,12 +265,12 @@ TEST(Linearizability, TwoWinnersOfOneRaceAreFound) {
   const size_t one = s.ask(1, put_if_absent("a", "1"));
   const size_t two = s.ask(2, put_if_absent("a", "2"));
   s.run(one);
-  s.answer(one);
+  s.respond(one);
   KvResult also = s.run(two);
   also.succeeded = true;
   also.revision += 1;
   also.children = {KvResult{}};
-  s.answer(two, also);
+  s.respond(two, also);
   EXPECT_TRUE(s.check().violated());
 }
 
@@ -280,12 +280,12 @@ TEST(Linearizability, CompactionsAreNotUndone) {
   s.whole(1, put("a", "2"));
   s.whole(1, put("a", "3"));
   const size_t compaction = s.ask(1, compact(3));
-  s.answer(compaction, {});
+  s.respond(compaction, {});
   const size_t refused = s.ask(2, get_at("a", 2));
   s.end(refused, Outcome::compacted);
   EXPECT_TRUE(s.check().holds()) << s.check().what;
   KvResult read = s.model().read(get("a"), 2);
-  s.answer(s.ask(2, get_at("a", 2)), read);
+  s.respond(s.ask(2, get_at("a", 2)), read);
   EXPECT_TRUE(s.check().violated());
 }
 
@@ -301,7 +301,7 @@ TEST(Linearizability, ImpossibleHistoryIsRejectedImmediately) {
   Script s;
   KvResult far;
   far.revision = int64_t{1} << 40;
-  s.answer(s.ask(1, get("a")), far);
+  s.respond(s.ask(1, get("a")), far);
   EXPECT_TRUE(s.check().violated());
 }
 
@@ -309,7 +309,7 @@ TEST(Linearizability, ImpossibleHistoryIsRejectedImmediately) {
 // answers are lost, some lost ones happen late or never.
 struct RandomRun {
   History history;
-  std::vector<size_t> answered;
+  std::vector<size_t> responded;
 };
 
 KvOp random_client_op(Random& random, int client, int n) {
@@ -380,7 +380,7 @@ RandomRun random_run(uint64_t seed, int operations) {
       client.busy = false;
     } else {
       recorder.finish(client.entry, Outcome::ok, client.result);
-      run.answered.push_back(client.entry);
+      run.responded.push_back(client.entry);
       client.busy = false;
     }
   }
@@ -403,7 +403,7 @@ TEST(Linearizability, RandomBadHistoriesAreFound) {
     Random random(seed * 7);
     // A read that shows a value which nobody wrote: always wrong.
     std::vector<size_t> reads;
-    for (size_t entry : run.answered)
+    for (size_t entry : run.responded)
       if (run.history[entry].op.kind == KvKind::range && !run.history[entry].result.pairs.empty())
         reads.push_back(entry);
     if (reads.empty()) continue;
@@ -458,9 +458,9 @@ TEST(Linearizability, AgreesWithTheGeneralSearch) {
     Random random(seed * 13);
     History& history = run.history;
     // Revisions make most mistakes obvious: swap the answers of two operations of one kind.
-    if (seed % 2 == 0 && run.answered.size() >= 2) {
-      HistoryEntry& a = history[run.answered[random.below(run.answered.size())]];
-      HistoryEntry& b = history[run.answered[random.below(run.answered.size())]];
+    if (seed % 2 == 0 && run.responded.size() >= 2) {
+      HistoryEntry& a = history[run.responded[random.below(run.responded.size())]];
+      HistoryEntry& b = history[run.responded[random.below(run.responded.size())]];
       if (a.op.kind == b.op.kind) std::swap(a.result, b.result);
     }
     std::erase_if(history, [](const HistoryEntry& e) { return e.op.serializable; });

@@ -35,18 +35,18 @@ struct Wreck {
   void add(Machine& machine, Revision served, Random& random) {
     const cluster::MemberConfig paths{.data_dir = "/" + machine.name()};
     if (!wal::exists(machine.disk(), "/data/member/wal").value()) return;
-    for (const std::string folder : {"/member/wal", "/member/snap"}) {
-      ASSERT_TRUE(disk.create_directories(paths.data_dir + folder).ok());
-      const auto names = machine.disk().list("/data" + folder);
+    for (const std::string dir : {"/member/wal", "/member/snap"}) {
+      ASSERT_TRUE(disk.create_directories(paths.data_dir + dir).ok());
+      const auto names = machine.disk().list("/data" + dir);
       for (const std::string& name : *names) {
-        const auto bytes = env::read_file(machine.disk(), "/data" + folder + "/" + name, 1 << 30);
-        const auto copy = disk.open(paths.data_dir + folder + "/" + name, env::OpenMode::create);
+        const auto bytes = env::read_file(machine.disk(), "/data" + dir + "/" + name, 1 << 30);
+        const auto copy = disk.open(paths.data_dir + dir + "/" + name, env::OpenMode::create);
         ASSERT_TRUE(bytes.ok() && (*copy)->write_at(0, *bytes).ok());
       }
     }
     if (random.chance(1, 6)) disk.remove(paths.backend_path()).IgnoreError();
     if (random.chance(1, 6)) {
-      BitRot(random.next()).damage(disk, paths.wal_path());
+      BitRot(random.next()).corruption(disk, paths.wal_path());
       served = {};  // damage in the last records looks like a torn tail
     }
     directories.push_back({paths, served});
@@ -141,7 +141,7 @@ std::optional<KeySpace> keys_of_new_cluster(Wreck& wreck, const std::string& dat
 }
 
 struct WreckCounts {
-  int recovered = 0, damaged = 0;
+  int recovered = 0, corrupted = 0;
   int rescued = 0;  // wrecks with committed writes that no survivor knew to be committed
 };
 
@@ -151,12 +151,12 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
   Wreck& wreck = run.wreck;
   std::vector<recovery::Survivor> survivors;
   Revision served;
-  bool damaged = false;
+  bool corrupted = false;
   for (const Wreck::Directory& directory : wreck.directories) {
     auto survivor = recovery::examine(wreck.world_on(wreck.disk), directory.paths, wreck.read);
     ASSERT_EQ(survivor.status(), absl::OkStatus());
     if (survivor->data.can_start()) served = std::max(served, directory.served);
-    damaged = damaged || !survivor->data.can_start();
+    corrupted = corrupted || !survivor->data.can_start();
     if (survivor->data.identity.cluster_id) survivors.push_back(*std::move(survivor));
   }
   const auto plan = recovery::make_plan(survivors);
@@ -181,7 +181,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
     EXPECT_EQ(*found, run.history[served]);
   }
   ++counts.recovered;
-  counts.damaged += damaged;
+  counts.corrupted += corrupted;
   counts.rescued += !report->unconfirmed.empty() && *found == run.history[report->revision];
 }
 
@@ -191,9 +191,9 @@ TEST(Recovery, ExactlyWhatTheReportSaysIsLostOf100Wrecks) {
     SCOPED_TRACE(seed);
     recover_wreck(seed, counts);
   }
-  fmt::print("{} wrecks, {} with damage, {} with rescued writes\n", counts.recovered, counts.damaged, counts.rescued);
+  fmt::print("{} wrecks, {} with damage, {} with rescued writes\n", counts.recovered, counts.corrupted, counts.rescued);
   EXPECT_EQ(counts.recovered, 100);
-  EXPECT_GE(counts.damaged, 5);
+  EXPECT_GE(counts.corrupted, 5);
   EXPECT_GE(counts.rescued, 5);
 }
 

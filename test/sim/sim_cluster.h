@@ -44,9 +44,10 @@ class SimCluster {
           if (knobs.refused_dials) refuse_dials(scheduler, network, m, machines);
         }};
     for (int i = 0; i < knobs.machines; ++i)
-      machines.push_back(std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
-                                                   i < knobs.members ? Machine::Role::founder : Machine::Role::spare,
-                                                   config_of(knobs, i), Wiring::own_executors, 2'000));
+      machines.push_back(
+          std::make_unique<Machine>(world, Address{static_cast<uint32_t>(i)},
+                                    i < knobs.members ? Machine::Role::initial_member : Machine::Role::spare,
+                                    config_of(knobs, i), Wiring::own_executors, 2'000));
   }
   ~SimCluster() { end(); }
   // Ends all processes. Call it before destroying objects that the machines call and that were created after the

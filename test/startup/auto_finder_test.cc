@@ -22,7 +22,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     config.advertise_peer_urls = {"http://a:1"};
     config.initial_cluster = {{"a", {"http://a:1"}}, {"b", {"http://b:1"}}, {"c", {"http://c:1"}}};
   }
-  void start(absl::Status unusable = absl::OkStatus(), datadir::DataOwner owner = {}) {
+  void start(absl::Status unusable = absl::OkStatus(), datadir::ClusterIdentity owner = {}) {
     origin.reset();
     finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable),
                    std::move(owner));
@@ -72,7 +72,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   uint64_t last_id_ = 100;
 };
 
-TEST_F(AutoFinderTest, FoundsOnlyIfAllAreEmptyAndAgree) {
+TEST_F(AutoFinderTest, BootstrapsOnlyIfAllAreEmptyAndAgree) {
   const std::pair<std::function<void(cluster::MemberStatus&)>, std::string> objections[] = {
       {[&](cluster::MemberStatus&) { remote.statuses.erase("http://c:1"); }, "c doesn't answer"},
       {[&](cluster::MemberStatus&) { remote.statuses["http://c:1"] = absl::UnimplementedError(""); }, "c runs etcd"},
@@ -102,7 +102,7 @@ TEST_F(AutoFinderTest, FoundsOnlyIfAllAreEmptyAndAgree) {
   EXPECT_EQ(finder->status().state, State::starting);
 }
 
-TEST_F(AutoFinderTest, AMemberThatNoListNamesPreventsTheFounding) {
+TEST_F(AutoFinderTest, AMemberThatNoListNamesPreventsTheBootstrap) {
   config.initial_cluster = {{"a", {"http://a:1"}}};
   start();
   finder->on_call_from({"http://b:1"});
@@ -128,15 +128,15 @@ TEST_F(AutoFinderTest, NeverTakesAnIdThatHasRun) {
   EXPECT_EQ(std::set({first, second, finder->status().id}).size(), 3u);
 }
 
-TEST_F(AutoFinderTest, ALateFounderHasTheSameFirstEntries) {
+TEST_F(AutoFinderTest, ALateInitialMemberHasTheSameFirstEntries) {
   start();
   cluster::MemberStatus& other = make_running(finder->status().id);
   other.term = Term(1);
   other.leader = {};
-  other.cluster = membership::founded_cluster_id(other.members);
+  other.cluster = membership::bootstrap_cluster_id(other.members);
   run_rounds(1);
   ASSERT_TRUE(origin);
-  EXPECT_EQ(origin->kind, cluster::ClusterOrigin::Kind::founded);
+  EXPECT_EQ(origin->kind, cluster::ClusterOrigin::Kind::bootstrapped);
 }
 
 TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
@@ -167,9 +167,9 @@ TEST_F(AutoFinderTest, DataIsSetAsideOnlyWhenAClusterHasAddedTheMember) {
 }
 
 TEST_F(AutoFinderTest, DataIsSetAsideOnlyForItsOwnCluster) {
-  const std::pair<datadir::DataOwner, std::string> foreign[] = {{{ClusterId(8), {MemberId(2)}}, "log"},
-                                                                {{ClusterId(7), {MemberId(5)}}, "database"},
-                                                                {{{}, {MemberId(5)}}, "database"}};
+  const std::pair<datadir::ClusterIdentity, std::string> foreign[] = {{{ClusterId(8), {MemberId(2)}}, "log"},
+                                                                      {{ClusterId(7), {MemberId(5)}}, "database"},
+                                                                      {{{}, {MemberId(5)}}, "database"}};
   create_file("/data/member/snap/db");
   for (const auto& [owner, part] : foreign) {
     start(absl::DataLossError("damaged"), owner);
@@ -195,7 +195,7 @@ TEST_F(AutoFinderTest, UnusableDataIsTriedAgainWhileNobodyCanHelp) {
 TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
   std::string text = "a=http://a:1 # and b\n";
   config.read_members_file = [&] { return text; };
-  cluster::WantedMembers wanted(config, log);
+  cluster::DesiredMembers wanted(config, log);
   for (const auto& [written, size] : {std::pair(text, 0u),
                                       {text, 1u},
                                       {"a=http://a:1,\r\nb=http://b:1", 1u},

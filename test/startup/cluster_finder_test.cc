@@ -20,9 +20,9 @@ class FakeDiscovery : public Discovery {
   void join(MemberId self, const std::string& own_urls, env::Executor& executor,
             UniqueFunction<void(absl::StatusOr<std::string>)> done) override {
     joined.emplace_back(self, own_urls);
-    executor.post([this, done = std::move(done)]() mutable { done(answer); });
+    executor.post([this, done = std::move(done)]() mutable { done(response); });
   }
-  absl::StatusOr<std::string> answer = "";
+  absl::StatusOr<std::string> response = "";
   std::vector<std::pair<MemberId, std::string>> joined;
 };
 
@@ -44,7 +44,7 @@ struct ClusterFinderTest : ::testing::Test {
   std::string outcome() {
     if (!origin) return "waits";
     if (!origin->ok()) return std::string(message(origin->status()));
-    return (*origin)->kind == cluster::ClusterOrigin::Kind::founded ? "founded" : "joined";
+    return (*origin)->kind == cluster::ClusterOrigin::Kind::bootstrapped ? "founded" : "joined";
   }
   void pass(env::Duration time) {
     for (env::Duration passed{}; passed < time; passed += seconds(1)) {
@@ -52,8 +52,8 @@ struct ClusterFinderTest : ::testing::Test {
       executor.run();
     }
   }
-  std::vector<MemberRecord> founders() {
-    return *membership::founding_members(config.initial_cluster, config.initial_cluster_token);
+  std::vector<MemberRecord> initial_members() {
+    return *membership::bootstrap_members(config.initial_cluster, config.initial_cluster_token);
   }
   const MemberRecord& named(const std::vector<MemberRecord>& members, std::string_view name) {
     return *std::find_if(members.begin(), members.end(), [&](const MemberRecord& m) { return m.name == name; });
@@ -66,8 +66,8 @@ struct ClusterFinderTest : ::testing::Test {
     for (const auto& [name, urls] : config.initial_cluster)
       cluster.members.push_back({.id = MemberId(++id), .peer_urls = urls, .name = name == "one" ? "" : name});
     remote.versions.emplace("http://10.0.0.2:2380", cluster::RemoteCluster::Versions{"3.7.1", "3.7.0"});
-    auto& answer = remote.memberships.emplace("http://10.0.0.2:2380", std::move(cluster)).first->second;
-    return *answer;
+    auto& response = remote.memberships.emplace("http://10.0.0.2:2380", std::move(cluster)).first->second;
+    return *response;
   }
 
   ManualClock clock;
@@ -85,8 +85,8 @@ struct ClusterFinderTest : ::testing::Test {
 TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
   find();
   ASSERT_EQ(outcome(), "founded");
-  EXPECT_EQ((*origin)->members, founders());
-  EXPECT_EQ((*origin)->self, named(founders(), "one").id);
+  EXPECT_EQ((*origin)->members, initial_members());
+  EXPECT_EQ((*origin)->self, named(initial_members(), "one").id);
   EXPECT_TRUE((*origin)->remotes.empty());
   EXPECT_EQ(remote.asked,
             (std::vector<std::string>{"http://10.0.0.2:2380", "http://10.0.0.3:2380", "http://10.0.0.4:2380"}));
@@ -94,7 +94,7 @@ TEST_F(ClusterFinderTest, BootstrapsWhenNoPeerIsReachable) {
 
 // MEM-12
 TEST_F(ClusterFinderTest, MemberDoesNotBootstrapTwice) {
-  std::vector<MemberRecord> members = founders();
+  std::vector<MemberRecord> members = initial_members();
   remote.memberships.emplace("http://10.0.0.4:2380", cluster::RemoteCluster::Membership{ClusterId(1), members});
   find();
   EXPECT_EQ(outcome(), "founded") << "it is known there, but has never been started";
@@ -127,15 +127,15 @@ TEST_F(ClusterFinderTest, FlagsMustAgree) {
 }
 
 // `holdfast check` makes the same checks, without waiting for names.
-TEST_F(ClusterFinderTest, FoundingIsVerifiedWithoutOtherMembers) {
-  EXPECT_EQ(verify_founding(names, config), absl::OkStatus());
+TEST_F(ClusterFinderTest, BootstrapIsVerifiedWithoutOtherMembers) {
+  EXPECT_EQ(verify_bootstrap(names, config), absl::OkStatus());
   config.initial_cluster["one"] = {"http://gone.example:2380"};
-  EXPECT_TRUE(message(verify_founding(names, config))
+  EXPECT_TRUE(message(verify_bootstrap(names, config))
                   .ends_with("(failed to resolve \"http://gone.example:2380\" (lookup gone.example: no such host))"));
   config.advertise_peer_urls = {"http://gone.example:2380", "http://gone.example:2380"};
-  EXPECT_TRUE(message(verify_founding(names, config)).starts_with("failed to resolve http://gone.example:2380,"));
+  EXPECT_TRUE(message(verify_bootstrap(names, config)).starts_with("failed to resolve http://gone.example:2380,"));
   config.name = "nobody";
-  EXPECT_TRUE(message(verify_founding(names, config)).starts_with("couldn't find local name"));
+  EXPECT_TRUE(message(verify_bootstrap(names, config)).starts_with("couldn't find local name"));
 }
 
 TEST_F(ClusterFinderTest, DoesNotJoinIfAMembersNameNeverResolves) {
@@ -167,22 +167,22 @@ TEST_F(ClusterFinderTest, BootstrapsWithDiscoveredMembers) {
   FakeDiscovery meeting;
   discovery = &meeting;
   config.initial_cluster = {{"one", {"http://10.0.0.1:2380"}}};
-  const MemberId self = founders().front().id;
-  meeting.answer = "one=http://10.0.0.1:2380,other=http://10.0.0.7:2380";
+  const MemberId self = initial_members().front().id;
+  meeting.response = "one=http://10.0.0.1:2380,other=http://10.0.0.7:2380";
   find();
   ASSERT_EQ(outcome(), "founded");
   EXPECT_EQ(meeting.joined.front(), std::pair(self, std::string("one=http://10.0.0.1:2380")));
   EXPECT_EQ((*origin)->self, self);
   EXPECT_EQ((*origin)->members.size(), 2u);
 
-  meeting.answer = "one=http://10.0.0.1:2380,other=http://10.0.0.1:2380";
+  meeting.response = "one=http://10.0.0.1:2380,other=http://10.0.0.1:2380";
   find();
   EXPECT_EQ(outcome(), "discovery cluster one=http://10.0.0.1:2380,other=http://10.0.0.1:2380 has duplicate url");
-  meeting.answer = "one=10.0.0.1";
+  meeting.response = "one=10.0.0.1";
   find();
-  EXPECT_EQ(origin->status(), membership::parse_initial_cluster(*meeting.answer).status());
+  EXPECT_EQ(origin->status(), membership::parse_initial_cluster(*meeting.response).status());
   EXPECT_FALSE(origin->ok());
-  meeting.answer = absl::FailedPreconditionError("discovery: cluster is full");
+  meeting.response = absl::FailedPreconditionError("discovery: cluster is full");
   find();
   EXPECT_EQ(outcome(), "failed to join discovery cluster (discovery: cluster is full)");
   config.initial_cluster_state = cluster::ClusterState::existing;

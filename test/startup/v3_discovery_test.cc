@@ -17,17 +17,17 @@ class FakeStore : public DiscoveryStore {
  public:
   void open(env::Executor& e, Finished done) override {
     executor = &e;
-    answer([this, done = std::move(done)]() mutable { done(opened); });
+    respond([this, done = std::move(done)]() mutable { done(opened); });
   }
-  void get(const std::string& key, Done<Answer> done) override { look(key, key + '\0', std::move(done)); }
-  void get_prefix(const std::string& prefix, Done<Answer> done) override {
+  void get(const std::string& key, Done<Response> done) override { look(key, key + '\0', std::move(done)); }
+  void get_prefix(const std::string& prefix, Done<Response> done) override {
     look(prefix, prefix + '\x7f', std::move(done));
   }
   void put(const std::string& key, const std::string& value, Finished done) override {
-    if (fails()) return answer([done = std::move(done)]() mutable { done(absl::UnavailableError("down")); });
+    if (fails()) return respond([done = std::move(done)]() mutable { done(absl::UnavailableError("down")); });
     if (before_put) before_put();
     write(key, value);
-    answer([done = std::move(done)]() mutable { done(absl::OkStatus()); });
+    respond([done = std::move(done)]() mutable { done(absl::OkStatus()); });
   }
   void watch(const std::string& prefix, int64_t revision, UniqueFunction<void(std::vector<Pair>)> on_pairs,
              Finished ended) override {
@@ -58,15 +58,15 @@ class FakeStore : public DiscoveryStore {
 
  private:
   bool fails() { return successes-- <= 0 && failures > 0 && failures-- > 0; }
-  void answer(Task task) { executor->post(std::move(task)); }
-  void look(const std::string& from, const std::string& to, Done<Answer> done) {
-    absl::StatusOr<Answer> result = absl::UnavailableError("down");
+  void respond(Task task) { executor->post(std::move(task)); }
+  void look(const std::string& from, const std::string& to, Done<Response> done) {
+    absl::StatusOr<Response> result = absl::UnavailableError("down");
     if (!fails()) {
-      result = Answer{{}, revision};
+      result = Response{{}, revision};
       for (auto it = pairs.lower_bound(from); it != pairs.end() && it->first < to; ++it)
         result->pairs.push_back(it->second);
     }
-    answer([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
+    respond([result = std::move(result), done = std::move(done)]() mutable { done(std::move(result)); });
   }
   UniqueFunction<void(std::vector<Pair>)> on_pairs_;
   Finished ended_;
@@ -78,7 +78,7 @@ struct V3DiscoveryTest : ::testing::Test {
     discovery.join(MemberId(id), urls, executor, [this](absl::StatusOr<std::string> r) { result = std::move(r); });
     executor.run();
   }
-  std::string answer() const {
+  std::string respond() const {
     if (!result) return "waits";
     return result->ok() ? **result : std::string(message(result->status()));
   }
@@ -106,13 +106,13 @@ TEST_F(V3DiscoveryTest, RegistersAndWaitsForTheOthers) {
   write_member("b", "two=http://two:2380");
   join(0xa1, "one=http://one:2380,one=http://one:2381");
   EXPECT_EQ(store.pairs["/_etcd/registry/token/members/a1"].value, "one=http://one:2380,one=http://one:2381");
-  EXPECT_EQ(answer(), "waits");
+  EXPECT_EQ(respond(), "waits");
   EXPECT_EQ(store.watched_from, store.revision + 1);
   write_member("b", "two=http://two:2380");  // a duplicate
   write_member("x", "no urls");
-  EXPECT_EQ(answer(), "waits");
+  EXPECT_EQ(respond(), "waits");
   write_member("c", " three=http://three:2380\n");
-  EXPECT_EQ(answer(), "two=http://two:2380,one=http://one:2380,one=http://one:2381,three=http://three:2380");
+  EXPECT_EQ(respond(), "two=http://two:2380,one=http://one:2380,one=http://one:2381,three=http://three:2380");
   EXPECT_FALSE(store.watched_from);
 }
 
@@ -122,10 +122,10 @@ TEST_F(V3DiscoveryTest, LateComersAreRefused) {
   write_member("c", "three=http://three:2380");
   write_member("b", "two=http://two:2380");
   join(0xa, "one=http://one:2380");
-  EXPECT_EQ(answer(), "discovery: cluster is full");
+  EXPECT_EQ(respond(), "discovery: cluster is full");
   EXPECT_FALSE(store.pairs.contains("/_etcd/registry/token/members/a")) << "it wrote";
   join(0xb, "two=http://two:2380");
-  EXPECT_EQ(answer(), "three=http://three:2380,two=http://two:2380") << "one of them comes again";
+  EXPECT_EQ(respond(), "three=http://three:2380,two=http://two:2380") << "one of them comes again";
 }
 
 // OPS-02: two register at the same time for one place.
@@ -133,28 +133,28 @@ TEST_F(V3DiscoveryTest, RejectsSecondOfTwoConcurrentRegistrations) {
   set_size("1");
   store.before_put = [this] { store.write("/_etcd/registry/token/members/b", "two=http://two:2380"); };
   join(0xa, "one=http://one:2380");
-  EXPECT_EQ(answer(), "discovery: cluster is full");
+  EXPECT_EQ(respond(), "discovery: cluster is full");
 }
 
 // OPS-02
 TEST_F(V3DiscoveryTest, RequiresClusterSize) {
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), "discovery: size key not found");
+  EXPECT_EQ(respond(), "discovery: size key not found");
   for (const char* bad : {"", "0", "-1", "three", "3 ", "99999999999999999999"}) {
     set_size(bad);
     join(1, "one=http://one:2380");
-    EXPECT_EQ(answer(), "discovery: size key is bad") << bad;
+    EXPECT_EQ(respond(), "discovery: size key is bad") << bad;
   }
   set_size("+1");
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), "one=http://one:2380");
+  EXPECT_EQ(respond(), "one=http://one:2380");
 }
 
 TEST_F(V3DiscoveryTest, UrlsOfOthersAreChecked) {
   set_size("2");
   write_member("b", "two=ftp://two");
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), "discovery: invalid peer URL");
+  EXPECT_EQ(respond(), "discovery: invalid peer URL");
 }
 
 // OPS-03
@@ -162,15 +162,15 @@ TEST_F(V3DiscoveryTest, RetriesWithExponentialBackoff) {
   set_size("1");
   store.failures = 10;
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), "waits");
+  EXPECT_EQ(respond(), "waits");
   for (const int pause : {2, 4, 8, 16, 32, 64, 128, 256, 256, 256}) {
     const int left = store.failures;
     pass(seconds(pause - 1));
     EXPECT_EQ(store.failures, left) << "before " << pause << " s";
-    EXPECT_EQ(answer(), "waits");
+    EXPECT_EQ(respond(), "waits");
     pass(seconds(1));
   }
-  EXPECT_EQ(answer(), "one=http://one:2380");
+  EXPECT_EQ(respond(), "one=http://one:2380");
 }
 
 // Reads the size and the members, registers, and reads both again.
@@ -181,27 +181,27 @@ TEST_F(V3DiscoveryTest, RetriesEachStep) {
     store.successes = step;
     store.failures = 1;
     join(1, "one=http://one:2380");
-    EXPECT_EQ(answer(), "waits") << step;
+    EXPECT_EQ(respond(), "waits") << step;
     pass(seconds(2));
-    EXPECT_EQ(answer(), "one=http://one:2380") << step;
+    EXPECT_EQ(respond(), "one=http://one:2380") << step;
   }
 }
 
 TEST_F(V3DiscoveryTest, RestartsAfterTheWatchEnds) {
   set_size("2");
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), "waits");
+  EXPECT_EQ(respond(), "waits");
   store.end_watch();
   write_member("b", "two=http://two:2380");  // seen by nobody
-  EXPECT_EQ(answer(), "waits");
+  EXPECT_EQ(respond(), "waits");
   pass(seconds(2));
-  EXPECT_EQ(answer(), "one=http://one:2380,two=http://two:2380");
+  EXPECT_EQ(respond(), "one=http://one:2380,two=http://two:2380");
 }
 
 TEST_F(V3DiscoveryTest, ReportsLoginFailure) {
   store.opened = error(EtcdError::auth_failed);
   join(1, "one=http://one:2380");
-  EXPECT_EQ(answer(), text(EtcdError::auth_failed));
+  EXPECT_EQ(respond(), text(EtcdError::auth_failed));
 }
 
 // As Go joins paths.
@@ -211,7 +211,7 @@ TEST_F(V3DiscoveryTest, ATokenMayBeAPath) {
   other.join(MemberId(0x1), "one=http://one:2380", executor,
              [this](absl::StatusOr<std::string> r) { result = std::move(r); });
   executor.run();
-  EXPECT_EQ(answer(), "one=http://one:2380");
+  EXPECT_EQ(respond(), "one=http://one:2380");
   EXPECT_TRUE(store.pairs.contains("/_etcd/registry/a/b/members/1"));
 }
 

@@ -30,72 +30,72 @@ class Tls : public ::testing::Test {
     issue("client", "ca");
   }
   void run(const std::string& command) {
-    ASSERT_EQ(std::system(("cd " + folder.file("") + " && " + command + " >/dev/null 2>&1").c_str()), 0) << command;
+    ASSERT_EQ(std::system(("cd " + directory.file("") + " && " + command + " >/dev/null 2>&1").c_str()), 0) << command;
   }
   static std::string key(const std::string& name) {
     return "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout " + name + ".key";
   }
   void issue(const std::string& name, const std::string& issuer,
              const std::string& extensions = "subjectAltName=IP:127.0.0.1,DNS:localhost") {
-    folder.write("ext", extensions + "\n");
+    directory.write("ext", extensions + "\n");
     run("openssl req " + key(name) + " -out " + name + ".csr -subj /CN=" + name + "-name");
     run("openssl x509 -req -in " + name + ".csr -CA " + issuer + ".pem -CAkey " + issuer +
         ".key -CAcreateserial -days 2 -extfile ext -out " + name + ".pem");
   }
   void copy(const std::string& from, const std::string& to) { run("cp " + from + " " + to); }
   TlsServerOptions options(TlsServerOptions::ClientCertificate mode = TlsServerOptions::ClientCertificate::ignored) {
-    return {.certificate_file = folder.file("server.pem"),
-            .key_file = folder.file("server.key"),
-            .trusted_ca_file = folder.file("ca.pem"),
+    return {.certificate_file = directory.file("server.pem"),
+            .key_file = directory.file("server.key"),
+            .trusted_ca_file = directory.file("ca.pem"),
             .client_certificate = mode};
   }
   TlsClientOptions as_client(const std::string& name = "client") {
-    return {.trusted_ca_file = folder.file("ca.pem"),
-            .certificate_file = folder.file(name + ".pem"),
-            .key_file = folder.file(name + ".key"),
+    return {.trusted_ca_file = directory.file("ca.pem"),
+            .certificate_file = directory.file(name + ".pem"),
+            .key_file = directory.file(name + ".key"),
             .server_name = "localhost",
             .protocols = TlsClientOptions::Protocols::http1};
   }
-  TemporaryDirectory folder;
+  TemporaryDirectory directory;
 };
 
 TEST_F(Tls, BothProtocolsOnOnePort) {
   grpc::EchoServer server(1, {.tls = options()});
   ASSERT_TRUE(server.started.ok()) << server.started;
-  std::string curl = "curl -s -m 20 -i --cacert " + folder.file("ca.pem") + " ";
+  std::string curl = "curl -s -m 20 -i --cacert " + directory.file("ca.pem") + " ";
   std::string http1 = grpc::output_of(curl + "--http1.1 " + grpc::url(server, "/chunks", "https"));
   EXPECT_TRUE(grpc::has(http1, "HTTP/1.1 200")) << http1;
   EXPECT_TRUE(grpc::has(http1, "piece 2"));
   std::string http2 = grpc::output_of(curl + grpc::url(server, "/chunks", "https"));
   EXPECT_TRUE(grpc::has(http2, "HTTP/2 200")) << http2;
-  std::string body = folder.write("body", std::string("\0\0\0\0\3abc", 8));
+  std::string body = directory.write("body", std::string("\0\0\0\0\3abc", 8));
   std::string grpc = grpc::output_of(curl + "-H 'content-type: application/grpc' --data-binary @" + body + " " +
                                      grpc::url(server, "/test.Echo/Unary", "https"));
   EXPECT_TRUE(grpc::has(grpc, "grpc-status: 0")) << grpc;
-  EXPECT_EQ(grpc::output_of("curl -s -m 20 --tls-max 1.1 --cacert " + folder.file("ca.pem") + " " +
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 --tls-max 1.1 --cacert " + directory.file("ca.pem") + " " +
                             grpc::url(server, "/chunks", "https")),
             "");
   EXPECT_EQ(grpc::output_of("curl -s -m 20 " + grpc::url(server, "/chunks")), "");  // plain text on a TLS port
-  std::string large = folder.write("large", std::string(3'000'000, 'c'));
-  EXPECT_EQ(grpc::output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " --data-binary @" + large + " " +
+  std::string large = directory.write("large", std::string(3'000'000, 'c'));
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 --cacert " + directory.file("ca.pem") + " --data-binary @" + large + " " +
                             grpc::url(server, "/echo", "https") + " | wc -c"),
             "3000000\n");
 }
 
 TEST_F(Tls, ClientCertificates) {
   grpc::EchoServer server(1, {.tls = options(TlsServerOptions::ClientCertificate::required)});
-  std::string curl = "curl -s -m 20 --cacert " + folder.file("ca.pem") + " ";
+  std::string curl = "curl -s -m 20 --cacert " + directory.file("ca.pem") + " ";
   EXPECT_EQ(grpc::output_of(curl + grpc::url(server, "/later", "https")), "");
-  std::string with = curl + "--cert " + folder.file("client.pem") + " --key " + folder.file("client.key") + " ";
+  std::string with = curl + "--cert " + directory.file("client.pem") + " --key " + directory.file("client.key") + " ";
   EXPECT_EQ(grpc::output_of(with + grpc::url(server, "/peer", "https")), "client-name verified");
 }
 
 TEST_F(Tls, PlainTextBesideTls) {
-  grpc::EchoServer server(1, {.tls = options(), .plain_text_beside_tls = net::ListenerOptions::PlainText::served});
+  grpc::EchoServer server(1, {.tls = options(), .plain_text_on_tls_port = net::ListenerOptions::PlainText::served});
   EXPECT_EQ(grpc::output_of("curl -s -m 20 " + grpc::url(server, "/later")), "later\n");
-  EXPECT_EQ(
-      grpc::output_of("curl -s -m 20 --cacert " + folder.file("ca.pem") + " " + grpc::url(server, "/later", "https")),
-      "later\n");
+  EXPECT_EQ(grpc::output_of("curl -s -m 20 --cacert " + directory.file("ca.pem") + " " +
+                            grpc::url(server, "/later", "https")),
+            "later\n");
 }
 
 TEST_F(Tls, OwnClients) {
@@ -104,32 +104,32 @@ TEST_F(Tls, OwnClients) {
   net::IoPool pool(clock, 1, "client");
   pool.start();
   auto ask = [&](TlsClientOptions tls) {
-    std::promise<absl::Status> answer;
+    std::promise<absl::Status> response;
     std::unique_ptr<grpc::GrpcClient> client;
     pool.at(0).post([&] {
       client = std::make_unique<grpc::GrpcClient>(pool.at(0),
                                                   grpc::GrpcClientOptions{.port = server.listener->port(), .tls = tls});
       client->unary("/test.Echo/Unary", std::string(100000, 'x'), {},
-                    [&](const absl::Status& s, std::string_view) { answer.set_value(s); });
+                    [&](const absl::Status& s, std::string_view) { response.set_value(s); });
     });
-    return answer.get_future().get();
+    return response.get_future().get();
   };
-  EXPECT_TRUE(ask({.trusted_ca_file = folder.file("ca.pem"), .server_name = "localhost"}).ok());
-  EXPECT_TRUE(ask({.trusted_ca_file = folder.file("ca.pem"), .server_name = "127.0.0.1"}).ok());
-  EXPECT_EQ(ask({.trusted_ca_file = folder.file("ca.pem"), .server_name = "elsewhere"}).code(),
+  EXPECT_TRUE(ask({.trusted_ca_file = directory.file("ca.pem"), .server_name = "localhost"}).ok());
+  EXPECT_TRUE(ask({.trusted_ca_file = directory.file("ca.pem"), .server_name = "127.0.0.1"}).ok());
+  EXPECT_EQ(ask({.trusted_ca_file = directory.file("ca.pem"), .server_name = "elsewhere"}).code(),
             absl::StatusCode::kUnavailable);
   EXPECT_EQ(ask({.server_name = "localhost"}).code(), absl::StatusCode::kUnavailable);
   pool.stop();
 }
 
 std::string why_refused(net::IoPool& pool, uint16_t port, const TlsClientOptions& tls) {
-  std::promise<absl::Status> answer;
+  std::promise<absl::Status> response;
   std::unique_ptr<http::HttpClient> client;
   pool.at(0).post([&] {
     client = std::make_unique<http::HttpClient>(pool.at(0), http::HttpClientOptions{.port = port, .tls = tls});
-    client->send({.target = "/later"}, [&](const absl::Status& s, http::HttpResponse) { answer.set_value(s); });
+    client->send({.target = "/later"}, [&](const absl::Status& s, http::HttpResponse) { response.set_value(s); });
   });
-  return std::string(answer.get_future().get().message());
+  return std::string(response.get_future().get().message());
 }
 
 // TLS-01: a dial parses no file that is still the same, and takes up one that was replaced.
@@ -138,7 +138,7 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
   grpc::SystemClock clock;
   net::IoPool pool(clock, 1, "client");
   pool.start();
-  const std::string authority = folder.write("authority.pem", grpc::output_of("cat " + folder.file("ca.pem")));
+  const std::string authority = directory.write("authority.pem", grpc::output_of("cat " + directory.file("ca.pem")));
   const auto cache = std::make_shared<TlsFileCache>(std::vector{authority});
   const TlsClientOptions client{.trusted_ca_file = authority,
                                 .server_name = "localhost",
@@ -146,11 +146,11 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
                                 .cache = cache};
   for (int i = 0; i < 3; ++i) EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
   EXPECT_EQ(cache->times_made(), 1u);
-  grpc::output_of("cp " + folder.file("client.pem") + " " + authority);
+  grpc::output_of("cp " + directory.file("client.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client),
             "tls: failed to verify certificate: x509: certificate signed by unknown authority");
   EXPECT_EQ(cache->times_made(), 2u);
-  grpc::output_of("cp " + folder.file("ca.pem") + " " + authority);
+  grpc::output_of("cp " + directory.file("ca.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
   grpc::output_of("rm " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "") << "the previous CA stays in use";
@@ -169,12 +169,12 @@ TEST_F(Tls, RejectionsAreReported) {
   listening.tls->restrictions.allowed_common_names = {"somebody-else"};
   net::Listener listener(pool, listening, log);
   ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
-  TlsClientOptions client{.trusted_ca_file = folder.file("ca.pem"),
+  TlsClientOptions client{.trusted_ca_file = directory.file("ca.pem"),
                           .server_name = "localhost",
                           .protocols = TlsClientOptions::Protocols::http1};
   EXPECT_EQ(why_refused(pool, listener.port(), client), "remote error: tls: certificate required");
-  client.certificate_file = folder.file("client.pem");
-  client.key_file = folder.file("client.key");
+  client.certificate_file = directory.file("client.pem");
+  client.key_file = directory.file("client.key");
   EXPECT_EQ(why_refused(pool, listener.port(), client), "remote error: tls: bad certificate");
   client.server_name = "elsewhere";
   EXPECT_TRUE(grpc::has(why_refused(pool, listener.port(), client),
@@ -195,15 +195,15 @@ TEST_F(Tls, UnusableFilesAreNamed) {
   };
   TlsServerOptions bad = options();
   for (std::string* file : {&bad.certificate_file, &bad.key_file, &bad.trusted_ca_file}) {
-    const std::string good = std::exchange(*file, folder.file("absent"));
-    EXPECT_EQ(error(bad), "open " + folder.file("absent") + ": no such file or directory");
-    *file = folder.write("empty", "");
-    EXPECT_TRUE(grpc::has(error(bad), folder.file("empty"))) << error(bad);
+    const std::string good = std::exchange(*file, directory.file("absent"));
+    EXPECT_EQ(error(bad), "open " + directory.file("absent") + ": no such file or directory");
+    *file = directory.write("empty", "");
+    EXPECT_TRUE(grpc::has(error(bad), directory.file("empty"))) << error(bad);
     *file = good;
   }
   EXPECT_EQ(error(bad), "");
   bad.key_file =
-      folder.write("locked", grpc::output_of("openssl pkey -aes128 -passout pass:secret -in " + bad.key_file));
+      directory.write("locked", grpc::output_of("openssl pkey -aes128 -passout pass:secret -in " + bad.key_file));
   EXPECT_TRUE(grpc::has(error(bad), "cannot use encrypted key")) << error(bad);
 }
 
@@ -221,17 +221,17 @@ TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   net::IoPool pool(clock, 1, "client");
   pool.start();
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
-  serving.certificate_file = folder.file("member.pem");
-  serving.key_file = folder.file("member.key");
-  serving.trusted_ca_file = folder.file("middle.pem");
+  serving.certificate_file = directory.file("member.pem");
+  serving.key_file = directory.file("member.key");
+  serving.trusted_ca_file = directory.file("middle.pem");
   grpc::EchoServer server(1, {.tls = serving});
   TlsClientOptions client = as_client("member");
   EXPECT_TRUE(
       grpc::has(why_refused(pool, server.listener->port(), client), "unknown authority"));  // trusts the root only
-  client.trusted_ca_file = folder.file("middle.pem");
+  client.trusted_ca_file = directory.file("middle.pem");
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
-  client.certificate_file = folder.file("client.pem");  // issued by the root
-  client.key_file = folder.file("client.key");
+  client.certificate_file = directory.file("client.pem");  // issued by the root
+  client.key_file = directory.file("client.key");
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "remote error: tls: unknown certificate authority");
   pool.stop();
 }
@@ -243,7 +243,7 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   grpc::EchoHttp http;
   RecordingLogger log(LogLevel::warn);
   TlsServerOptions serving = options(TlsServerOptions::ClientCertificate::required);
-  serving.trusted_ca_file = folder.file("trusted.pem");
+  serving.trusted_ca_file = directory.file("trusted.pem");
   copy("ca.pem", "trusted.pem");
   net::Listener listener(pool, {.tls = serving}, log);
   ASSERT_TRUE(listener.start(grpc::choose_protocol({.http = &http})).ok());
@@ -255,12 +255,12 @@ TEST_F(Tls, TrustedAuthorityIsReloaded) {
   run("rm trusted.pem");
   for (int i = 0; i < 2; ++i) EXPECT_EQ(why_refused(pool, listener.port(), as_client()), "");
   EXPECT_EQ(log.text(), "cannot reload TLS files; the previous certificates stay in use error=\"open " +
-                            folder.file("trusted.pem") + ": no such file or directory\"\n");
+                            directory.file("trusted.pem") + ": no such file or directory\"\n");
 }
 
 // A client certificate is verified for each connection, because it may have expired or been revoked since the last one.
 TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
-  const std::string session = folder.file("session");
+  const std::string session = directory.file("session");
   for (const std::string version : {"-tls1_2", "-tls1_3"}) {
     for (const auto mode :
          {TlsServerOptions::ClientCertificate::ignored, TlsServerOptions::ClientCertificate::required}) {
@@ -270,7 +270,7 @@ TEST_F(Tls, SessionsWithClientCertificatesAreNotResumed) {
             fmt::format("cd {} && printf 'GET /later HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n' | "
                         "timeout 20 openssl s_client -connect 127.0.0.1:{} {} -ign_eof -cert client.pem "
                         "-key client.key {}",
-                        folder.file(""), server.listener->port(), version, flags));
+                        directory.file(""), server.listener->port(), version, flags));
       };
       EXPECT_TRUE(grpc::has(connect("-sess_out " + session), "later"));
       const std::string again = connect("-sess_in " + session);
@@ -309,7 +309,7 @@ TEST_F(Tls, KeyUpdatesHaveALimit) {
     const std::unique_ptr<SSL, decltype(&SSL_free)> client(SSL_new(clients.get()), SSL_free);
     SSL_set_bio(client.get(), BIO_new(BIO_s_mem()), BIO_new(BIO_s_mem()));
     SSL_set_connect_state(client.get());
-    std::string buffer(100'000, '\0'), answer, received;
+    std::string buffer(100'000, '\0'), response, received;
     const auto deliver = [&] {
       const int size = BIO_read(SSL_get_wbio(client.get()), buffer.data(), static_cast<int>(buffer.size()));
       const std::string sent = buffer.substr(0, static_cast<size_t>(std::max(size, 0)));
@@ -317,9 +317,9 @@ TEST_F(Tls, KeyUpdatesHaveALimit) {
     };
     while (SSL_do_handshake(client.get()) != 1 || !server.established()) {
       if (deliver() != TlsFilter::Outcome::open) return server.error();
-      answer.clear();
-      server.encrypt({}, answer);
-      BIO_write(SSL_get_rbio(client.get()), answer.data(), static_cast<int>(answer.size()));
+      response.clear();
+      server.encrypt({}, response);
+      BIO_write(SSL_get_rbio(client.get()), response.data(), static_cast<int>(response.size()));
     }
     for (int round = 0; round < rounds; ++round) {
       for (int i = 0; i < updates; ++i) {

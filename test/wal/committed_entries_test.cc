@@ -56,7 +56,7 @@ TEST_F(CommittedEntriesTest, DoesNotBridgeAReceivedSnapshot) {
   EXPECT_EQ(terms(behind, 23, 2), "222");
 }
 
-TEST_F(CommittedEntriesTest, ReturnsNoDamagedEntry) {
+TEST_F(CommittedEntriesTest, ReturnsNoCorruptEntry) {
   const auto wal = create();
   save(*wal, 1, 40, 1, 500);
   disk_.flip_bit(std::string(kDir) + "/0000000000000000-0000000000000000.wal", 2000, 1);

@@ -100,9 +100,9 @@ TEST(SnapshotFile, DetectsEveryBitFlipAndTruncation) {
   for (size_t i = 0; i < file.size(); ++i) {
     EXPECT_FALSE(decode_snapshot_file(file.substr(0, i)).ok()) << i;
     for (int bit = 0; bit < 8; ++bit) {
-      std::string damaged = file;
-      damaged[i] = static_cast<char>(damaged[i] ^ (1 << bit));
-      const auto decoded = decode_snapshot_file(damaged);
+      std::string corrupted = file;
+      corrupted[i] = static_cast<char>(corrupted[i] ^ (1 << bit));
+      const auto decoded = decode_snapshot_file(corrupted);
       EXPECT_TRUE(!decoded.ok() || *decoded == original) << i << " bit " << bit;
     }
   }

@@ -111,23 +111,23 @@ TEST_F(WalTest, ThePreparedSegmentIsAReserveAlsoAfterARestart) {
   EXPECT_EQ(open()->contents.entries.size(), 5u);
 }
 
-TEST_F(WalTest, RoomIsScarceOnlyOnAFullDiskWithoutASpareSegment) {
+TEST_F(WalTest, SpaceIsScarceOnlyOnAFullDiskWithoutASpareSegment) {
   options_.segment_bytes = 16 << 20;
   disk_.set_faults({.capacity_bytes = uint64_t{2} << 30});
   auto wal = create();
   EXPECT_EQ(disk_.used_bytes(), 4u << 20);
-  EXPECT_EQ(wal->scarce_room(), std::nullopt);
+  EXPECT_EQ(wal->free_space_if_low(), std::nullopt);
 
   disk_.set_faults({.capacity_bytes = 10 << 20});
   save(*wal, 1, 6, 1, 1 << 20);
-  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, options_.zero_ahead_bytes);  // half of the free space
+  EXPECT_NEAR(wal->free_space_if_low().value_or(0), 2 << 20, options_.zero_ahead_bytes);  // half of the free space
   wal.reset();
   wal = std::move(open()->wal);
-  EXPECT_NEAR(wal->scarce_room().value_or(0), 2 << 20, options_.zero_ahead_bytes);
+  EXPECT_NEAR(wal->free_space_if_low().value_or(0), 2 << 20, options_.zero_ahead_bytes);
 
   disk_.set_faults({.capacity_bytes = 40 << 20});
   ASSERT_TRUE(wal->preparer()->prepare().ok());
-  EXPECT_EQ(wal->scarce_room(), std::nullopt);
+  EXPECT_EQ(wal->free_space_if_low(), std::nullopt);
 }
 
 TEST_F(WalTest, UsesSpaceThatIsTooSmallForASegment) {
@@ -149,7 +149,7 @@ TEST_F(WalTest, LeavesASegmentWithoutSpaceForThePreparedOne) {
   EXPECT_EQ(open()->contents.entries.size(), 7u);
 }
 
-TEST_F(WalTest, RepairNeedsNoRoomForItsCopy) {
+TEST_F(WalTest, RepairNeedsNoSpaceForItsCopy) {
   auto wal = create();
   save(*wal, 1, 1, 1, 100);
   save(*wal, 2, 2, 1, 2000);

@@ -137,7 +137,7 @@ TEST_F(WalStartTest, InUse) {
 }
 
 // A name is given to a segment whose header is on the disk: no interrupted write leaves this, and nothing is cut off.
-TEST_F(WalStartTest, TornHeaderIsDamage) {
+TEST_F(WalStartTest, TornHeaderIsCorruption) {
   auto wal = create();
   save(*wal, 1, 5, 1, 1500);
   const std::string path = std::string(kDir) + "/" + wal->tail_name();

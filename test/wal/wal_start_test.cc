@@ -117,7 +117,7 @@ TEST(WalStart, SinglePassMatchesTwoPasses) {
 }
 
 // Every refusal is the one that two readings give, with file and place, and leaves the log as it was.
-TEST(WalStart, SinglePassDetectsSameDamageAsTwoPasses) {
+TEST(WalStart, SinglePassDetectsSameCorruptionAsTwoPasses) {
   int refused = 0;
   for (const uint64_t seed : {3, 4, 5}) {
     WrittenLog log(seed);
@@ -129,17 +129,17 @@ TEST(WalStart, SinglePassDetectsSameDamageAsTwoPasses) {
       std::advance(at, random.below(pristine.size()));
       const auto& [path, bytes] = *at;
       if (!path.ends_with(".wal") || bytes.empty()) continue;
-      const auto damaged = log.disk().clone(1);
+      const auto corrupted = log.disk().clone(1);
       const uint64_t place = random.below(std::min<size_t>(bytes.size(), 6000));
       if (random.chance(1, 3)) {
         const std::string zeros(512, '\0');
-        ASSERT_TRUE((*damaged->open(path, env::OpenMode::read_write))->write_at(place / 512 * 512, zeros).ok());
+        ASSERT_TRUE((*corrupted->open(path, env::OpenMode::read_write))->write_at(place / 512 * 512, zeros).ok());
       } else {
-        damaged->flip_bit(path, place, static_cast<int>(random.below(8)));
+        corrupted->flip_bit(path, place, static_cast<int>(random.below(8)));
       }
-      const auto before = files_of(*damaged);
-      const Outcome twice = start(*damaged->clone(1), log.options(), false);
-      const Outcome once = start(*damaged, log.options(), true);
+      const auto before = files_of(*corrupted);
+      const Outcome twice = start(*corrupted->clone(1), log.options(), false);
+      const Outcome once = start(*corrupted, log.options(), true);
       SCOPED_TRACE(::testing::Message() << "seed " << seed << ", " << path << " at " << place);
       // Two readings repair a torn header, and then miss it.
       if (twice.text().starts_with("segment without header")) {
@@ -148,7 +148,7 @@ TEST(WalStart, SinglePassDetectsSameDamageAsTwoPasses) {
         expect_same(once, twice);
       }
       if (!once.opened.ok()) {
-        EXPECT_EQ(files_of(*damaged), before);
+        EXPECT_EQ(files_of(*corrupted), before);
       }
       if (::testing::Test::HasFailure()) return;
       refused += once.opened.ok() ? 0 : 1;

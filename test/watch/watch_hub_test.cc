@@ -413,7 +413,7 @@ TEST_F(LargeWatchResponses, FailIfARecordIsLostBeforeTheyAreRead) {
     settle();
     ASSERT_EQ(client.unread.size(), 1u);
     lose_record({store->current_revision().value - age, 50});
-    EXPECT_EQ(read_whole(*client.unread[0]).status(), backend::damaged_read_error());
+    EXPECT_EQ(read_whole(*client.unread[0]).status(), backend::corrupt_read_error());
   }
 }
 

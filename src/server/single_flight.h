@@ -1,4 +1,4 @@
-// SharedRuns runs long operations, such as HashKV, one at a time, and lets identical calls share a run.
+// SingleFlight runs long operations, such as HashKV, one at a time, and lets identical calls share a run.
 #pragma once
 
 #include <cstdint>
@@ -17,17 +17,17 @@
 
 namespace holdfast::server {
 
-// SharedRuns executes a long operation for clients, such as HashKV. Equal calls share a run: a call joins the next run
+// SingleFlight executes a long operation for clients, such as HashKV. Equal calls share a run: a call joins the next run
 // with its key that hasn't begun yet, so that its answer isn't older than the call. Runs are executed one after the
 // other, and the clients take turns. A run for which no client waits any more is skipped. So a thousand calls cost as
 // much as two. Thread-safe. `Answer` can be copied and made from an error.
-template <class Answer>
-class SharedRuns {
+template <class Response>
+class SingleFlight {
  public:
-  using Done = UniqueFunction<void(Answer)>;
+  using Done = UniqueFunction<void(Response)>;
   using Start = std::function<void(int64_t key, env::Executor& reply_on, Done done)>;
   // `start` starts a run. It must call `done` once, on `reply_on`, not inside the call.
-  explicit SharedRuns(Start start) : start_(std::move(start)) {}
+  explicit SingleFlight(Start start) : start_(std::move(start)) {}
 
   // `done` runs on context.reply_on, never inside the call.
   void join(int64_t key, const consensus::CallContext& context, const limits::Requester& client, Done done) {
@@ -81,17 +81,17 @@ class SharedRuns {
       }
       std::erase_if(callers, [](Caller& caller) {
         const bool gone = caller.client->gone();
-        if (gone) answer(caller, error(EtcdError::canceled));
+        if (gone) respond(caller, error(EtcdError::canceled));
         return gone;
       });
     }
     env::Executor& executor = *callers.front().reply_on;
-    start_(key, executor, [this, callers = std::move(callers)](Answer result) mutable {
-      for (Caller& caller : callers) answer(caller, result);
+    start_(key, executor, [this, callers = std::move(callers)](Response result) mutable {
+      for (Caller& caller : callers) respond(caller, result);
       start_next();
     });
   }
-  static void answer(Caller& caller, Answer result) {
+  static void respond(Caller& caller, Response result) {
     caller.reply_on->post(
         [done = std::move(caller.done), result = std::move(result)]() mutable { done(std::move(result)); });
   }

@@ -1,4 +1,4 @@
-// WantedMembers keeps the list of members that a cluster with --initial-cluster-state=auto should have. The list comes
+// DesiredMembers keeps the list of members that a cluster with --initial-cluster-state=auto should have. The list comes
 // from --members-file, and may then change at any time, or from --initial-cluster. Thread-safe.
 #pragma once
 
@@ -21,10 +21,10 @@ bool overlap(const std::vector<std::string>& a, const std::vector<std::string>& 
 // Returns true if the list has one of the URLs.
 bool lists_any(const membership::InitialCluster& list, const std::vector<std::string>& urls);
 
-class WantedMembers {
+class DesiredMembers {
  public:
   // Both must outlive the object.
-  WantedMembers(const MemberConfig& config, Logger& log);
+  DesiredMembers(const MemberConfig& config, Logger& log);
 
   // Reads the file, and may block. A list counts when two calls in a row have read it, because a program may be writing
   // the file. While the file is unreadable or invalid, the last list stays.

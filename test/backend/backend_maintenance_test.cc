@@ -1,5 +1,5 @@
 // Tests when the caretaker gives free pages back to a full disk.
-#include "backend/caretaker.h"
+#include "backend/backend_maintenance.h"
 
 #include "gtest/gtest.h"
 #include "test/backend/test_world.h"
@@ -28,41 +28,41 @@ class CrampedEngine final : public Engine {
   bool has_holes = false;
 };
 
-class CaretakerTest : public testing::Test {
+class BackendMaintenanceTest : public testing::Test {
  protected:
   // Meanwhile, another program writes `bytes` a second.
   void pass_seconds(int seconds, uint64_t bytes) {
     for (; seconds > 0; --seconds) {
       engine.available -= std::min(engine.available, bytes);
       world.clock.advance(std::chrono::seconds(1));
-      while (caretaker.step() == env::Duration(0)) {
+      while (maintenance.step() == env::Duration(0)) {
       }
     }
   }
 
   TestWorld world;
   CrampedEngine engine;
-  Caretaker caretaker{engine, {.maintains_itself = true}, world.backend_environment(), [] {}};
+  BackendMaintenance maintenance{engine, {.maintains_itself = true}, world.backend_environment(), [] {}};
 };
 
-TEST_F(CaretakerTest, PunchesHolesIfTheFreeSpaceIsSteady) {
+TEST_F(BackendMaintenanceTest, PunchesHolesIfTheFreeSpaceIsSteady) {
   pass_seconds(10, 4096);
   EXPECT_TRUE(engine.has_holes);
 }
 
-TEST_F(CaretakerTest, KeepsItsPagesFromAProgramThatFillsTheDisk) {
+TEST_F(BackendMaintenanceTest, KeepsItsPagesFromAProgramThatFillsTheDisk) {
   pass_seconds(100, kMiB);
   absl::Status outcome;
-  caretaker.defragment([&](absl::Status status) { outcome = std::move(status); });
+  maintenance.defragment([&](absl::Status status) { outcome = std::move(status); });
   pass_seconds(1, kMiB);
   EXPECT_TRUE(absl::IsResourceExhausted(outcome));
   EXPECT_FALSE(engine.has_holes);
 }
 
-TEST_F(CaretakerTest, PunchesHolesOnRequestIfTheDatabaseHasFilledTheDisk) {
+TEST_F(BackendMaintenanceTest, PunchesHolesOnRequestIfTheDatabaseHasFilledTheDisk) {
   engine.total = 1200 * kMiB;
   engine.available = 0;
-  caretaker.defragment([](const absl::Status&) {});
+  maintenance.defragment([](const absl::Status&) {});
   pass_seconds(1, 0);
   EXPECT_TRUE(engine.has_holes);
 }

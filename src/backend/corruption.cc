@@ -1,4 +1,4 @@
-#include "backend/damage.h"
+#include "backend/corruption.h"
 
 #include "absl/strings/cord.h"
 #include "base/errors.h"
@@ -8,57 +8,59 @@ namespace holdfast::backend {
 
 namespace {
 
-constexpr char kDamageTag[] = "holdfast/damaged-database";
-constexpr char kDamagedRead[] = "holdfast: the database of this member is damaged; try another member";
+constexpr char kCorruptionTag[] = "holdfast/damaged-database";
+constexpr char kCorruptRead[] = "holdfast: the database of this member is damaged; try another member";
 constexpr char kWouldBlock[] = "backend: the record isn't in memory";
 
 }  // namespace
 
-absl::Status as_damage(absl::Status status) {
-  status.SetPayload(kDamageTag, absl::Cord());
+absl::Status as_corruption(absl::Status status) {
+  status.SetPayload(kCorruptionTag, absl::Cord());
   return status;
 }
-absl::Status damage_error(std::string_view text) { return as_damage(make_status(absl::StatusCode::kDataLoss, text)); }
-bool is_damage(const absl::Status& status) { return status.GetPayload(kDamageTag).has_value(); }
+absl::Status corruption_error(std::string_view text) {
+  return as_corruption(make_status(absl::StatusCode::kDataLoss, text));
+}
+bool is_corruption(const absl::Status& status) { return status.GetPayload(kCorruptionTag).has_value(); }
 
-absl::Status damaged_read_error() { return absl::UnavailableError(kDamagedRead); }
-bool is_damaged_read(const absl::Status& status) { return status.message() == kDamagedRead; }
+absl::Status corrupt_read_error() { return absl::UnavailableError(kCorruptRead); }
+bool is_corrupt_read(const absl::Status& status) { return status.message() == kCorruptRead; }
 
 absl::Status after_write(absl::Status status) {
-  if (!is_damaged_read(status)) return status;
+  if (!is_corrupt_read(status)) return status;
   return absl::UnavailableError("holdfast: the request has been applied, but its answer needs a damaged record");
 }
 
 absl::Status would_block_error() { return absl::AbortedError(kWouldBlock); }
 bool is_would_block(const absl::Status& status) { return status.message() == kWouldBlock; }
 
-void DamageReport::add_record(std::string_view key) {
+void CorruptionReport::add_record(std::string_view key) {
   const MutexLock lock(mutex_);
   if (records_.size() < kRecordsMax)
     records_.emplace(key);
   else if (!records_.contains(key))
-    structure_.Update(damage_error(fmt::format("more than {} records fail their checksums", kRecordsMax)));
+    structure_.Update(corruption_error(fmt::format("more than {} records fail their checksums", kRecordsMax)));
   empty_.store(false, std::memory_order_release);
 }
 
-void DamageReport::remove_record(std::string_view key) {
+void CorruptionReport::remove_record(std::string_view key) {
   const MutexLock lock(mutex_);
   if (const auto found = records_.find(key); found != records_.end()) records_.erase(found);
   empty_.store(records_.empty() && structure_.ok(), std::memory_order_release);
 }
 
-void DamageReport::add_to_structure(const absl::Status& damage) {
+void CorruptionReport::add_to_structure(const absl::Status& corruption) {
   const MutexLock lock(mutex_);
-  structure_.Update(damage);
+  structure_.Update(corruption);
   empty_.store(false, std::memory_order_release);
 }
 
-std::vector<std::string> DamageReport::records() const {
+std::vector<std::string> CorruptionReport::records() const {
   const MutexLock lock(mutex_);
   return {records_.begin(), records_.end()};
 }
 
-absl::Status DamageReport::structure() const {
+absl::Status CorruptionReport::structure() const {
   const MutexLock lock(mutex_);
   return structure_;
 }

@@ -1,4 +1,4 @@
-// open_damaged_database() reads what is left of a database of Holdfast that fails its check. It replaces damaged values
+// open_corrupt_database() reads what is left of a database of Holdfast that fails its check. It replaces damaged values
 // by the copies in other members' databases, and leaves out other damaged records if it may. Blocks on the disk.
 #pragma once
 
@@ -13,22 +13,22 @@
 
 namespace holdfast::recovery {
 
-struct DamageOptions {
+struct CorruptionOptions {
   std::vector<std::string> donors;  // paths of the other members' databases, in either format
-  bool drops_damage = false;
+  bool drops_corrupt_data = false;
   bool disables_auth = false;  // if nobody could log in as root otherwise
 };
 
 // What the readers of a database have done about its damage.
-struct DamageHandling {
+struct CorruptionHandling {
   std::set<std::string> borrowed;  // keys of Bucket::key
   std::set<std::string> dropped;   // a description of each loss
 };
 
 // `handling` must outlive the result. Errors, also of its cursors: DataLoss for damage that it can't or may not handle.
-absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_damaged_database(env::FileSystem& files,
+absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_corrupt_database(env::FileSystem& files,
                                                                              const std::string& path,
-                                                                             const DamageOptions& options,
-                                                                             DamageHandling& handling);
+                                                                             const CorruptionOptions& options,
+                                                                             CorruptionHandling& handling);
 
 }  // namespace holdfast::recovery

@@ -1,4 +1,4 @@
-// describe_protection() says in one line what a member's settings protect and what they leave open. The start,
+// describe_security() says in one line what a member's settings protect and what they leave open. The start,
 // `holdfast check` and doctor show it.
 #pragma once
 
@@ -12,11 +12,11 @@ namespace holdfast::app {
 
 enum class UsersAndRoles : uint8_t { unknown, off, on, administrator_without_password };
 
-struct Protection {
+struct SecuritySummary {
   std::string text;         // "protected: ...; open: ..."
   bool is_exposed = false;  // a stranger on another machine may get at the data
 };
 // Reads the files of the trusted CAs.
-Protection describe_protection(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);
+SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);
 
 }  // namespace holdfast::app

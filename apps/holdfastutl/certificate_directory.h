@@ -1,4 +1,4 @@
-// CertificateFolder keeps a cluster's CAs and the certificates that they have issued (docs/tls.md):
+// CertificateDirectory keeps a cluster's CAs and the certificates that they have issued (docs/tls.md):
 //   ca/clients-N.pem, ca/peers-N.pem     certificate and key of each CA; N grows with each rotation
 //   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt
 //   clients/NAME/                        client.crt, client.key, ca.crt
@@ -16,10 +16,10 @@
 
 namespace holdfast::utl {
 
-class CertificateFolder {
+class CertificateDirectory {
  public:
   // New certificates are valid for `days`.
-  CertificateFolder(Console& console, std::string path, int64_t days);
+  CertificateDirectory(Console& console, std::string path, int64_t days);
 
   using Members = std::map<std::string, std::vector<std::string>>;  // hosts by name
   // Creates the CAs if the folder is new, and issues the certificates that are missing.
@@ -45,25 +45,25 @@ class CertificateFolder {
     tls::PemPair pair;
   };
   // One certificate with its key, and the file of the CAs that its holder trusts.
-  struct Holding {
+  struct IssuedCertificate {
     std::string name;    // of the member or client
     std::string stem;    // path without ".crt" and ".key"
     std::string kind;    // of the CA: "clients" or "peers"
     std::string bundle;  // path
   };
 
-  std::vector<Holding> holdings_of_member(const std::string& name) const;
-  Holding holding_of_client(const std::string& name) const;
-  std::vector<Holding> holdings();
+  std::vector<IssuedCertificate> certificates_of_member(const std::string& name) const;
+  IssuedCertificate certificate_of_client(const std::string& name) const;
+  std::vector<IssuedCertificate> issued_certificates();
   std::string read(const std::string& path);
   tls::CertificateContent content_of(const std::string& path);
-  const Authority* issuer_of(const Holding& holding);
+  const Authority* issuer_of(const IssuedCertificate& issued_certificate);
   const Authority& signer(const std::string& kind);
   void load_authorities();
   void require_authorities() const;
   void add_authority(const std::string& kind);
-  void issue(const Holding& holding, tls::CertificateContent content, const Authority& authority);
-  void write_bundle(const Holding& holding);
+  void issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content, const Authority& authority);
+  void write_bundle(const IssuedCertificate& issued_certificate);
 
   Console& console_;
   const std::string path_;

@@ -12,7 +12,7 @@ namespace {
 
 constexpr char kCorruptDir[] = "/wal";
 
-class WalDamageTest : public ::testing::Test {
+class WalCorruptionTest : public ::testing::Test {
  protected:
   // Three segments with entries of many sizes, long runs of zero bytes among them.
   void SetUp() override {
@@ -50,22 +50,22 @@ class WalDamageTest : public ::testing::Test {
   Contents pristine_;
 };
 
-TEST_F(WalDamageTest, DamagedBytesAreNoTornTail) {
+TEST_F(WalCorruptionTest, CorruptBytesAreNoTornTail) {
   const std::string path = std::string(kCorruptDir) + "/" + tail_;
   for (const uint64_t bytes : {1, 3, 6})
     for (uint64_t offset = 0; offset + bytes <= tail_end_; ++offset) {
-      const auto damage = [&] {
+      const auto inject_corruption = [&] {
         for (uint64_t at = offset; at < offset + bytes; ++at)
           for (const int bit : {4, 6}) disk_.flip_bit(path, at, bit);
       };
-      damage();
+      inject_corruption();
       const absl::Status status = Wal::open(test_.world, options_, kCorruptDir, {}).status();
       ASSERT_EQ(fault_of(status), Fault::corrupt) << bytes << " at " << offset << ": " << status;
-      damage();
+      inject_corruption();
     }
 }
 
-TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
+TEST_F(WalCorruptionTest, EveryFlippedBitIsFound) {
   for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t end = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
@@ -86,7 +86,7 @@ TEST_F(WalDamageTest, EveryFlippedBitIsFound) {
 }
 
 // Behind the end nothing is acknowledged: a flip there may be refused or wiped away, but never costs an entry.
-TEST_F(WalDamageTest, BitFlipAfterTheEndIsHarmless) {
+TEST_F(WalCorruptionTest, BitFlipAfterTheEndIsHarmless) {
   const std::string path = std::string(kCorruptDir) + "/" + tail_;
   for (uint64_t offset = tail_end_; offset < std::min<uint64_t>(tail_end_ + 700, 4096); ++offset) {
     for (int bit = 0; bit < 8; ++bit) {
@@ -105,7 +105,7 @@ TEST_F(WalDamageTest, BitFlipAfterTheEndIsHarmless) {
 
 // A cut in an earlier segment is refused; in the last one it is a torn tail or an early end, and what remains is a
 // prefix.
-TEST_F(WalDamageTest, TruncationAtEveryByte) {
+TEST_F(WalCorruptionTest, TruncationAtEveryByte) {
   for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t size = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
@@ -127,7 +127,7 @@ TEST_F(WalDamageTest, TruncationAtEveryByte) {
 }
 
 // A sector that was lost: in an earlier segment corruption; in the last one torn or corrupt, and never served changed.
-TEST_F(WalDamageTest, EveryLostSector) {  // TRP-52
+TEST_F(WalCorruptionTest, EveryLostSector) {  // TRP-52
   for (const std::string& path : disk_.files_under(kCorruptDir)) {
     const bool tail = path.ends_with(tail_);
     const uint64_t size = tail ? tail_end_ : env::read_file(disk_, path, 1 << 20)->size();
@@ -155,7 +155,7 @@ TEST_F(WalDamageTest, EveryLostSector) {  // TRP-52
 
 // What is left of a log whose older segments were purged: one segment, and the snapshot it goes on from noted at its
 // front. Damage there may look like a torn write; as nothing is left in front of it, it is damage, and is named.
-TEST_F(WalDamageTest, ReportsDamageAtTheStartOfACutLog) {
+TEST_F(WalCorruptionTest, ReportsCorruptionAtTheStartOfACutLog) {
   constexpr char kCut[] = "/cut";
   auto wal = *Wal::create(test_.world, options_, kCut, "somedata");
   const raft::Entry big = entry(1, 1, std::string(5000, 'v'));
@@ -171,12 +171,12 @@ TEST_F(WalDamageTest, ReportsDamageAtTheStartOfACutLog) {
   ASSERT_EQ(valid_snapshot_entries(test_.world, kCut)->back(), noted);
 
   size_t seen_as_torn = 0;
-  const auto must_name_it = [&](sim::SimDisk& disk, const std::string& damage) {
+  const auto must_name_it = [&](sim::SimDisk& disk, const std::string& inject_corruption) {
     TestWorld test(disk);
     const auto valid = valid_snapshot_entries(test.world, kCut);
-    ASSERT_FALSE(valid.ok()) << damage;
+    ASSERT_FALSE(valid.ok()) << inject_corruption;
     ASSERT_NE(message(valid.status()).find("in file '" + path + "' at position: "), std::string_view::npos)
-        << damage << ": " << valid.status();
+        << inject_corruption << ": " << valid.status();
     seen_as_torn += fault_of(valid.status()) != Fault::corrupt ? 1 : 0;
   };
   for (uint64_t offset = 0; offset < front; offset += offset < 256 ? 1 : 13) {

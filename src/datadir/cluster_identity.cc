@@ -1,4 +1,4 @@
-#include "datadir/data_owner.h"
+#include "datadir/cluster_identity.h"
 
 #include <algorithm>
 
@@ -49,7 +49,7 @@ absl::StatusOr<wal::Metadata> read_identity(const wal::WalEnvironment& environme
 
 }  // namespace
 
-bool DataOwner::matches(const cluster::MemberStatus& other) const {
+bool ClusterIdentity::matches(const cluster::MemberStatus& other) const {
   const auto is_known = [&](MemberId id) {
     return other.removed.contains(id) || std::ranges::count(other.members, id, &membership::MemberRecord::id) != 0;
   };
@@ -58,14 +58,15 @@ bool DataOwner::matches(const cluster::MemberStatus& other) const {
          (members.empty() || std::ranges::any_of(members, is_known));
 }
 
-std::string DataOwner::explain_mismatch(const cluster::MemberStatus& other) const {
+std::string ClusterIdentity::explain_mismatch(const cluster::MemberStatus& other) const {
   return fmt::format(
       "this member's {} belongs to another cluster than {} does, and is left alone (check --data-dir and --wal-dir; "
       "if the cluster was recovered or restored, move the old data away)",
       cluster && cluster != other.cluster ? "log" : "database", other.name);
 }
 
-absl::StatusOr<DataOwner> read_data_owner(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::StatusOr<ClusterIdentity> read_cluster_identity(const wal::WalEnvironment& environment,
+                                                      const cluster::MemberConfig& config) {
   const auto log = read_identity(environment, config);
   const auto of_database = read_cluster_of_database(environment.files, config);
   const auto is_retired = has_marker(environment.files, config, Marker::retired);
@@ -73,7 +74,7 @@ absl::StatusOr<DataOwner> read_data_owner(const wal::WalEnvironment& environment
   for (const absl::Status& status :
        {log.status(), of_database.status(), is_retired.status(), unless_corrupt_or_missing(database.status())})
     RETURN_IF_ERROR(status);
-  DataOwner owner{.cluster = log->cluster_id, .cluster_of_database = *of_database};
+  ClusterIdentity owner{.cluster = log->cluster_id, .cluster_of_database = *of_database};
   if (!database.ok()) return owner;
   const auto note_member = [&](const backend::DatabaseFile::Cursor& at) {
     if (const auto member = membership::parse_member(at.value())) owner.members.insert(member->id);
@@ -82,7 +83,7 @@ absl::StatusOr<DataOwner> read_data_owner(const wal::WalEnvironment& environment
   RETURN_IF_ERROR(unless_corrupt_or_missing((*database)->for_each(backend::Bucket::members, note_member)));
   const bool is_unused =
       (!log->node_id || owner.members.contains(log->node_id)) && has_no_keys(**database) && *is_retired;
-  return is_unused ? DataOwner() : owner;
+  return is_unused ? ClusterIdentity() : owner;
 }
 
 absl::Status store_cluster_of_database(env::FileSystem& files, const cluster::MemberConfig& config, ClusterId cluster) {

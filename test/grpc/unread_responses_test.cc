@@ -22,7 +22,7 @@ std::string calls(std::string_view path, int count) {
 
 size_t unread(const EchoServer& server) { return server.listener->stats().response_bytes_held; }
 
-TEST(UnreadAnswers, ReadsWaitForTheClient) {
+TEST(UnreadResponses, ReadsWaitForTheClient) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.total = {256 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
@@ -35,7 +35,7 @@ TEST(UnreadAnswers, ReadsWaitForTheClient) {
   EXPECT_EQ(server.listener->stats().calls_open, 200u);
 }
 
-TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
+TEST(UnreadResponses, AClientThatReadsGetsAllResponses) {
   EchoServer server;
   BlockingGrpc client(server.listener->port());
   std::atomic<int> good{0}, ended{0};
@@ -51,7 +51,7 @@ TEST(UnreadAnswers, AClientThatReadsGetsAllAnswers) {
 }
 
 // What can't be held back fails instead, once memory is exhausted.
-TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
+TEST(UnreadResponses, ResponsesOfWritesAreDropped) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.connection = {10 * kMegabyte}, .total = {14 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
@@ -61,7 +61,7 @@ TEST(UnreadAnswers, AnswersOfWritesAreDropped) {
   EXPECT_LT(budget.take_released(), static_cast<int64_t>(13 * kMegabyte));
 }
 
-TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
+TEST(UnreadResponses, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.total = {16 * kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
@@ -78,7 +78,7 @@ TEST(UnreadAnswers, ConnectionsThatReadNothingAreClosedWhenMemoryIsExhausted) {
   EXPECT_TRUE(eventually([&] { return budget.held() == 0; }));
 }
 
-TEST(UnreadAnswers, ATrickleDoesNotKeepAConnectionOpen) {
+TEST(UnreadResponses, ATrickleDoesNotKeepAConnectionOpen) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.total = {kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
@@ -91,7 +91,7 @@ TEST(UnreadAnswers, ATrickleDoesNotKeepAConnectionOpen) {
   }));
 }
 
-TEST(UnreadAnswers, AcknowledgementsDoNotKeepAConnectionOpen) {
+TEST(UnreadResponses, AcknowledgementsDoNotKeepAConnectionOpen) {
   env::NullMetrics metrics;
   limits::MemoryBudget budget({.total = {kMegabyte}}, metrics, "client");
   EchoServer server(1, {.memory = &budget});
@@ -103,13 +103,13 @@ TEST(UnreadAnswers, AcknowledgementsDoNotKeepAConnectionOpen) {
   }));
 }
 
-TEST(UnreadAnswers, AStreamWhoseLastMessageWasDroppedFails) {
+TEST(UnreadResponses, AStreamWhoseLastMessageWasDroppedFails) {
   EchoServer server(1, {}, {.max_send_message_bytes = 100});
   BlockingGrpc client(server.listener->port());
   EXPECT_TRUE(absl::IsResourceExhausted(client.stream("/test.Echo/Flood", {"1 101"}, nullptr, nullptr).status));
 }
 
-TEST(UnreadAnswers, AFullStreamDeliversNoRequests) {
+TEST(UnreadResponses, AFullStreamDeliversNoRequests) {
   EchoServer server;
   RawSocket raw(server.listener->port());
   raw.send(std::string(kPrefaceText) + h2_settings());
@@ -125,7 +125,7 @@ TEST(UnreadAnswers, AFullStreamDeliversNoRequests) {
 }
 
 // The answers of pipelined requests, and what a tunnel sends.
-TEST(UnreadAnswers, Http1) {
+TEST(UnreadResponses, Http1) {
   EchoServer server;
   RawSocket raw(server.listener->port());
   const std::string request =
@@ -133,7 +133,7 @@ TEST(UnreadAnswers, Http1) {
   for (int i = 0; i < 300 && raw.send(request, 200); ++i) EXPECT_LT(unread(server), 2 * kMegabyte);
 }
 
-TEST(UnreadAnswers, LostPiecesEndOnlyTheirCall) {
+TEST(UnreadResponses, LostPiecesEndOnlyTheirCall) {
   EchoServer server;
   BlockingGrpc client(server.listener->port());
   EXPECT_EQ(client.unary("/test.Echo/LostPieces", "").status, absl::UnavailableError("lost"));

@@ -22,7 +22,7 @@
 
 namespace holdfast::app {
 
-class PeerSide {
+class PeerServer {
  public:
   struct Parts {
     const env::Clock& clock;
@@ -36,8 +36,8 @@ class PeerSide {
     size_t tls_helpers = 0;  // threads that encrypt large messages
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
-  PeerSide(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
-           const PeerDialling& dialling, const Parts& parts);
+  PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
+             const PeerDialling& dialling, const Parts& parts);
 
   // Binds the ports and starts the thread. Call it before the member is opened.
   absl::Status bind();

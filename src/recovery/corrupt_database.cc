@@ -1,4 +1,4 @@
-#include "recovery/damaged_database.h"
+#include "recovery/corrupt_database.h"
 
 #include <optional>
 #include <utility>
@@ -23,17 +23,21 @@ constexpr RevisionPair kEnd{INT64_MAX, 0};
 // Returns the value of a record, unless it is missing or damaged. Looks past the damage of others.
 std::optional<std::string> find_readable(DatabaseFile& file, Bucket bucket, const std::string& key) {
   const auto cursor = file.cursor_near(bucket, key);
-  for (absl::StatusOr<bool> more; (more = cursor->next()).value_or(cursor->is_at_damaged_value());) {
+  for (absl::StatusOr<bool> more; (more = cursor->next()).value_or(cursor->is_at_corrupt_value());) {
     if (cursor->key() > key) break;
     if (more.ok() && cursor->key() == key) return std::string(cursor->value());
   }
   return std::nullopt;
 }
 
-class DamagedDatabase final : public DatabaseFile {
+class CorruptDatabase final : public DatabaseFile {
  public:
-  DamagedDatabase(std::unique_ptr<DatabaseFile> file, std::string path, bool drops_damage, DamageHandling& handling)
-      : DatabaseFile(std::move(path)), file_(std::move(file)), drops_damage_(drops_damage), handling_(handling) {}
+  CorruptDatabase(std::unique_ptr<DatabaseFile> file, std::string path, bool drops_corrupt_data,
+                  CorruptionHandling& handling)
+      : DatabaseFile(std::move(path)),
+        file_(std::move(file)),
+        drops_corrupt_data_(drops_corrupt_data),
+        handling_(handling) {}
 
   void add_donor(std::unique_ptr<DatabaseFile> donor) { donors_.push_back(std::move(donor)); }
   absl::Status check_auth(bool may_disable);
@@ -42,21 +46,21 @@ class DamagedDatabase final : public DatabaseFile {
   std::unique_ptr<Cursor> cursor(Bucket bucket) override;
 
  private:
-  class MendingCursor;
+  class RepairingCursor;
   absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
   std::optional<std::string> borrow(const std::string& key);
-  void note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& damage);
+  void note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& corruption);
 
   const std::unique_ptr<DatabaseFile> file_;
-  const bool drops_damage_;
-  DamageHandling& handling_;
+  const bool drops_corrupt_data_;
+  CorruptionHandling& handling_;
   std::vector<std::unique_ptr<DatabaseFile>> donors_;
   bool disables_auth_ = false;
 };
 
-class DamagedDatabase::MendingCursor final : public backend::RecordCursor {
+class CorruptDatabase::RepairingCursor final : public backend::RecordCursor {
  public:
-  MendingCursor(DamagedDatabase& database, Bucket bucket)
+  RepairingCursor(CorruptDatabase& database, Bucket bucket)
       : database_(database), bucket_(bucket), all_(database.file_->cursor(bucket)) {}
 
   absl::StatusOr<bool> next() override {
@@ -69,36 +73,37 @@ class DamagedDatabase::MendingCursor final : public backend::RecordCursor {
   absl::StatusOr<bool> next_mended();
   absl::StatusOr<bool> next_readable();
 
-  DamagedDatabase& database_;
+  CorruptDatabase& database_;
   const Bucket bucket_;
   const std::unique_ptr<Cursor> all_;
   std::optional<std::string> borrowed_;
   RevisionPair revision_;  // of the last record of Bucket::key
 };
 
-absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_mended() {
+absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_mended() {
   absl::StatusOr<bool> more = all_->next();
   key_ = all_->key();
   value_ = all_->value();
-  if (!all_->is_at_damaged_value()) return more;
+  if (!all_->is_at_corrupt_value()) return more;
   borrowed_ = database_.borrow(std::string(key_));
   if (!borrowed_) return more;
   value_ = *borrowed_;
   return true;
 }
 
-absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_readable() {
-  absl::Status damage;
+absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_readable() {
+  absl::Status corruption;
   absl::StatusOr<bool> more;
-  while (backend::is_damage((more = next_mended()).status()) && database_.drops_damage_ && bucket_ != Bucket::meta)
-    damage.Update(more.status());
+  while (backend::is_corruption((more = next_mended()).status()) && database_.drops_corrupt_data_ &&
+         bucket_ != Bucket::meta)
+    corruption.Update(more.status());
   if (!more.ok()) return more;
   if (bucket_ == Bucket::key) {
     backend::RevisionKey id{kEnd};
     if (*more) backend::parse_revision_key(key_, id);
-    if (!damage.ok()) database_.note_lost_records(revision_, id.revision, damage);
+    if (!corruption.ok()) database_.note_lost_records(revision_, id.revision, corruption);
     revision_ = id.revision;
-  } else if (!damage.ok()) {
+  } else if (!corruption.ok()) {
     database_.handling_.dropped.insert(
         fmt::format("records of the bucket \"{}\"{}", backend::name(bucket_),
                     bucket_ == Bucket::lease  ? "; the keys of these leases no longer expire"
@@ -108,12 +113,12 @@ absl::StatusOr<bool> DamagedDatabase::MendingCursor::next_readable() {
   return more;
 }
 
-std::unique_ptr<DatabaseFile::Cursor> DamagedDatabase::cursor(Bucket bucket) {
-  return std::make_unique<MendingCursor>(*this, bucket);
+std::unique_ptr<DatabaseFile::Cursor> CorruptDatabase::cursor(Bucket bucket) {
+  return std::make_unique<RepairingCursor>(*this, bucket);
 }
 
 // A revision has the same record on all members.
-std::optional<std::string> DamagedDatabase::borrow(const std::string& key) {
+std::optional<std::string> CorruptDatabase::borrow(const std::string& key) {
   for (const auto& donor : donors_)
     if (std::optional<std::string> value = find_readable(*donor, Bucket::key, key)) {
       handling_.borrowed.insert(key);
@@ -123,7 +128,7 @@ std::optional<std::string> DamagedDatabase::borrow(const std::string& key) {
 }
 
 // The index snapshot knows the keys of all but the last records.
-void DamagedDatabase::note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& damage) {
+void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& corruption) {
   const std::string from{std::string_view(backend::RevisionKeyBytes(after))};
   RevisionPair named = after;
   bool is_complete = false;
@@ -143,11 +148,11 @@ void DamagedDatabase::note_lost_records(RevisionPair after, RevisionPair before,
                                          before == kEnd
                                              ? "at unknown revisions"
                                              : fmt::format("between the revisions {} and {}", named.main, before.main),
-                                         message(damage)));
+                                         message(corruption)));
 }
 
 // Auth must not go off unnoticed, and must not stay on without an administrator.
-absl::Status DamagedDatabase::check_auth(bool may_disable) {
+absl::Status CorruptDatabase::check_auth(bool may_disable) {
   const bool is_enabled = get(Bucket::auth, auth::kEnabledKey).value_or(std::nullopt) == "\1";
   // Only the end of the bucket would reveal a stale page.
   if (is_enabled ? get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt).has_value()
@@ -165,18 +170,18 @@ absl::Status DamagedDatabase::check_auth(bool may_disable) {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<DatabaseFile>> open_damaged_database(env::FileSystem& files, const std::string& path,
-                                                                    const DamageOptions& options,
-                                                                    DamageHandling& handling) {
-  auto file = backend::open_damaged_lmdb_file(files, path);
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_database(env::FileSystem& files, const std::string& path,
+                                                                    const CorruptionOptions& options,
+                                                                    CorruptionHandling& handling) {
+  auto file = backend::open_corrupt_lmdb_file(files, path);
   if (!file.ok()) return file;
-  auto database = std::make_unique<DamagedDatabase>(*std::move(file), path, options.drops_damage, handling);
+  auto database = std::make_unique<CorruptDatabase>(*std::move(file), path, options.drops_corrupt_data, handling);
   for (const std::string& other : options.donors) {
-    auto donor = backend::open_damaged_lmdb_file(files, other);
+    auto donor = backend::open_corrupt_lmdb_file(files, other);
     if (!donor.ok()) donor = backend::open_database_file(files, other);
     if (donor.ok()) database->add_donor(*std::move(donor));
   }
-  if (options.drops_damage) RETURN_IF_ERROR(database->check_auth(options.disables_auth));
+  if (options.drops_corrupt_data) RETURN_IF_ERROR(database->check_auth(options.disables_auth));
   return database;
 }
 

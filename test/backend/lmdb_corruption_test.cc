@@ -20,7 +20,7 @@ namespace {
 
 constexpr size_t kPageBytes = 4096, kSectorBytes = 512;
 
-class LmdbDamageTest : public testing::Test {
+class LmdbCorruptionTest : public testing::Test {
  protected:
   using Records = std::map<std::string, std::string>;
 
@@ -75,18 +75,19 @@ class LmdbDamageTest : public testing::Test {
         file.ok() && (*file)->check([](auto...) { return true; }).ok() && (*file)->check_pages().ok();
     const auto engine = open();
     if (!engine.ok()) {
-      EXPECT_TRUE(is_damage(engine.status())) << engine.status();
+      EXPECT_TRUE(is_corruption(engine.status())) << engine.status();
       EXPECT_FALSE(passes_check) << engine.status();
       return true;
     }
     scrub(**engine);
-    const bool is_found = !(*engine)->damage().empty();
+    const bool is_found = !(*engine)->corruption().empty();
     EXPECT_TRUE(read_all(**engine) == 0 || (is_found && !passes_check));
     return is_found;
   }
 
-  TemporaryDirectory folder;
-  LmdbOptions options{.path = folder.path() + "/db", .sync = Sync::no, .map_bytes = 1 << 30, .reserve_bytes = 16 << 10};
+  TemporaryDirectory directory;
+  LmdbOptions options{
+      .path = directory.path() + "/db", .sync = Sync::no, .map_bytes = 1 << 30, .reserve_bytes = 16 << 10};
   os::PosixFileSystem files;
   ThrowingProcess process;
   NullLogger log;
@@ -94,7 +95,7 @@ class LmdbDamageTest : public testing::Test {
   Records records;
 };
 
-TEST_F(LmdbDamageTest, NoFlippedBitIsServed) {
+TEST_F(LmdbCorruptionTest, NoFlippedBitIsServed) {
   const std::string sound = create();
   size_t noticed = 0;
   // Each byte of the pages' headers, and a sample of the others.
@@ -110,7 +111,7 @@ TEST_F(LmdbDamageTest, NoFlippedBitIsServed) {
   EXPECT_GT(noticed, 500u);
 }
 
-TEST_F(LmdbDamageTest, NoZeroedSectorIsServed) {
+TEST_F(LmdbCorruptionTest, NoZeroedSectorIsServed) {
   const std::string sound = create();
   for (size_t at = 0; at < sound.size() && !HasFailure(); at += kSectorBytes) {
     SCOPED_TRACE(at);
@@ -119,7 +120,7 @@ TEST_F(LmdbDamageTest, NoZeroedSectorIsServed) {
   }
 }
 
-TEST_F(LmdbDamageTest, OneMetaPageIsEnough) {
+TEST_F(LmdbCorruptionTest, OneMetaPageIsEnough) {
   constexpr size_t kMetaBytes = 152;
   const std::string sound = create();
   for (size_t i = 0; i < 2 * kMetaBytes && !HasFailure(); ++i) {
@@ -132,7 +133,7 @@ TEST_F(LmdbDamageTest, OneMetaPageIsEnough) {
 }
 
 // Such a file must not be taken for another program's, which nobody would repair.
-TEST_F(LmdbDamageTest, AMetaPageMayLeadToAnyLeaf) {
+TEST_F(LmdbCorruptionTest, AMetaPageMayLeadToAnyLeaf) {
   constexpr size_t kEntriesOffset = 120, kRootOffset = 128, kLowerOffset = 12, kHeaderBytes = 16;
   const std::string sound = create();
   for (size_t i = 4; i < 2 * sound.size() / kPageBytes && !HasFailure(); ++i) {
@@ -147,12 +148,12 @@ TEST_F(LmdbDamageTest, AMetaPageMayLeadToAnyLeaf) {
   }
 }
 
-TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
+TEST_F(LmdbCorruptionTest, CorruptValueStaysCorruptUntilItIsRepaired) {
   const std::string sound = create(), key = key_of(40);
   const auto engine = *open();
   write(sound.find(records[key]) + 7, "!");
   EXPECT_EQ(read_all(*engine), 1u);
-  EXPECT_EQ(engine->damage().records(), std::vector{key});
+  EXPECT_EQ(engine->corruption().records(), std::vector{key});
   ASSERT_EQ(engine->defragment(), absl::OkStatus());
   EXPECT_EQ(read_all(*engine), 1u);
   const auto repair = [&](Engine::Writer& writer) {
@@ -160,14 +161,14 @@ TEST_F(LmdbDamageTest, DamagedValueStaysDamagedUntilItIsRepaired) {
     writer.repair(Bucket::key, key_of(41), "a sound record is kept");
   };
   ASSERT_EQ(engine->commit(repair), absl::OkStatus());
-  engine->damage().remove_record(key);
+  engine->corruption().remove_record(key);
   scrub(*engine);
   EXPECT_EQ(read_all(*engine), 0u);
-  EXPECT_TRUE(engine->damage().empty());
+  EXPECT_TRUE(engine->corruption().empty());
 }
 
 // Seed 30013663 of the simulator.
-TEST_F(LmdbDamageTest, PagesOfAnotherValueAreNotFreed) {
+TEST_F(LmdbCorruptionTest, PagesOfAnotherValueAreNotFreed) {
   auto engine = *open();
   ASSERT_TRUE(engine
                   ->commit([&](Engine::Writer& writer) {
@@ -179,10 +180,10 @@ TEST_F(LmdbDamageTest, PagesOfAnotherValueAreNotFreed) {
   const char flipped = static_cast<char>(env::read_file(files, options.path, 1 << 30)->at(pointer) ^ 1);
   write(pointer, {&flipped, 1});
   const absl::Status status = engine->commit([&](Engine::Writer& writer) { writer.erase(Bucket::key, key_of(5)); });
-  EXPECT_TRUE(is_damage(status) && status.ToString().find("another value") != std::string::npos) << status;
+  EXPECT_TRUE(is_corruption(status) && status.ToString().find("another value") != std::string::npos) << status;
 }
 
-TEST_F(LmdbDamageTest, PagesBehindAValueAreNotFreed) {
+TEST_F(LmdbCorruptionTest, PagesBehindAValueAreNotFreed) {
   for (const Bucket bucket : {Bucket::key, Bucket::lease}) {
     auto engine = *open();
     const std::string value(3000, bucket == Bucket::key ? 'k' : 'l');
@@ -200,13 +201,13 @@ TEST_F(LmdbDamageTest, PagesBehindAValueAreNotFreed) {
     const size_t count = env::read_file(files, options.path, 1 << 30)->find(value) - 4;
     write(count, "\3");
     const absl::Status status = erase(2);
-    EXPECT_TRUE(is_damage(status) && status.ToString().find("too many pages") != std::string::npos) << status;
+    EXPECT_TRUE(is_corruption(status) && status.ToString().find("too many pages") != std::string::npos) << status;
     write(count, "\1");
   }
 }
 
 // LMDB would find an entry twice, and use its pages twice.
-TEST_F(LmdbDamageTest, ABranchOfTheFreeListIsChecked) {
+TEST_F(LmdbCorruptionTest, ABranchOfTheFreeListIsChecked) {
   auto engine = *open();
   const auto reader = engine->make_reader();
   reader->begin();  // keeps all entries of the list
@@ -220,11 +221,11 @@ TEST_F(LmdbDamageTest, ABranchOfTheFreeListIsChecked) {
     if (const size_t second = number_at(18); number_at(second + 6) == 8) write(page + second + 9, "\1");
   }
   const absl::Status status = engine->commit([&](Engine::Writer& writer) { writer.erase(Bucket::key, key_of(2)); });
-  EXPECT_TRUE(is_damage(status) && status.ToString().find("out of order") != std::string::npos) << status;
+  EXPECT_TRUE(is_corruption(status) && status.ToString().find("out of order") != std::string::npos) << status;
 }
 
 // Each of its records is sound, but the newest ones are missing.
-TEST_F(LmdbDamageTest, ScrubberNoticesALostWrite) {
+TEST_F(LmdbCorruptionTest, ScrubberNoticesALostWrite) {
   const std::string old = create();
   const auto engine = *open();
   put(*engine, 100, 30);
@@ -233,10 +234,10 @@ TEST_F(LmdbDamageTest, ScrubberNoticesALostWrite) {
   std::string before = old.substr(old.find(key_of(79)) / kPageBytes * kPageBytes, kPageBytes);
   write(page, before.replace(0, 8, now.substr(page, 8)));  // with the right page number
   scrub(*engine);
-  EXPECT_TRUE(is_damage(engine->damage().structure()));
+  EXPECT_TRUE(is_corruption(engine->corruption().structure()));
 }
 
-TEST_F(LmdbDamageTest, SweepsSeeTheCommitsBetweenTheirSteps) {
+TEST_F(LmdbCorruptionTest, SweepsSeeTheCommitsBetweenTheirSteps) {
   create();
   const auto engine = *open();
   int copies = 0, scrubs = 0;
@@ -248,11 +249,11 @@ TEST_F(LmdbDamageTest, SweepsSeeTheCommitsBetweenTheirSteps) {
   }
   EXPECT_GT(std::min(copies, scrubs), 1);
   EXPECT_EQ(read_all(*engine), 0u);
-  EXPECT_TRUE(engine->damage().empty());
+  EXPECT_TRUE(engine->corruption().empty());
 }
 
 // It must not count as corrupt, or the member would replace it.
-TEST_F(LmdbDamageTest, FileWithoutChecksumsIsRefusedAndKept) {
+TEST_F(LmdbCorruptionTest, FileWithoutChecksumsIsRefusedAndKept) {
   MDB_env* env = nullptr;
   ASSERT_EQ(mdb_env_create(&env), 0);
   mdb_env_set_maxdbs(env, lmdb::kTreeCount);
@@ -267,7 +268,7 @@ TEST_F(LmdbDamageTest, FileWithoutChecksumsIsRefusedAndKept) {
   mdb_env_close(env);
   const std::string before = *env::read_file(files, options.path, 1 << 30);
   const absl::Status status = open().status();
-  EXPECT_TRUE(absl::IsFailedPrecondition(status) && !is_damage(status)) << status;
+  EXPECT_TRUE(absl::IsFailedPrecondition(status) && !is_corruption(status)) << status;
   EXPECT_NE(status.message().find("0.1.0"), std::string::npos) << status;
   EXPECT_EQ(*env::read_file(files, options.path, 1 << 30), before);
 }

@@ -1,4 +1,4 @@
-// CallLife starts, ends and cancels one gRPC call for its carrier, and reports it to the server's observer. Calls over
+// CallLifecycle starts, ends and cancels one gRPC call for its carrier, and reports it to the server's observer. Calls over
 // HTTP/2 and calls inside the process therefore follow the same rules.
 //
 // Used on the call's I/O thread. It can start another call after end(). The methods are inline, because each request
@@ -16,10 +16,10 @@
 
 namespace holdfast::grpc {
 
-class CallLife {
+class CallLifecycle {
  public:
   struct Start {
-    CallCarrier& carrier;
+    CallTransport& carrier;
     const GrpcServer::Method& method;
     GrpcObserver* observer;  // may be null
     net::IoThread& thread;

@@ -1,4 +1,4 @@
-#include "cluster/wanted_members.h"
+#include "cluster/desired_members.h"
 
 #include <algorithm>
 #include <set>
@@ -45,11 +45,11 @@ bool lists_any(const membership::InitialCluster& list, const std::vector<std::st
   return std::ranges::any_of(list, [&](const auto& entry) { return overlap(entry.second, urls); });
 }
 
-WantedMembers::WantedMembers(const MemberConfig& config, Logger& log) : config_(config), log_(log) {
+DesiredMembers::DesiredMembers(const MemberConfig& config, Logger& log) : config_(config), log_(log) {
   if (!config.read_members_file) list_ = config.initial_cluster;
 }
 
-void WantedMembers::reload() {
+void DesiredMembers::reload() {
   if (!config_.read_members_file) return;
   const absl::StatusOr<std::string> text = config_.read_members_file();
   absl::StatusOr<membership::InitialCluster> read = text.ok() ? parse_members_file(*text) : text.status();
@@ -63,12 +63,12 @@ void WantedMembers::reload() {
   last_read_ = std::move(read);
 }
 
-membership::InitialCluster WantedMembers::list() const {
+membership::InitialCluster DesiredMembers::list() const {
   const MutexLock lock(mutex_);
   return list_;
 }
 
-absl::Status WantedMembers::file_error() const {
+absl::Status DesiredMembers::file_error() const {
   const MutexLock lock(mutex_);
   if (last_read_.ok()) return absl::OkStatus();
   return failed_precondition(fmt::format("--members-file can't be used: {}", message(last_read_.status())));

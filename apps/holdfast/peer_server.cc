@@ -1,4 +1,4 @@
-#include "apps/holdfast/peer_side.h"
+#include "apps/holdfast/peer_server.h"
 
 #include <future>
 
@@ -10,8 +10,8 @@
 
 namespace holdfast::app {
 
-PeerSide::PeerSide(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
-                   const PeerDialling& dialling, const Parts& parts)
+PeerServer::PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
+                       const PeerDialling& dialling, const Parts& parts)
     : config_(config),
       member_config_(member),
       tls_(std::move(tls)),
@@ -30,7 +30,7 @@ PeerSide::PeerSide(const config::ServerConfig& config, const cluster::MemberConf
   io_.at(0).set_tls_helpers(std::move(helpers));
 }
 
-absl::Status PeerSide::bind() {
+absl::Status PeerServer::bind() {
   for (const Url& url : config_.listen_peer_urls) {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
@@ -45,12 +45,12 @@ absl::Status PeerSide::bind() {
   return absl::OkStatus();
 }
 
-void PeerSide::serve_while_waiting(startup::AutoFinder& finder) {
+void PeerServer::serve_while_waiting(startup::AutoFinder& finder) {
   waiting_endpoints_.emplace(finder, peer_http_settings(config_));
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 
-absl::Status PeerSide::serve(member::Member& member) {
+absl::Status PeerServer::serve(member::Member& member) {
   const consensus::MemberInfo& info = member.info();
   transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls}, member);
   peer::add_lease_endpoints(endpoints_, member.leases());
@@ -75,7 +75,7 @@ absl::Status PeerSide::serve(member::Member& member) {
   return absl::OkStatus();
 }
 
-void PeerSide::stop() {
+void PeerServer::stop() {
   std::promise<void> stopped;
   transport_.stop([this, &stopped] {
     lease_forwarder_.stop();

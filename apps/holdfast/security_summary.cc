@@ -1,4 +1,4 @@
-#include "apps/holdfast/protection.h"
+#include "apps/holdfast/security_summary.h"
 
 #include <algorithm>
 #include <vector>
@@ -18,14 +18,14 @@ bool restricts_names(const config::TlsFiles& tls) {
   return (!tls.allowed_cns.empty() && std::ranges::count(tls.allowed_cns, "") == 0) || !tls.allowed_hostnames.empty();
 }
 
-struct PortProtection {
+struct PortSecurity {
   std::string how;
   bool needs_certificate = false;
   bool is_exposed = false;  // to strangers on other machines
 };
 
 // Describes the weakest of the URLs.
-PortProtection protection_of(const std::vector<Url>& urls, const config::TlsFiles& tls) {
+PortSecurity protection_of(const std::vector<Url>& urls, const config::TlsFiles& tls) {
   const auto is_remote_and_plain = [](const Url& url) { return !url.is_tls() && !is_local(url); };
   if (std::ranges::any_of(urls, is_remote_and_plain)) return {.how = "no TLS", .is_exposed = true};
   if (std::ranges::none_of(urls, &Url::is_tls)) return {.how = "no TLS, on this machine only"};
@@ -58,12 +58,12 @@ bool peers_trust_clients(const config::ServerConfig& config, env::FileSystem& fi
 
 }  // namespace
 
-Protection describe_protection(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files) {
+SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files) {
   std::vector<Url> client_urls = config.listen_client_urls;
   client_urls.insert(client_urls.end(), config.listen_client_http_urls.begin(), config.listen_client_http_urls.end());
   const config::TlsFiles &client_tls = config.client_tls, &peer_tls = config.peer_tls;
-  const PortProtection clients = protection_of(client_urls, client_tls);
-  PortProtection peers = protection_of(config.listen_peer_urls, peer_tls);
+  const PortSecurity clients = protection_of(client_urls, client_tls);
+  PortSecurity peers = protection_of(config.listen_peer_urls, peer_tls);
   if (!peers.is_exposed && std::ranges::any_of(config.listen_peer_urls, &Url::is_tls) &&
       peers_trust_clients(config, files))
     peers = {.how = "mutual TLS, but it trusts the clients' CA",
@@ -76,7 +76,7 @@ Protection describe_protection(const config::ServerConfig& config, UsersAndRoles
   (clients.needs_certificate || logins_suffice ? safe : open).push_back(fmt::format("client port ({})", clients.how));
   (peers.needs_certificate ? safe : open).push_back(fmt::format("peer port ({})", peers.how));
   if (!config.listen_metrics_urls.empty()) {
-    const PortProtection metrics = protection_of(config.listen_metrics_urls, client_tls);
+    const PortSecurity metrics = protection_of(config.listen_metrics_urls, client_tls);
     (metrics.needs_certificate ? safe : open).push_back(fmt::format("metrics port ({})", metrics.how));
   }
   if (users == UsersAndRoles::on && peers.is_exposed)

@@ -1,4 +1,4 @@
-#include "apps/holdfastutl/certificate_folder.h"
+#include "apps/holdfastutl/certificate_directory.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -39,25 +39,25 @@ std::string day_of(int64_t unix_seconds) { return utc_text(unix_seconds * 1'000'
 
 }  // namespace
 
-CertificateFolder::CertificateFolder(Console& console, std::string path, int64_t days)
+CertificateDirectory::CertificateDirectory(Console& console, std::string path, int64_t days)
     : console_(console), path_(std::move(path)), now_(console.clock.unix_nanoseconds() / 1'000'000'000), days_(days) {
   load_authorities();
 }
 
-std::string CertificateFolder::read(const std::string& path) {
+std::string CertificateDirectory::read(const std::string& path) {
   constexpr uint64_t kFileBytesMax = 1 << 20;
   auto text = env::read_file(console_.files, path, kFileBytesMax);
   expect(text.status());
   return *std::move(text);
 }
 
-tls::CertificateContent CertificateFolder::content_of(const std::string& path) {
+tls::CertificateContent CertificateDirectory::content_of(const std::string& path) {
   auto content = tls::read_certificate(read(path));
   if (!content.ok()) refuse(fmt::format("{}: {}", path, message(content.status())));
   return *std::move(content);
 }
 
-void CertificateFolder::load_authorities() {
+void CertificateDirectory::load_authorities() {
   const auto names = console_.files.list(path_ + "/ca");
   if (!absl::IsNotFound(names.status())) expect(names.status());
   for (const std::string kind : kKinds) {
@@ -78,14 +78,14 @@ void CertificateFolder::load_authorities() {
   }
 }
 
-void CertificateFolder::require_authorities() const {
+void CertificateDirectory::require_authorities() const {
   for (const auto& [kind, authorities] : authorities_)
     if (authorities.empty())
       refuse(fmt::format("{}/ca has no CA for {}", path_, kind),
              "Name the folder that `certs create` has made with --dir.");
 }
 
-void CertificateFolder::add_authority(const std::string& kind) {
+void CertificateDirectory::add_authority(const std::string& kind) {
   const int64_t generation = authorities_[kind].empty() ? 1 : authorities_[kind].back().generation + 1;
   // The time tells the CAs of different clusters apart in error messages.
   const auto pair = tls::make_authority({.common_name = fmt::format("{}-{} ({})", kind, generation, now_),
@@ -99,158 +99,166 @@ void CertificateFolder::add_authority(const std::string& kind) {
   fmt::print("Created the CA {}\n", path);
 }
 
-std::vector<CertificateFolder::Holding> CertificateFolder::holdings_of_member(const std::string& name) const {
-  const std::string folder = path_ + "/members/" + name;
-  return {{name, folder + "/server", "clients", folder + "/ca.crt"},
-          {name, folder + "/peer", "peers", folder + "/peer-ca.crt"}};
+std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::certificates_of_member(
+    const std::string& name) const {
+  const std::string directory = path_ + "/members/" + name;
+  return {{name, directory + "/server", "clients", directory + "/ca.crt"},
+          {name, directory + "/peer", "peers", directory + "/peer-ca.crt"}};
 }
 
-CertificateFolder::Holding CertificateFolder::holding_of_client(const std::string& name) const {
-  const std::string folder = path_ + "/clients/" + name;
-  return {name, folder + "/client", "clients", folder + "/ca.crt"};
+CertificateDirectory::IssuedCertificate CertificateDirectory::certificate_of_client(const std::string& name) const {
+  const std::string directory = path_ + "/clients/" + name;
+  return {name, directory + "/client", "clients", directory + "/ca.crt"};
 }
 
 // Returns those whose certificate exists.
-std::vector<CertificateFolder::Holding> CertificateFolder::holdings() {
-  const auto names_in = [&](const char* folder) {
-    auto names = console_.files.list(path_ + folder);
+std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::issued_certificates() {
+  const auto names_in = [&](const char* directory) {
+    auto names = console_.files.list(path_ + directory);
     if (!absl::IsNotFound(names.status())) expect(names.status());
     return names.value_or(std::vector<std::string>());
   };
-  std::vector<Holding> all;
+  std::vector<IssuedCertificate> all;
   for (const std::string& name : names_in("/members"))
-    std::ranges::copy(holdings_of_member(name), std::back_inserter(all));
-  for (const std::string& name : names_in("/clients")) all.push_back(holding_of_client(name));
-  std::erase_if(all, [&](const Holding& each) {
-    const std::string folder = each.stem.substr(0, each.stem.rfind('/'));
-    return !console_.files.is_directory(folder).value_or(true) ||
+    std::ranges::copy(certificates_of_member(name), std::back_inserter(all));
+  for (const std::string& name : names_in("/clients")) all.push_back(certificate_of_client(name));
+  std::erase_if(all, [&](const IssuedCertificate& each) {
+    const std::string directory = each.stem.substr(0, each.stem.rfind('/'));
+    return !console_.files.is_directory(directory).value_or(true) ||
            !console_.files.exists(each.stem + ".crt").value_or(true);
   });
   return all;
 }
 
 // Returns null if no CA of the folder has issued it, or its key is another one.
-const CertificateFolder::Authority* CertificateFolder::issuer_of(const Holding& holding) {
-  const bool has_key = console_.files.exists(holding.stem + ".key").value_or(true);
-  const tls::PemPair pair{read(holding.stem + ".crt"), has_key ? read(holding.stem + ".key") : ""};
-  for (const Authority& authority : authorities_[holding.kind])
+const CertificateDirectory::Authority* CertificateDirectory::issuer_of(const IssuedCertificate& issued_certificate) {
+  const bool has_key = console_.files.exists(issued_certificate.stem + ".key").value_or(true);
+  const tls::PemPair pair{read(issued_certificate.stem + ".crt"),
+                          has_key ? read(issued_certificate.stem + ".key") : ""};
+  for (const Authority& authority : authorities_[issued_certificate.kind])
     if (tls::is_issued_by(pair, authority.pair.certificate)) return &authority;
   return nullptr;
 }
 
 // A new CA signs only from the second step of its rotation on, because not everybody may trust it before.
-const CertificateFolder::Authority& CertificateFolder::signer(const std::string& kind) {
+const CertificateDirectory::Authority& CertificateDirectory::signer(const std::string& kind) {
   const std::vector<Authority>& all = authorities_[kind];
   if (all.size() > 1)
-    for (const Holding& holding : holdings())
-      if (issuer_of(holding) == &all.back()) return all.back();
+    for (const IssuedCertificate& issued_certificate : issued_certificates())
+      if (issuer_of(issued_certificate) == &all.back()) return all.back();
   return all.front();
 }
 
-void CertificateFolder::write_bundle(const Holding& holding) {
+void CertificateDirectory::write_bundle(const IssuedCertificate& issued_certificate) {
   std::string bundle;
-  for (const Authority& authority : authorities_[holding.kind]) bundle += authority.pair.certificate;
-  write_for_holder(holding.bundle, bundle);
+  for (const Authority& authority : authorities_[issued_certificate.kind]) bundle += authority.pair.certificate;
+  write_for_holder(issued_certificate.bundle, bundle);
 }
 
 // The certificate comes last, because it marks the holding as complete.
-void CertificateFolder::issue(const Holding& holding, tls::CertificateContent content, const Authority& authority) {
+void CertificateDirectory::issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content,
+                                 const Authority& authority) {
   content.not_before = now_ - kClockSkewSeconds;
   content.not_after = now_ + days_ * kDaySeconds;
   const int64_t end_of_authority = content_of(authority.path).not_after;
   if (end_of_authority <= now_) refuse(fmt::format("{} has expired", authority.path), "Run `certs rotate-ca`.");
   const auto pair = tls::issue_certificate(content, authority.pair);
   expect(pair.status());
-  expect(console_.files.create_directories(holding.stem.substr(0, holding.stem.rfind('/'))));
-  write_bundle(holding);
-  write_for_holder(holding.stem + ".key", pair->key);
-  write_for_holder(holding.stem + ".crt", pair->certificate);
-  fmt::print("Issued {}.crt, valid until {}{}\n", holding.stem, day_of(std::min(content.not_after, end_of_authority)),
+  expect(console_.files.create_directories(issued_certificate.stem.substr(0, issued_certificate.stem.rfind('/'))));
+  write_bundle(issued_certificate);
+  write_for_holder(issued_certificate.stem + ".key", pair->key);
+  write_for_holder(issued_certificate.stem + ".crt", pair->certificate);
+  fmt::print("Issued {}.crt, valid until {}{}\n", issued_certificate.stem,
+             day_of(std::min(content.not_after, end_of_authority)),
              end_of_authority < content.not_after ? ", when its CA expires" : "");
 }
 
-void CertificateFolder::create(const Members& members, const std::vector<std::string>& clients) {
-  std::vector<std::pair<Holding, tls::CertificateContent>> wanted;
+void CertificateDirectory::create(const Members& members, const std::vector<std::string>& clients) {
+  std::vector<std::pair<IssuedCertificate, tls::CertificateContent>> wanted;
   for (const auto& [name, hosts] : members) {
     std::vector<std::string> with_loopback = hosts;
     for (const char* host : {"localhost", "127.0.0.1", "::1"})
       if (std::ranges::count(hosts, host) == 0) with_loopback.emplace_back(host);
-    const std::vector<Holding> both = holdings_of_member(name);
+    const std::vector<IssuedCertificate> both = certificates_of_member(name);
     // The server's has no common name, because that would be a user.
     wanted.push_back({both[0], {.hosts = with_loopback}});
     wanted.push_back({both[1], {.common_name = name, .hosts = with_loopback}});
   }
-  for (const std::string& name : clients) wanted.push_back({holding_of_client(name), {.common_name = name}});
+  for (const std::string& name : clients) wanted.push_back({certificate_of_client(name), {.common_name = name}});
 
-  const std::vector<Holding> existing = holdings();
+  const std::vector<IssuedCertificate> existing = issued_certificates();
   std::erase_if(wanted, [&](const auto& each) {
-    const auto& [holding, content] = each;
-    if (std::ranges::count(existing, holding.stem, &Holding::stem) == 0) return false;
-    if (!std::ranges::is_permutation(content_of(holding.stem + ".crt").hosts, content.hosts))
-      refuse(fmt::format("{}.crt exists, for other hosts", holding.stem), "Delete the member's folder to replace it.");
-    fmt::print("Kept {}.crt\n", holding.stem);
+    const auto& [issued_certificate, content] = each;
+    if (std::ranges::count(existing, issued_certificate.stem, &IssuedCertificate::stem) == 0) return false;
+    if (!std::ranges::is_permutation(content_of(issued_certificate.stem + ".crt").hosts, content.hosts))
+      refuse(fmt::format("{}.crt exists, for other hosts", issued_certificate.stem),
+             "Delete the member's folder to replace it.");
+    fmt::print("Kept {}.crt\n", issued_certificate.stem);
     return true;
   });
   for (const char* kind : kKinds)
     if (authorities_[kind].empty() && existing.empty()) add_authority(kind);
   require_authorities();
-  for (const auto& [holding, content] : wanted) issue(holding, content, signer(holding.kind));
+  for (const auto& [issued_certificate, content] : wanted)
+    issue(issued_certificate, content, signer(issued_certificate.kind));
 }
 
-void CertificateFolder::renew(const std::vector<std::string>& names) {
+void CertificateDirectory::renew(const std::vector<std::string>& names) {
   require_authorities();
-  const std::vector<Holding> all = holdings();
+  const std::vector<IssuedCertificate> all = issued_certificates();
   for (const std::string& name : names)
-    if (std::ranges::count(all, name, &Holding::name) == 0)
+    if (std::ranges::count(all, name, &IssuedCertificate::name) == 0)
       refuse(fmt::format("{} has no member or client {}", path_, name));
-  for (const Holding& holding : all)
-    if (names.empty() || std::ranges::count(names, holding.name) > 0)
-      issue(holding, content_of(holding.stem + ".crt"), signer(holding.kind));
+  for (const IssuedCertificate& issued_certificate : all)
+    if (names.empty() || std::ranges::count(names, issued_certificate.name) > 0)
+      issue(issued_certificate, content_of(issued_certificate.stem + ".crt"), signer(issued_certificate.kind));
 }
 
-void CertificateFolder::trust_new_authorities() {
+void CertificateDirectory::trust_new_authorities() {
   require_authorities();
   for (const char* kind : kKinds)
     if (authorities_[kind].size() == 1) add_authority(kind);
-  for (const Holding& holding : holdings()) write_bundle(holding);
+  for (const IssuedCertificate& issued_certificate : issued_certificates()) write_bundle(issued_certificate);
 }
 
-void CertificateFolder::switch_authorities() {
+void CertificateDirectory::switch_authorities() {
   require_authorities();
-  const std::vector<Holding> all = holdings();
-  for (const Holding& holding : all) {
-    const std::vector<Authority>& authorities = authorities_[holding.kind];
-    if (authorities.size() == 1 || read(holding.bundle).find(authorities.back().pair.certificate) == std::string::npos)
-      refuse(fmt::format("{} trusts no new CA", holding.bundle),
+  const std::vector<IssuedCertificate> all = issued_certificates();
+  for (const IssuedCertificate& issued_certificate : all) {
+    const std::vector<Authority>& authorities = authorities_[issued_certificate.kind];
+    if (authorities.size() == 1 ||
+        read(issued_certificate.bundle).find(authorities.back().pair.certificate) == std::string::npos)
+      refuse(fmt::format("{} trusts no new CA", issued_certificate.bundle),
              "Run `certs rotate-ca trust` first, and copy the folders.");
   }
-  for (const Holding& holding : all)
-    if (const Authority& newest = authorities_[holding.kind].back(); issuer_of(holding) != &newest)
-      issue(holding, content_of(holding.stem + ".crt"), newest);
+  for (const IssuedCertificate& issued_certificate : all)
+    if (const Authority& newest = authorities_[issued_certificate.kind].back();
+        issuer_of(issued_certificate) != &newest)
+      issue(issued_certificate, content_of(issued_certificate.stem + ".crt"), newest);
 }
 
-void CertificateFolder::drop_old_authorities() {
+void CertificateDirectory::drop_old_authorities() {
   require_authorities();
-  const std::vector<Holding> all = holdings();
-  for (const Holding& holding : all)
-    if (issuer_of(holding) != &authorities_[holding.kind].back())
-      refuse(fmt::format("{}.crt isn't from the new CA", holding.stem),
+  const std::vector<IssuedCertificate> all = issued_certificates();
+  for (const IssuedCertificate& issued_certificate : all)
+    if (issuer_of(issued_certificate) != &authorities_[issued_certificate.kind].back())
+      refuse(fmt::format("{}.crt isn't from the new CA", issued_certificate.stem),
              "Run `certs rotate-ca switch` first, and copy the folders.");
   for (auto& [kind, authorities] : authorities_)
     for (; authorities.size() > 1; authorities.erase(authorities.begin())) {
       expect(console_.files.remove(authorities.front().path));
       fmt::print("Deleted the CA {}\n", authorities.front().path);
     }
-  for (const Holding& holding : all) write_bundle(holding);
+  for (const IssuedCertificate& issued_certificate : all) write_bundle(issued_certificate);
 }
 
-std::string CertificateFolder::names() {
+std::string CertificateDirectory::names() {
   std::set<std::string> names;
-  for (const Holding& holding : holdings()) names.insert(holding.name);
+  for (const IssuedCertificate& issued_certificate : issued_certificates()) names.insert(issued_certificate.name);
   return fmt::format("{}", fmt::join(names, ", "));
 }
 
-void CertificateFolder::list() {
+void CertificateDirectory::list() {
   require_authorities();
   const auto last_day = [&](const tls::CertificateContent& content) {
     return fmt::format("{} {}", content.not_after > now_ ? "valid until" : "EXPIRED on", day_of(content.not_after));
@@ -258,12 +266,13 @@ void CertificateFolder::list() {
   for (const auto& [kind, authorities] : authorities_)
     for (const Authority& authority : authorities)
       fmt::print("{}: {}\n", authority.path, last_day(content_of(authority.path)));
-  for (const Holding& holding : holdings()) {
-    const tls::CertificateContent content = content_of(holding.stem + ".crt");
-    const Authority* issuer = issuer_of(holding);
+  for (const IssuedCertificate& issued_certificate : issued_certificates()) {
+    const tls::CertificateContent content = content_of(issued_certificate.stem + ".crt");
+    const Authority* issuer = issuer_of(issued_certificate);
     fmt::print(
-        "{}.crt: {}, {}, for {}\n", holding.stem, last_day(content),
-        issuer != nullptr ? fmt::format("from {}-{}", holding.kind, issuer->generation) : "WITH ANOTHER KEY OR CA",
+        "{}.crt: {}, {}, for {}\n", issued_certificate.stem, last_day(content),
+        issuer != nullptr ? fmt::format("from {}-{}", issued_certificate.kind, issuer->generation)
+                          : "WITH ANOTHER KEY OR CA",
         content.hosts.empty() ? "the user " + content.common_name : fmt::format("{}", fmt::join(content.hosts, " ")));
   }
 }

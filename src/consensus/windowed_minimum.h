@@ -1,4 +1,4 @@
-// RecentMinimum estimates the shortest of the recent durations of something. For a round trip, that is the part that
+// WindowedMinimum estimates the shortest of the recent durations of something. For a round trip, that is the part that
 // doesn't depend on the load. Not thread-safe.
 #pragma once
 
@@ -8,7 +8,7 @@
 
 namespace holdfast::consensus {
 
-class RecentMinimum {
+class WindowedMinimum {
  public:
   void add(env::Instant began, env::Instant ended) {
     if (value_ && ended - began > *value_ && ended < expires_) return;

@@ -1,4 +1,4 @@
-// Caretaker does a backend's background work in small steps between the commits: it scrubs the database, and it
+// BackendMaintenance does a backend's background work in small steps between the commits: it scrubs the database, and it
 // defragments it on request, when most of it is free, or when it lacks checksums (docs/decisions/0096, 0097). Only the
 // committer may use it. Private to backend/.
 #pragma once
@@ -12,11 +12,11 @@
 
 namespace holdfast::backend {
 
-class Caretaker {
+class BackendMaintenance {
  public:
   // `publish_sizes` is called when the file has changed.
-  Caretaker(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
-            std::function<void()> publish_sizes);
+  BackendMaintenance(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
+                     std::function<void()> publish_sizes);
 
   // Requests that arrive during a defragmentation share the next one, because this one may have copied what they want
   // to get rid of.

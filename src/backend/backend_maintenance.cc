@@ -1,10 +1,10 @@
-#include "backend/caretaker.h"
+#include "backend/backend_maintenance.h"
 
 #include <algorithm>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "base/mark.h"
 #include "base/text.h"
 
 namespace holdfast::backend {
@@ -22,8 +22,8 @@ constexpr int kScrubTimePart = 10;
 
 }  // namespace
 
-Caretaker::Caretaker(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
-                     std::function<void()> publish_sizes)
+BackendMaintenance::BackendMaintenance(Engine& engine, const BackendOptions& options,
+                                       const BackendEnvironment& environment, std::function<void()> publish_sizes)
     : engine_(engine),
       options_(options),
       environment_(environment),
@@ -39,15 +39,15 @@ Caretaker::Caretaker(Engine& engine, const BackendOptions& options, const Backen
   environment.metrics.gauge("holdfast_backend_has_checksums", "Always 1. Kept for compatibility with 0.1.0.").set(1);
 }
 
-void Caretaker::defragment(std::function<void(absl::Status)> done) {
+void BackendMaintenance::defragment(std::function<void(absl::Status)> done) {
   if (stopped_) return done(absl::OkStatus());  // its successor is densely packed
   if (defragmenting_) return waiting_for_next_.push_back(std::move(done));
   waiting_.push_back(std::move(done));
   begin_defragmentation(Holes::allowed);
 }
 
-void Caretaker::begin_defragmentation(Holes holes) {
-  mark<"backend.defragmented">();
+void BackendMaintenance::begin_defragmentation(Holes holes) {
+  coverage_probe<"backend.defragmented">();
   defragmenting_ = holes;
   defragmentation_began_ = environment_.committer.now();
   defragment_inflight_.set(1);
@@ -58,7 +58,7 @@ void Caretaker::begin_defragmentation(Holes holes) {
                                           {"current-db-size-in-use", human_bytes(before.in_use_bytes)}});
 }
 
-void Caretaker::continue_defragmentation() {
+void BackendMaintenance::continue_defragmentation() {
   if (defragmenting_ == Holes::being_punched) {
     const absl::StatusOr<bool> done = engine_.punch_step();
     if (absl::IsUnimplemented(done.status()))
@@ -78,7 +78,7 @@ void Caretaker::continue_defragmentation() {
         space && space->available_bytes < space->low_bytes() / 4 &&
         static_cast<uint64_t>(engine_.sizes().file_bytes) < space->total_bytes / 2)
       return end_defragmentation(done.status());
-    mark<"backend.free_pages_punched">();
+    coverage_probe<"backend.free_pages_punched">();
     defragmenting_ = Holes::being_punched;
     return;
   }
@@ -87,7 +87,7 @@ void Caretaker::continue_defragmentation() {
   end_defragmentation(absl::OkStatus());
 }
 
-void Caretaker::end_defragmentation(const absl::Status& outcome) {
+void BackendMaintenance::end_defragmentation(const absl::Status& outcome) {
   const env::Instant now = environment_.committer.now();
   defragmenting_.reset();
   spare_since_.reset();
@@ -108,7 +108,7 @@ void Caretaker::end_defragmentation(const absl::Status& outcome) {
   for (const auto& done : finished) done(outcome);
 }
 
-void Caretaker::defragment_if_due(env::Instant now) {
+void BackendMaintenance::defragment_if_due(env::Instant now) {
   const EngineSizes sizes = engine_.sizes();
   const auto free = static_cast<uint64_t>(sizes.file_bytes - sizes.in_use_bytes);
   const Thresholds& thresholds = options_.thresholds;
@@ -130,14 +130,14 @@ void Caretaker::defragment_if_due(env::Instant now) {
     begin_defragmentation(Holes::forbidden);
 }
 
-void Caretaker::scrub(env::Instant now) {
+void BackendMaintenance::scrub(env::Instant now) {
   const env::Instant began = scrub_began_.value_or(now);
   scrub_began_ = began;
   const bool is_done = engine_.scrub_step(options_.thresholds.scrub_step_bytes);
   const env::Instant end = environment_.committer.now();
   next_scrub_ = end + std::max(kScrubInterval, kScrubTimePart * (end - now));
   if (!is_done) return;
-  mark<"backend.scrubbed">();
+  coverage_probe<"backend.scrubbed">();
   scrubs_.increment();
   const env::Duration pause = std::chrono::milliseconds(options_.thresholds.scrub_pause_ms);
   next_scrub_ = end + std::max(pause, 2 * (end - began));
@@ -145,26 +145,26 @@ void Caretaker::scrub(env::Instant now) {
 }
 
 // They may also have been compacted.
-void Caretaker::forget_repaired_records() {
+void BackendMaintenance::forget_repaired_records() {
   const std::unique_ptr<Engine::Reader> reader = engine_.make_reader();
   reader->begin();
-  for (const std::string& key : engine_.damage().records()) {
+  for (const std::string& key : engine_.corruption().records()) {
     std::string_view value;
     reader->get(Bucket::key, key, value);
-    if (reader->take_error().ok()) engine_.damage().remove_record(key);
+    if (reader->take_error().ok()) engine_.corruption().remove_record(key);
   }
   reader->end();
 }
 
-std::optional<env::Duration> Caretaker::step() {
+std::optional<env::Duration> BackendMaintenance::step() {
   if (defragmenting_) continue_defragmentation();
   if (!stopped_ && options_.maintains_itself) {
     const env::Instant now = environment_.committer.now();
     if (now >= next_tick_) {
       next_tick_ = now + kTickInterval;
       engine_.tick();
-      if (!engine_.damage().empty()) forget_repaired_records();
-      if (!defragmenting_ && now >= next_attempt_ && engine_.damage().structure().ok()) defragment_if_due(now);
+      if (!engine_.corruption().empty()) forget_repaired_records();
+      if (!defragmenting_ && now >= next_attempt_ && engine_.corruption().structure().ok()) defragment_if_due(now);
     }
     if (!defragmenting_ && now >= next_scrub_) scrub(now);
     if (!defragmenting_) return std::max(env::Duration(1), std::min(next_tick_, next_scrub_) - now);
@@ -172,7 +172,7 @@ std::optional<env::Duration> Caretaker::step() {
   return defragmenting_ ? std::optional(env::Duration(0)) : std::nullopt;
 }
 
-void Caretaker::stop(const absl::Status& outcome) {
+void BackendMaintenance::stop(const absl::Status& outcome) {
   stopped_ = true;
   while (defragmenting_) end_defragmentation(outcome);
 }
