@@ -2,7 +2,7 @@
 # JOBS limits the number of parallel compiler and test processes.
 JOBS ?= $(shell nproc)
 export JOBS
-# The system's programs come before those in /usr/local/bin, pyenv or conda.
+# The system's binaries come before those in /usr/local/bin, pyenv or conda.
 export PATH := /usr/bin:/usr/sbin:$(PATH)
 record = $(if $(filter 1,$(RECORD)),--record)
 

@@ -1,4 +1,4 @@
-# cmake -DFOLDER=... -DOUTPUT=... -P embed.cmake: writes the text files of a folder as C++ initializers {name, content}.
+# cmake -DFOLDER=... -DOUTPUT=... -P embed.cmake: writes a directory's text files as C++ initializers {name, content}.
 file(GLOB names RELATIVE ${FOLDER} ${FOLDER}/*)
 set(code "")
 foreach(name IN LISTS names)

@@ -1,4 +1,4 @@
-# Compiler flags, required packages, and the functions that declare libraries and programs. See HACKING.md.
+# Compiler flags, required packages, and the functions that declare libraries and binaries. See HACKING.md.
 
 # A header that changes during compilation must not poison the cache, so ccache's sloppiness options must not cover
 # file timestamps.
@@ -21,7 +21,7 @@ if(HOLDFAST_SYSTEM_PACKAGES_ONLY)
   set(usr ${CMAKE_SYSROOT}/usr)
   set(ENV{PKG_CONFIG_LIBDIR} ${usr}/lib/${CMAKE_LIBRARY_ARCHITECTURE}/pkgconfig:${usr}/lib/pkgconfig:${usr}/share/pkgconfig)
   set(ENV{PKG_CONFIG_SYSROOT_DIR} "${CMAKE_SYSROOT}")
-  # The compiler searches /usr/local/include first. There is no option to drop one folder, so the others are listed.
+  # The compiler searches /usr/local/include first. There is no option to drop one directory, so the others are listed.
   set(system_headers ${CMAKE_CXX_IMPLICIT_INCLUDE_DIRECTORIES})
   list(FILTER system_headers EXCLUDE REGEX "^/usr/local/")
   list(TRANSFORM system_headers PREPEND -idirafter)
@@ -69,7 +69,7 @@ add_link_options(LINKER:--as-needed)  # the default of Debian's g++, but not of 
 if(HOLDFAST_LINKER)
   add_link_options(-fuse-ld=${HOLDFAST_LINKER})
 endif()
-# Hardening (docs/decisions/0095; test/tools/hardening_test.py checks the programs). Sanitizers have their own checks.
+# Hardening (docs/decisions/0095; test/tools/hardening_test.py checks the binaries). Sanitizers have their own checks.
 add_compile_options(-fstack-protector-strong -fstack-clash-protection)
 add_compile_definitions(_GLIBCXX_ASSERTIONS)
 add_link_options($<$<STREQUAL:$<TARGET_PROPERTY:TYPE>,EXECUTABLE>:-pie> LINKER:-z,relro,-z,now,-z,noexecstack)
@@ -78,7 +78,7 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
 elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL "aarch64")
   add_compile_options(-mbranch-protection=standard)
 endif()
-# The programs don't depend on where they were built.
+# The binaries don't depend on where they were built.
 if(HOLDFAST_STATIC)
   add_compile_options(-ffile-prefix-map=${CMAKE_SOURCE_DIR}=.)
   set(CMAKE_LINK_DEPENDS_USE_LINKER OFF)  # the linker writes only one list of inputs, and holdfast_ship() needs it
@@ -175,7 +175,7 @@ function(holdfast_library name)
   set_property(GLOBAL APPEND PROPERTY HOLDFAST_DECLARED_LIBRARIES ${name})
 endfunction()
 
-# holdfast_app(name [PROFILE profile] SOURCES ... [DEPENDS library...] [PACKAGES ...]): a program in <build>/bin.
+# holdfast_app(name [PROFILE profile] SOURCES ... [DEPENDS library...] [PACKAGES ...]): a binary in <build>/bin.
 function(holdfast_app name)
   cmake_parse_arguments(ARG "" "PROFILE" "SOURCES;DEPENDS;PACKAGES" ${ARGN})
   list(TRANSFORM ARG_DEPENDS PREPEND holdfast_)
@@ -184,7 +184,7 @@ function(holdfast_app name)
   target_link_libraries(${name} PRIVATE ${ARG_DEPENDS} ${ARG_PACKAGES})
 endfunction()
 
-# Marks a program that users run. With HOLDFAST_STATIC, it is linked statically, and <build>/NAME.inputs lists the files
+# Marks a binary that users run. With HOLDFAST_STATIC, it is linked statically, and <build>/NAME.inputs lists the files
 # that went into it.
 function(holdfast_ship name)
   install(TARGETS ${name})

@@ -31,7 +31,7 @@ target_link_libraries(profile_test INTERFACE GTest::gmock)
 
 # holdfast_command_test(name COMMAND ... PARTS part... [NEEDS target...] [ENVIRONMENT NAME=VALUE...] [TIMEOUT seconds]
 #                       [BUSY])
-# The command runs in the source folder. Exit status 77 means that it was skipped; its last line is the reason. A BUSY
+# The command runs in the source directory. Exit status 77 means it was skipped; its last line is the reason. A BUSY
 # test keeps a core busy. The others mostly wait, and three of them share a core.
 function(holdfast_command_test name)
   cmake_parse_arguments(ARG "BUSY" "TIMEOUT" "COMMAND;PARTS;NEEDS;ENVIRONMENT" ${ARGN})
@@ -65,14 +65,14 @@ function(holdfast_command_test name)
   endforeach()
 endfunction()
 
-# Records that a test uses these files of the current folder. See holdfast_check_test_files().
+# Records that a test uses these files of the current directory. See holdfast_check_test_files().
 function(holdfast_use_test_files)
   list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
   set_property(GLOBAL APPEND PROPERTY HOLDFAST_TEST_FILES ${ARGN})
 endfunction()
 
 # holdfast_test(name SOURCES ... [DEPENDS library...] [PACKAGES ...] [options of holdfast_command_test])
-# A GoogleTest program. Its default part is `unit`, which also runs under the sanitizers.
+# A GoogleTest binary. Its default part is `unit`, which also runs under the sanitizers.
 function(holdfast_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT" "SOURCES;DEPENDS;PACKAGES;PARTS;NEEDS;ENVIRONMENT" ${ARGN})
   holdfast_app(${name} PROFILE test SOURCES ${ARG_SOURCES} DEPENDS ${ARG_DEPENDS} PACKAGES ${ARG_PACKAGES} GTest::gtest_main)

@@ -1,7 +1,7 @@
 set(names kv version membership auth rpc raft_internal lease v3lock v3election health otlp monitor)
 set(sources)
 set(gen ${HOLDFAST_PROTO_DIR})
-# Protobuf ends a process that has two files of one name. So they are compiled as holdfast/NAME.proto, and a program with
+# Protobuf aborts if two files have the same name. So they are compiled as holdfast/NAME.proto, and a binary with
 # the client library can have its own auth.proto.
 foreach(name IN LISTS names)
   set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${name}.proto)

@@ -1,4 +1,4 @@
-"""Fails a file of tests if one of its servers has crashed, also after the last assertion or while it stopped.
+"""Fails a file of tests if one of its servers has crashed, even after the last assertion or while it stopped.
 
 With HOLDFAST_NO_SKIPS=1, a skip fails the run. That is for runs without tools/run-tests, which has its own rule.
 """

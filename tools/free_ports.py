@@ -6,7 +6,7 @@ RESERVED = []  # the sockets that hold the ports
 
 
 def free_ports(count):
-    """Returns ports that stay reserved for this process's servers until the process ends, whether the servers run or
+    """Returns ports that stay reserved for this process's servers until the process exits, whether the servers run or
     not. Each port has a socket that is bound but doesn't listen, which keeps other tests away. SO_REUSEADDR is set
     after binding. A server that sets it too, as holdfast and all Go servers do, can still bind the port. The ports
     are below the range for outgoing connections, because nothing is reserved inside another network namespace."""

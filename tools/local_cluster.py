@@ -19,7 +19,7 @@ TIMEOUT_SECONDS = 120
 
 
 class Failure(Exception):
-    """Ends the script with this message and the last lines of each server log."""
+    """Exits with this message and the last lines of each server log."""
 
 
 class RequestError(Failure):

@@ -14,7 +14,7 @@ def on_files(files, **_):
 
 
 def on_post_build(config, **_):
-    """The theme in Debian 12 asks for scripts that it doesn't have, and for jQuery under another name. The menu on a phone
+    """The theme in Debian 12 requests scripts that it doesn't have, and jQuery under another name. The menu on a phone
     needs jQuery."""
     site = pathlib.Path(config["site_dir"])
     for page in site.glob("*.html"):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the etcd programs that tests and benchmarks compare Holdfast with, and prints their folder, build/etcd-VERSION.
+"""Builds the etcd binaries that tests and benchmarks compare against, and prints their directory, build/etcd-VERSION.
 
     tools/reference_etcd.py            the release that test/etcd-programs/go.mod requires: etcd, etcdctl, etcdutl, and
                                        random-raft-transcripts, which runs etcd's raft, and clientv3-bench
@@ -30,13 +30,13 @@ def other_releases():
 
 
 def find_program(name):
-    """Returns the path of a program of the reference release, or "" if it isn't built."""
+    """Returns the path of a binary of the reference release, or "" if it isn't built."""
     path = ROOT / "build" / f"etcd-{REFERENCE}" / name
     return str(path) if path.exists() else ""
 
 
 def go(program, folder, *arguments):
-    """Runs a go command and returns its output. Ends this program if it fails."""
+    """Runs a go command and returns its output. Exits if it fails."""
     environment = {**os.environ, "CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOWORK": "off", "GO111MODULE": "on"}
     environment.pop("GOROOT", None)
     result = subprocess.run([program, *arguments], cwd=folder, env=environment, stdout=subprocess.PIPE, text=True)

@@ -31,7 +31,7 @@ class Results:
 
 
 def cases_of(test, report):
-    """Returns the results in a report of GoogleTest or pytest. A report that is missing, damaged or empty is a failure."""
+    """Returns the results in a report of GoogleTest or pytest. A missing, corrupt or empty report is a failure."""
     results = Results()
     try:
         cases = list(ET.parse(report).getroot().iter("testcase"))
@@ -63,7 +63,7 @@ def of_ctest(report, folder, with_cases):
         name, skipped = test.get("name"), test.find("skipped")
         own_report = folder / f"{name}.xml"
         cases = cases_of(name, own_report) if name in with_cases else Results(passed=int(test.get("status") == "run"))
-        # ctest also calls a test skipped if its program is missing.
+        # ctest also calls a test skipped if its binary is missing.
         if skipped is not None and skipped.get("message", "").startswith("SKIP_RETURN_CODE"):
             cases.skipped.append((name, (test.findtext("system-out") or "").strip().rpartition("\n")[2]))
         elif test.get("status") != "run" and not cases.failed:

@@ -1,4 +1,4 @@
-// serve_console_file() answers a request for a file of the web console (page/), which is compiled into the server and
+// serve_console_file() handles a request for a file of the web console (page/), which is compiled into the server and
 // into holdfastctl.
 #pragma once
 

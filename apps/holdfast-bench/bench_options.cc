@@ -53,7 +53,7 @@ struct GivenFlags {
 
 // The limits protect the machine against typing errors.
 std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
-  constexpr uint64_t kKeyBytesMin = 16;  // room for the digits of any key space
+  constexpr uint64_t kKeyBytesMin = 16;  // enough for the digits of any key space
   constexpr uint64_t kValueBytesMax = 16 << 20;
   return {{"endpoint", &g.endpoint, "`ADDRESS:PORT` on which the server listens; cluster: several, with commas"},
           {"connections", &g.connections, 1, 10'000, "`N` connections"},

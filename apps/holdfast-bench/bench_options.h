@@ -45,7 +45,7 @@ struct BenchOptions {
   uint32_t connections = 10;
   uint32_t streams = 50;  // concurrent calls per connection
   uint32_t threads = 1;
-  // Ends after this many calls or this time, whichever comes first. The default is 5 s.
+  // Stops after this many calls or this time, whichever comes first. The default is 5 s.
   std::optional<uint64_t> requests;
   std::optional<env::Duration> duration;
   // Calls per second; 0: as many as possible. With a rate, latency counts from the time at which a call was due, so a

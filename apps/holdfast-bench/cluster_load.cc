@@ -32,7 +32,7 @@ struct Resource {
   Resource(std::string_view name, uint64_t objects, size_t value_bytes, env::Duration period)
       : prefix(fmt::format("bench/cluster/{}/", name)), value(value_bytes, 'x'), period(period), revisions(objects) {}
 
-  // Neighbours in time aren't neighbours in the key space.
+  // Scatters consecutive writes over the key space.
   std::string key(size_t object) const { return fmt::format("{}{:016x}", prefix, object * 0x9e3779b97f4a7c15); }
   std::string end() const { return prefix.substr(0, prefix.size() - 1) + '0'; }
   env::Duration next_write() const {
@@ -203,7 +203,7 @@ class ClusterLoad {
     call("write", txn_, [this, &resource, object, due](const pb::TxnResponse& response) {
       resource.revisions[object] = response.succeeded() ? response.header().revision() : 0;
       if (response.succeeded()) return count_write(resource, due);
-      // An earlier write took effect without an answer.
+      // An earlier write took effect without a response.
       for (const auto& reply : response.responses())
         for (const auto& current : reply.response_range().kvs()) resource.revisions[object] = current.mod_revision();
       write(resource, object, due);
@@ -243,7 +243,7 @@ class ClusterLoad {
     call("compact", request, [](const pb::CompactionResponse&) {});
   }
 
-  // Waits for the last answers, and until `deadline` for the last events.
+  // Waits for the last responses, and until `deadline` for the last events.
   void drain(env::Instant deadline) {
     const bool lacks_events = std::ranges::any_of(watches_, &ResourceWatch::is_behind);
     if (in_flight_ > 0 || (lacks_events && thread_.now() < deadline)) {

@@ -44,7 +44,7 @@ class KubernetesLoad {
   Random random_;
   std::vector<int64_t> revisions_;  // of each object; 0 if it doesn't exist
   Kind kind_ = Kind::get;           // of the current call
-  size_t object_ = 0;               // of the same
+  size_t object_ = 0;               // of the current call
   std::string continue_key_;        // of the next page; empty if no list is in progress
   int64_t list_revision_ = 0;
   int64_t lease_ = 0;

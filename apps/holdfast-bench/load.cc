@@ -428,7 +428,7 @@ LoadResult run_load(const BenchOptions& options, const env::Clock& clock, const 
 
 namespace {
 
-// Size of a segment of etcd's log. At the end, writing continues at the beginning.
+// Size of an etcd WAL segment. Writing wraps around at the end.
 constexpr uint64_t kFileBytes = 64 * 1024 * 1024;
 
 }  // namespace

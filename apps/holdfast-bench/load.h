@@ -94,8 +94,8 @@ struct LoadResult {
 // failures come back, or when `interrupted` is set.
 LoadResult run_load(const BenchOptions& options, const env::Clock& clock, const std::atomic<bool>& interrupted);
 
-// Measures the disk's part of a log write: write and fdatasync into a preallocated file, one at a time. Writes
-// options.value_bytes at a time into a new file in options.folder, and removes it at the end.
+// Measures the disk latency of a WAL append: write and fdatasync into a preallocated file, one at a time. Writes
+// options.value_bytes at a time into a new file in options.directory, and removes the file afterwards.
 absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSystem& files, const env::Clock& clock);
 
 // Formats the result of a benchmark as text or JSON. Pure.

@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view kPreface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 constexpr uint32_t kConnectionWindow = 16 * 1024 * 1024;
 constexpr uint32_t kFirstConnectionWindow = 65'535;  // RFC 9113 6.9.2
-constexpr uint32_t kFrameBytesMax = 16'384;          // the server's, as we ask for no more
+constexpr uint32_t kFrameBytesMax = 16'384;          // the default, which we don't raise
 // Limit of concurrent calls on one pipe; a power of two.
 constexpr size_t kCallsMax = 4096;
 
@@ -211,7 +211,9 @@ void UnaryPipeProtocol::on_settings(const Frame& frame) {
 void UnaryPipeProtocol::on_window(const Frame& frame) {
   if (frame.stream != 0 || frame.payload.size() != 4) return;
   window_ += number_at(frame.payload, 0, 4) & 0x7fffffff;
-  if (std::exchange(short_of_window_, false) && events_) events_->on_ready();
+  if (!short_of_window_) return;
+  short_of_window_ = false;
+  if (events_) events_->on_ready();
 }
 
 // ---- the connection

@@ -51,7 +51,7 @@ class UnaryPipeProtocol final : public net::Protocol {
   bool finished() const override { return failed_; }
   void drain() override { failed_ = true; }
   void on_closed() override;
-  // Stops calling the events.
+  // Stops invoking the UnaryPipeEvents callbacks.
   void forget() { events_ = nullptr; }
 
  private:

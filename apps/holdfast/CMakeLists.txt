@@ -15,7 +15,7 @@ endif()
 
 holdfast_app(holdfast DEPENDS main)
 holdfast_ship(holdfast)
-# The same with shared libraries, for the tests and benchmarks that simulate a disk or a clock with LD_PRELOAD.
+# The same binary with shared libraries, for the tests and benchmarks that simulate a disk or a clock with LD_PRELOAD.
 if(HOLDFAST_BUILD_TESTS OR HOLDFAST_BUILD_MICROBENCHMARKS)
   holdfast_app(holdfast-dynamic DEPENDS main)
 endif()

@@ -1,4 +1,4 @@
-// CheckReport prints one line for each result of `holdfast check`. As a logger, it prints the warnings that a start
+// CheckReport prints one line for each result of `holdfast check`. As a logger, it prints the warnings that startup
 // would log. Not thread-safe.
 #pragma once
 

@@ -18,10 +18,10 @@
 
 namespace holdfast::app {
 
-// Converts the TLS flags into options of net/, and creates self-signed certificates (TLS-06, TLS-07).
+// Converts the TLS flags into options for the tls library, and creates self-signed certificates (TLS-06, TLS-07).
 
-// Return what the flags demand of the other end, and the server options for a port with the certificates `files`.
-// `config` must have passed config::validate_tls().
+// Return the TLS restrictions that the flags impose on the remote end, and the server options for a port with the
+// certificates `files`. `config` must have passed config::validate_tls().
 tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files);
 tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 

@@ -108,7 +108,7 @@ void DiscoveryClient::open(env::Executor& executor, Finished done) {
     core_ = std::make_unique<Core>(thread_, options_.connection);
     executor_->post([this, unusable = core_->calls.status(), done = std::move(done)]() mutable {
       if (!unusable.ok() || options_.connection.user.empty()) return done(std::move(unusable));
-      // Any call logs in. A wrong password must end the start.
+      // Any call logs in. A wrong password must abort startup.
       pb::RangeRequest request;
       request.set_key("/_etcd/registry");
       send_request(std::move(request), [done = std::move(done)](absl::Status status, const pb::RangeResponse&) mutable {

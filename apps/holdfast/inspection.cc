@@ -23,12 +23,12 @@ namespace {
 // --discovery-user may be "user:password".
 constexpr std::string_view kSecretFlags[] = {"discovery-password", "discovery-user", "discovery-token",
                                              "initial-cluster-token"};
-// The log repeats the command line, the environment and the settings. Lines with these words are left out.
+// The server log repeats the command line, the environment and the settings. Lines with these words are left out.
 constexpr std::string_view kSecretWords[] = {"password", "token", "discovery-user", "environment variable"};
 
 constexpr size_t kMeasuredSyncs = 20;
 constexpr env::Duration kMeasurementTime = std::chrono::milliseconds(500);
-// A measurement is reused for so long, so that calls can't keep the disk busy.
+// A measurement is reused for this long, so that calls can't keep the disk busy.
 constexpr env::Duration kMeasurementAgeMax = std::chrono::seconds(3);
 
 bool holds_secret(const config::ServerFlag& flag, const std::string& value) {
@@ -97,7 +97,7 @@ void Inspection::add_certificates(holdfastpb::InspectResponse& response) const {
                                       "peer-client-cert-file", "peer-trusted-ca-file"}) {
     const std::vector<int64_t> times = expiry_times(config::value_text(*config::find_flag(flag), config_));
     if (times.empty()) continue;
-    // A chain needs all its certificates. A list of authorities may keep an old one beside its successor.
+    // A chain needs all its certificates, but a CA bundle may keep an old CA along with its successor.
     const int64_t expiry = flag.ends_with("ca-file") ? std::ranges::max(times) : std::ranges::min(times);
     auto& certificate = *response.add_certificates();
     certificate.set_flag(std::string(flag));

@@ -1,5 +1,6 @@
-// Inspection describes the server's process and machine for `holdfastctl doctor`: settings and log without secrets, the
-// expiry of certificates, missing files, and the speed of the disk. Not thread-safe. Its arguments must outlive it.
+// Inspection collects diagnostics about the server process and its host for `holdfastctl doctor`: the settings and the
+// server log (both redacted), certificate expiry, missing files, and fsync latency. Not thread-safe. Its arguments must
+// outlive it.
 #pragma once
 
 #include <optional>
@@ -18,7 +19,7 @@ class InspectResponse;
 
 namespace holdfast::app {
 
-// Appends to a temporary file and syncs it, as the log does: `count` times, or until `limit` has passed. Returns the
+// Appends to a temporary file and fsyncs it, as the WAL does: `count` times, or until `limit` has passed. Returns the
 // times in ascending order, at least one. `path` must not exist.
 absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,
                                                          const std::string& path, size_t count, env::Duration limit);
@@ -34,7 +35,7 @@ class Inspection {
         files_(files),
         clock_(clock) {}
 
-  // Blocks while it measures the disk: half a second and one sync at most.
+  // Blocks while it measures the disk: half a second and one fsync at most.
   void describe(holdfastpb::InspectResponse& response);
 
  private:

@@ -1,4 +1,4 @@
-// Checks the limits of the process at its start: backend quota, file descriptors and locked memory.
+// Checks and monitors the resource limits of the server process: backend quota, file descriptors and memory.
 #pragma once
 
 #include <cstdint>

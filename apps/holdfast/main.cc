@@ -37,7 +37,7 @@ extern "C" [[gnu::weak]] void __gcov_dump();  // NOLINT: the name is gcc's
 namespace holdfast::app {
 namespace {
 
-// Writes the counters of the coverage build. Call it before the process ends in another way than by exit().
+// Writes the counters of the coverage build. Call it before the process terminates other than through exit().
 void save_coverage() {
   if (__gcov_dump != nullptr) __gcov_dump();
 }
@@ -56,7 +56,8 @@ os::LogDestinations log_destinations(const config::ServerConfig& config) {
   return {config.log_outputs, config.enable_log_rotation, app::rotation_settings(config.resolved.log_rotation)};
 }
 
-// Ignores the signals that etcd survives, because Go's runtime catches them. By default they would end the process.
+// Ignores the signals that etcd survives, because Go's runtime catches them. By default they would terminate the
+// process.
 void ignore_signals() {
   for (const int signal : {SIGPIPE, SIGUSR1, SIGUSR2, SIGALRM, SIGXCPU, SIGXFSZ, SIGVTALRM, SIGPROF, SIGIO, SIGPWR})
     std::signal(signal, SIG_IGN);
@@ -109,8 +110,8 @@ int leave(const config::Outcome& outcome) {
   return outcome.exit_code;
 }
 
-// Returns the error text of a failed start. It names the owner if the data directory belongs to another user, as after
-// a restore as root.
+// Returns the error text of a failed startup. It names the owner if the data directory belongs to another user, as
+// after a restore as root.
 std::string start_error(const absl::Status& status, const config::ServerConfig& config) {
   std::string text(message(status));
   if (!absl::IsPermissionDenied(status)) return text;
@@ -159,7 +160,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
     log.fatal("discovery failed", {{"error", start_error(status, outcome.config)}});  // etcd's message for any failure
     log.flush();
     save_coverage();
-    if (interrupted()) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);  // the pending signal ends the process here
+    if (interrupted()) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);  // the pending signal kills the process here
     std::_Exit(EXIT_FAILURE);
   }
   int signal = 0;
@@ -171,7 +172,7 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   log.flush();
   if (removed || getpid() == 1) return EXIT_SUCCESS;
   save_coverage();
-  // OPS-17: ends by the same signal, so that the exit status shows it.
+  // OPS-17: re-raises the signal, so that the exit status shows it.
   std::signal(signal, SIG_DFL);
   sigset_t one;
   sigemptyset(&one);

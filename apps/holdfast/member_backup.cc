@@ -65,7 +65,7 @@ void MemberBackup::stop(backup::Uploader& uploader) {
     log_thread_.stop();
     bulk_thread_.stop();
   });
-  // Only the end of the process ends a call to a network file system that is gone.
+  // A call to an unreachable network file system blocks until the process exits.
   if (joined.wait_for(std::chrono::seconds(10)) != std::future_status::ready)
     environment_.process.die("the backup's store doesn't answer; ending without it");
 }

@@ -22,7 +22,7 @@ class MemberBackup {
 
   member::BackupParts parts();
   void describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to);  // any thread
-  // Must be called before the member stops. Waits a moment for the last upload, and ends the threads.
+  // Must be called before the member stops. Waits briefly for the last upload, and stops the threads.
   void stop(backup::Uploader& uploader);
 
  private:

@@ -23,7 +23,7 @@ namespace holdfast::app {
 
 namespace {
 
-// Room for gRPC's framing and metadata in a request (GEN-02).
+// Allowance for gRPC's framing and metadata in a request (GEN-02).
 constexpr uint64_t kGrpcOverheadBytes = 512 * 1024;
 // Largest body of a peer's request about leases (64 KiB, limited there), members, hashes or versions.
 constexpr size_t kPeerQuestionBytesMax = 128 * 1024;
@@ -113,7 +113,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.time_proposals = config.enable_distributed_tracing;
   member.quota_backend_bytes = config.quota_backend_bytes;
   member.quota_like_etcd = config.quota_like_etcd;
-  // A lower value than the default asks for earlier snapshots.
+  // A lower value than the default requests earlier snapshots.
   member.catches_up_from_files = member.snapshot_catchup_entries >= cluster::MemberConfig().snapshot_catchup_entries;
   member.backend_batch_interval = or_default(config.backend_batch_interval, member.backend_batch_interval);
   if (config.backend_batch_interval > env::Duration::zero()) member.backend_small_batch_bytes = 0;
@@ -257,7 +257,7 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
   tls.certificate_file = files.client_cert_file.empty() ? files.cert_file : files.client_cert_file;
   tls.key_file = files.client_key_file.empty() ? files.key_file : files.client_key_file;
   tls.trusted_ca_file = files.trusted_ca_file;
-  tls.restrictions = tls_restrictions(config, files);   // the answers to our calls carry raft messages too
+  tls.restrictions = tls_restrictions(config, files);   // the responses to our calls carry raft messages too
   if (files.auto_tls && files.trusted_ca_file.empty())  // TLS-06: each member has its own self-signed certificate
     tls.verify = tls::TlsClientOptions::Verify::nothing;
   tls.protocols = tls::TlsClientOptions::Protocols::http1;

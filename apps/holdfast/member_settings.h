@@ -1,5 +1,5 @@
-// Converts the user's configuration into the options of the server's parts. Also finds the members of a new cluster
-// through DNS or the discovery service, whose client DiscoverySession owns.
+// Converts the user's configuration into the options of the server's components. Also finds the members of a new
+// cluster through DNS or the discovery service, whose client DiscoverySession owns.
 #pragma once
 
 #include <functional>
@@ -27,7 +27,7 @@ namespace holdfast::app {
 absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig& config);
 os::RotationSettings rotation_settings(const config::LogRotation& flags);
 
-// Sets what --auth-token, --auth-token-ttl and --bcrypt-cost say. Reads the files with the keys of JSON web tokens.
+// Applies --auth-token, --auth-token-ttl and --bcrypt-cost. Reads the JWT key files.
 absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSystem& files, Logger& log,
                                 cluster::MemberConfig& member);
 // For tests: sets small thresholds and logs a warning if HOLDFAST_TEST_THRESHOLDS is "small". Another value is an

@@ -132,7 +132,7 @@ class PeerCheck {
   }
 
  private:
-  // A start ignores the flags that these two use, so nothing else would notice the wrong data directory.
+  // Startup ignores the flags that these two checks use, so nothing else would detect a wrong data directory.
   void check_identity() {
     const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);
     const auto has_own_url = [this](const MemberRecord& member) {
@@ -174,7 +174,7 @@ class PeerCheck {
     return responses;
   }
 
-  // Returns the peers that run and count this member as theirs.
+  // Returns the running peers that list this member.
   std::vector<MemberRecord> call_peers() {
     std::vector<MemberRecord> running, left = peers_;
     std::map<MemberId, absl::Status> errors;
@@ -198,8 +198,8 @@ class PeerCheck {
     return running;
   }
 
-  // A stopped peer may have no name, or a proxy that hangs up. But etcd also hangs up on a certificate that doesn't
-  // name the caller's address. So those errors count only if the other peers aren't enough.
+  // A stopped peer may have no DNS record, or a proxy that hangs up. But etcd also hangs up on a certificate that
+  // doesn't name the caller's address. So those errors count only if the other peers aren't enough.
   void report_silence(const MemberRecord& peer, const absl::Status& error, bool others_suffice) {
     const bool has_no_name = task_.has_run && has_text(error, "lookup ");
     if (means_absent(error) && !has_no_name)
@@ -265,7 +265,7 @@ class PeerCheck {
     return true;
   }
 
-  // For --peer-auto-tls, in a temporary folder.
+  // For --peer-auto-tls, in a temporary directory.
   absl::StatusOr<config::TlsFiles> make_certificate() {
     std::error_code error;
     std::string directory = std::filesystem::temp_directory_path(error) / "holdfast-check-XXXXXX";
@@ -275,7 +275,8 @@ class PeerCheck {
                              config_.listen_peer_urls, clock_.unix_nanoseconds() / 1'000'000'000, 1);
   }
 
-  // Stands in for peers that don't run. An address that isn't this machine's may lead here only for them.
+  // Dials this member's own peer URLs in place of peers that are down. A non-local address may be routed here only from
+  // the peers' hosts.
   void call_own_urls() {
     for (const std::string& url : own_urls()) {
       const MemberRecord self{.id = task_.self, .peer_urls = {url}};
@@ -356,7 +357,7 @@ class PeerCheck {
     }
   }
 
-  // The URLs that peers dial. The flag counts only at the first start.
+  // The URLs that peers dial. The flag applies only at the first start.
   std::vector<std::string> own_urls() const {
     if (!listed_urls_.empty()) return listed_urls_;
     const auto self = std::ranges::find(task_.members, task_.self, &MemberRecord::id);

@@ -1,8 +1,9 @@
-// check_peers() tries the connections between a member that doesn't run yet and the others, for `holdfast check`.
+// check_peers() tests connectivity in both directions between a member that isn't running yet and its peers, for
+// `holdfast check`.
 //
-// It calls each peer with the member's certificate, and compares version, cluster and member list. Running peers dial
-// their members all the time, so it then listens on the peer ports until each of them has come in, and answers with
-// 503. At last, it makes a TLS handshake with itself, as a peer with the same settings would. Nothing changes anywhere.
+// It dials each peer with the member's certificate, and compares the version, cluster ID and member list. Running peers
+// redial continuously, so it then listens on the peer ports, responding with 503, until each of them has connected.
+// Finally, it performs a TLS handshake with itself, as a peer with the same settings would. It modifies no state.
 #pragma once
 
 #include <vector>
@@ -21,7 +22,7 @@ struct PeerCheckTask {
 };
 
 // `tls` are the peer certificates; those of --peer-auto-tls needn't exist. Takes at most about twenty seconds. Returns
-// false if the members that answered are no majority with this one.
+// false if the members that responded don't form a quorum with this one.
 bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
 

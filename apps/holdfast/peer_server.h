@@ -1,4 +1,4 @@
-// Runs the communication with other members: the transport on its own thread, and the peer ports.
+// PeerServer owns a member's peer networking: the Raft transport, its I/O thread, and the listeners on the peer ports.
 #pragma once
 
 #include <deque>
@@ -46,7 +46,7 @@ class PeerServer {
   server::LeaderLessor& leader_lessor() { return lease_forwarder_; }
   // Add endpoints before serve().
   peer::PeerEndpoints& endpoints() { return endpoints_; }
-  // Answers for `finder` until serve() is called. It must outlive this object.
+  // Serves peer requests from `finder` until serve() is called. `finder` must outlive this object.
   void serve_while_waiting(startup::AutoFinder& finder);
   // Starts to accept requests of peers. Call it before Member::start().
   absl::Status serve(member::Member& member);

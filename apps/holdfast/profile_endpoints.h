@@ -1,5 +1,5 @@
-// Serves profiles of CPU time and memory below /debug/pprof/ (--enable-pprof; HTTP-10). The work is done on a thread of
-// its own. One profile of each kind is made at a time; further requests get an error.
+// Serves profiles of CPU time and memory below /debug/pprof/ (--enable-pprof; HTTP-10). The work is done on a dedicated
+// thread. One profile of each kind is made at a time; further requests get an error.
 #pragma once
 
 #include <atomic>
@@ -16,8 +16,8 @@
 
 namespace holdfast::app {
 
-// While authentication is on, answers 401 or 403 and returns false, unless the request has the token or the client
-// certificate of a user with the role root.
+// While authentication is on, responds with 401 or 403 and returns false, unless the request has the token or the
+// client certificate of a user with the root role.
 bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls,
                   api::Auditor* auditor);
 
@@ -26,9 +26,9 @@ class ProfileEndpoints {
   // Starts to sample allocations, so create it before the member loads its data.
   explicit ProfileEndpoints(const env::Clock& clock);
 
-  // Answers a request for /debug/pprof or a path below it. Must be called on the request's I/O thread.
+  // Handles a request for /debug/pprof or a path below it. Must be called on the request's I/O thread.
   void handle(const std::string& path, const http::HttpReply& reply);
-  // Ends the thread; open requests get status 500. Must be called while the I/O threads still run.
+  // Stops the thread; open requests get status 500. Must be called while the I/O threads still run.
   void stop();
 
  private:

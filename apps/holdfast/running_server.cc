@@ -85,7 +85,7 @@ class Latch {
 
 }  // namespace
 
-// Sends spans to the collector, on a thread of its own.
+// Sends spans to the collector, on a dedicated thread.
 struct SpanOutput {
   SpanOutput(const config::ServerConfig& config, const env::Clock& clock, env::Metrics& metrics, Logger& log)
       : thread(clock, 1, "tracing"),
@@ -140,7 +140,7 @@ struct RunningServer::Parts {
   os::PosixFileSystem files;
   const limits::Limits limits;
   limits::MemoryBudget client_memory{{limits.connection_memory, limits.client_memory}, metrics, "client"};
-  // Of its own, so that clients can't exhaust it.
+  // A separate budget, so that clients can't exhaust it.
   limits::MemoryBudget peer_memory{{limits.connection_memory, limits.peer_memory}, metrics, "peer"};
   limits::ClientQuota client_connections{limits.client_connections};
   limits::ClientQuota peer_connections{
@@ -239,7 +239,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   return absl::OkStatus();
 }
 
-// Interval in which a waiting start polls `interrupted`.
+// How often startup polls `interrupted` while it waits.
 constexpr auto kQueryInterval = std::chrono::milliseconds(100);
 
 absl::Status RunningServer::find_names(const std::function<bool()>& interrupted) {
@@ -380,8 +380,8 @@ absl::Status RunningServer::find_certificates() {
   return absl::OkStatus();
 }
 
-// Binds the ports early, so that an error is reported before a data directory is created. They answer only probes
-// until the member is ready.
+// Binds the ports early, so that an error is reported before a data directory is created. They serve only probes until
+// the member is ready.
 absl::Status RunningServer::bind_client_ports() {
   Parts& w = *parts_;
   log_.info("configuring client listeners", {{"listen-client-urls", url_texts(config_.listen_client_urls)}});
@@ -561,7 +561,7 @@ void RunningServer::open_monitor() {
   w.monitor->register_on(*w.grpc);
 }
 
-// /metrics asks nobody for a password. So by default, it names prefixes only on a port that gives all keys to anybody.
+// /metrics is unauthenticated, so by default it names prefixes only on a port where anyone can read all keys anyway.
 std::string RunningServer::metrics_page(MetricsPort port) {
   Parts& w = *parts_;
   const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&

@@ -1,4 +1,5 @@
-// RunningServer owns the server's threads and ports, and connects them to the member. member::Boot makes the decisions of startup.
+// RunningServer owns the server's threads and ports, and connects them to the member. member::Boot drives the startup
+// sequence.
 #pragma once
 
 #include <functional>

@@ -21,7 +21,7 @@ bool restricts_names(const config::TlsFiles& tls) {
 struct PortSecurity {
   std::string how;
   bool needs_certificate = false;
-  bool is_exposed = false;  // to strangers on other machines
+  bool is_exposed = false;  // to unauthenticated remote clients
 };
 
 // Describes the weakest of the URLs.

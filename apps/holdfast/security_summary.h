@@ -1,5 +1,5 @@
-// describe_security() says in one line what a member's settings protect and what they leave open. The start,
-// `holdfast check` and doctor show it.
+// describe_security() summarizes a member's TLS and authentication settings in one line: what is protected and what is
+// open. The summary is shown at startup, by `holdfast check` and by `holdfastctl doctor`.
 #pragma once
 
 #include <cstdint>
@@ -14,7 +14,7 @@ enum class UsersAndRoles : uint8_t { unknown, off, on, administrator_without_pas
 
 struct SecuritySummary {
   std::string text;         // "protected: ...; open: ..."
-  bool is_exposed = false;  // a stranger on another machine may get at the data
+  bool is_exposed = false;  // an unauthenticated remote client may be able to access the data
 };
 // Reads the files of the trusted CAs.
 SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);

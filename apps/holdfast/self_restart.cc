@@ -42,7 +42,7 @@ struct Restart {
   std::string suspect_path;
   std::atomic<bool> is_forbidden = false;
 };
-// Never destroyed, because a signal may come while the process ends.
+// Never destroyed, because a signal may come while the process exits.
 Restart& restart_state() {
   static Restart& state = *new Restart;
   return state;

@@ -40,7 +40,7 @@ namespace holdfast::app {
 namespace {
 
 constexpr int kCertificateDaysMin = 30;
-// The disk is measured with this many syncs, or for this long.
+// The disk is measured with this many fsyncs, or for this long.
 constexpr size_t kProbeSyncs = 200;
 constexpr env::Duration kProbeTime = std::chrono::seconds(2);
 constexpr env::Duration kSlowSync = std::chrono::milliseconds(10);  // etcd's advice for the 99th percentile
@@ -68,7 +68,7 @@ class StartCheck {
     io_.start();
   }
 
-  // Returns what a start would do, as the end of a sentence.
+  // Returns what startup would do, as the end of a sentence.
   std::string run() {
     if (!check_settings()) return "";
     report_.begin("ports");
@@ -103,7 +103,7 @@ class StartCheck {
     return true;
   }
 
-  // Returns the files as a start would use them. Those of --auto-tls aren't created.
+  // Returns the files as startup would use them. Those of --auto-tls aren't created.
   static config::TlsFiles planned_files(config::TlsFiles given) {
     given.auto_tls = given.auto_tls && given.empty();
     return given.auto_tls ? config::TlsFiles{.cert_file = "cert.pem", .key_file = "key.pem", .auto_tls = true} : given;
@@ -249,7 +249,7 @@ class StartCheck {
     return check_auto_start(cluster::MemberStatus::State::unusable, identity.value_or(datadir::ClusterIdentity()));
   }
 
-  // Asks the wanted members once, as a start would.
+  // Queries the desired members once, as startup would.
   std::string check_auto_start(cluster::MemberStatus::State state, const datadir::ClusterIdentity& owner) {
     net::SystemNameResolver names;
     if (settings_.initial_cluster.empty() || !report_.expect(startup::verify_bootstrap(names, settings_))) return "";
@@ -328,7 +328,7 @@ class StartCheck {
                                       : ", but serve only when more members run. Most of them couldn't be tested");
   }
 
-  // The check only reads, but a start writes.
+  // The check only reads, but startup writes.
   void check_permissions(bool is_etcd) {
     std::vector<std::string> written = {settings_.member_dir(), settings_.snap_dir(), settings_.wal_path()};
     for (const std::string& name : files_.list(settings_.wal_path()).value_or(std::vector<std::string>()))
@@ -355,11 +355,11 @@ class StartCheck {
                       version));
   }
 
-  // Asks the other members what a start would ask them. That changes nothing there.
+  // Sends the other members the same read-only queries as startup would.
   std::string check_first_start() {
     if (!config_.discovery.endpoints.empty())
       return "register with the discovery service, which wasn't contacted, and wait there for the other members";
-    NullLogger quiet;  // it is normal that the other members of a new cluster don't answer yet
+    NullLogger quiet;  // it is normal that the other members of a new cluster don't respond yet
     net::SystemNameResolver names;
     PeerDialling dialling{.local_address = config::find_local_address(config_, report_)};
     if (!config_.discovery.srv_domain.empty() &&
@@ -376,7 +376,7 @@ class StartCheck {
     io_.stop();
     executor.stop();
     if (!report_.expect(origin.status())) {
-      // Shows why members didn't answer.
+      // Shows why members didn't respond.
       PeerCheckTask peers{.members =
                               membership::bootstrap_members(settings_.initial_cluster, settings_.initial_cluster_token)
                                   .value_or(std::vector<membership::MemberRecord>())};

@@ -1,12 +1,13 @@
-// Implements `holdfast check`: tries what a start needs, and prints what it would do. No member is started and no data
-// is changed. The ports are bound for a moment, and a temporary file measures the disk.
+// Implements `holdfast check`, a dry run of startup: verifies the prerequisites and prints what startup would do. No
+// member is started and no data is changed. It binds the ports briefly, and measures fsync latency with a temporary
+// file.
 #pragma once
 
 #include "config/command_line.h"
 
 namespace holdfast::app {
 
-// Returns the exit code: 0 if a start would succeed, also with warnings, and 1 otherwise.
+// Returns the exit code: 0 if startup would succeed, even with warnings, and 1 otherwise.
 int check_start(const config::Outcome& outcome);
 
 }  // namespace holdfast::app

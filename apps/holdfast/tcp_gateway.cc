@@ -78,7 +78,7 @@ std::vector<std::string> resolve(const std::string& host, std::string_view role)
   return *std::move(addresses);
 }
 
-// An endpoint that leads back to the gateway would make it connect to itself without end.
+// An endpoint that leads back to the gateway would make it connect to itself in an infinite loop.
 void reject_own_address(const proxy::ProxyEndpoint& own, const std::vector<proxy::ProxyEndpoint>& endpoints) {
   const std::vector<std::string> own_addresses = resolve(own.host.empty() ? "0.0.0.0" : own.host, "listen");
   for (const proxy::ProxyEndpoint& endpoint : endpoints) {

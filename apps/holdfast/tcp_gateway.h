@@ -23,7 +23,7 @@ struct SrvEndpoint {
 std::vector<SrvEndpoint> discover_endpoints(const SrvDiscovery& discovery, Logger& log);
 
 // Runs the command. `arguments` begins with "gateway". Returns the exit code if the command can't start; otherwise it
-// serves until a signal ends the process.
+// serves until a signal terminates the process.
 int run_gateway(const std::vector<std::string>& arguments);
 
 }  // namespace holdfast::app

@@ -1,5 +1,5 @@
-// WebConsole serves the files of the web console (apps/console) under /console/ on one client port, and passes all other
-// requests on. The files contain no data: the page gets it from the JSON gateway, with its user's permissions.
+// WebConsole serves the files of the web console (apps/console) under /console/ on one client port, and passes all
+// other requests on. The files contain no data: the page gets it from the JSON gateway, with its user's permissions.
 // Thread-safe.
 #pragma once
 
@@ -13,13 +13,13 @@
 
 namespace holdfast::app {
 
-// Those that page/cluster.js shows.
+// The metrics that page/cluster.js shows.
 inline constexpr const char* kConsoleMetrics[] = {
     "etcd_debugging_mvcc_keys_total",   "etcd_debugging_mvcc_watcher_total", "etcd_debugging_mvcc_slow_watcher_total",
     "holdfast_server_quota_used_ratio", "holdfast_backup_age_seconds",       "holdfast_backup_interval_seconds",
     "holdfast_backup_restorable"};
 
-// Says where a browser finds the console.
+// Logs the console's URL.
 void log_console_address(const config::ServerConfig& config, const std::vector<Port>& ports, Logger& log);
 
 class WebConsole : public http::HttpHandler {

@@ -19,8 +19,8 @@ void refuse_unless(bool condition, const char* error) {
   if (!condition) refuse_arguments(error);
 }
 
-// Enables authentication. The user root must exist; its role is created if necessary.
-// Gives root the password in the file. Returns false if authentication is enabled already, and the password is right.
+// Enables authentication. The root user must exist; its role is created if necessary. Gives root the password in the
+// file. Returns false if authentication is enabled already, and the password is right.
 bool prepare_root(CommandContext& session, const std::string& path) {
   constexpr uint64_t kPasswordBytesMax = 4096;
   os::PosixFileSystem files;

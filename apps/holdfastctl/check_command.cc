@@ -22,7 +22,7 @@ namespace holdfast::ctl {
 
 namespace {
 
-// Returns process_resident_memory_bytes from the page /metrics of the endpoint ("host:port" or a URL).
+// Returns process_resident_memory_bytes from the /metrics page of the endpoint ("host:port" or a URL).
 absl::StatusOr<double> server_memory_bytes(const std::string& endpoint, const client::Options& options) {
   const auto response = get_page(endpoint, "/metrics", options, std::chrono::seconds(10));
   if (!response.ok()) return response.status();

@@ -27,14 +27,14 @@ namespace holdfast::ctl {
 
 namespace {
 
-// The server's clock showed a time in [earliest, latest] at a moment between the question and the answer. Returns how
-// far it is ahead at least.
+// The server's clock read a time in [earliest, latest] at some point between the request and the response. Returns the
+// smallest clock offset consistent with that.
 double least_difference(double earliest, double latest, double requested_at, double responded_at) {
   if (earliest > responded_at) return earliest - responded_at;
   return latest < requested_at ? latest - requested_at : 0;
 }
 
-// Returns how far the server's clock is ahead. Its answer has the time in full seconds.
+// Returns how far the server's clock is ahead. Its response has the time in full seconds.
 std::optional<double> clock_ahead(const http::HttpResponse& response, double requested_at, double responded_at) {
   const auto date = response.field("Date");
   std::tm parts{};
@@ -84,7 +84,7 @@ std::optional<int> certificate_days(const Url& url, env::Duration timeout) {
   return seconds < 0 ? days - 1 : days;
 }
 
-// A peer of etcd has a series only once it has been connected.
+// etcd exports a series for a peer only once that peer has connected.
 std::optional<std::set<MemberId>> connected_by_metrics(const std::map<std::string, double>& metrics) {
   if (!metrics.contains("etcd_server_has_leader")) return std::nullopt;
   constexpr std::string_view kRemote = "Remote=\"";
@@ -102,7 +102,7 @@ absl::Status with_cause(const absl::Status& status) {
   return reason.empty() ? status : absl::UnavailableError(reason);
 }
 
-// Reads what a member tells without gRPC, and so without a login.
+// Reads what a member exposes without gRPC, and so without a login.
 void read_pages(const client::Options& options, env::Duration timeout, doctor::MemberReport& report) {
   const auto urls = parse_urls(report.endpoint);
   if (!urls.ok()) return;
@@ -140,7 +140,7 @@ void read_pages(const client::Options& options, env::Duration timeout, doctor::M
     report.lagging_watchers = std::min(report.metrics[kSlowWatchers], parse_metrics(page->body)[kSlowWatchers]);
 }
 
-// Asks for what only members of Holdfast tell.
+// Queries the diagnostics that only Holdfast members provide.
 absl::Status inspect_member(CommandContext& session, doctor::MemberReport& report) {
   const client::CallOptions call = session.short_call(report.endpoint);
   holdfastpb::InspectRequest clock_only;
@@ -174,7 +174,8 @@ void for_all(std::vector<doctor::MemberReport>& reports, const std::function<voi
   for (std::thread& thread : threads) thread.join();
 }
 
-// Makes the client log in at an endpoint that can do it. One that is cut off, or whose disk hangs, would delay all calls.
+// Makes the client log in at an endpoint that can do it. One that is cut off, or whose disk hangs, would delay all
+// calls.
 void choose_endpoint_for_login(CommandContext& session, client::Options options) {
   if (options.password.empty() || options.endpoints.size() < 2) return;
   pb::AuthenticateRequest login;
@@ -197,7 +198,7 @@ void choose_endpoint_for_login(CommandContext& session, client::Options options)
   session.client().set_endpoints(std::move(chosen));
 }
 
-// Asks whoever is at the URL.
+// Queries whichever server listens at the URL.
 doctor::MemberReport probe(CommandContext& session, const client::Options& options, const std::string& url) {
   doctor::MemberReport report{.endpoint = url};
   report.member.set_name(url);
@@ -229,7 +230,8 @@ std::vector<doctor::MemberReport> probe_endpoints(CommandContext& session, const
   return given;
 }
 
-// Asks the endpoints that know most. A learner lists no members, but one of Holdfast tells them in its status.
+// Queries the best-informed endpoints. A learner rejects MemberList, but a Holdfast learner reports the members in its
+// status.
 absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std::vector<doctor::MemberReport> given) {
   std::ranges::stable_sort(given, std::greater(), [](const doctor::MemberReport& each) {
     return std::tuple(each.responds(), !absl::IsUnavailable(each.error), each.status.leader() != 0,
@@ -267,7 +269,7 @@ bool is_response_of(const doctor::MemberReport& report, const pb::Member& member
          report.status.header().cluster_id() == cluster;
 }
 
-// Prefers a given endpoint, because this machine may be unable to reach the advertised URLs. Another member may answer
+// Prefers a given endpoint, because this machine may be unable to reach the advertised URLs. Another member may respond
 // at those, for example if all advertise localhost.
 doctor::MemberReport reach(CommandContext& session, const client::Options& options, const pb::Member& member,
                            uint64_t cluster, const std::vector<doctor::MemberReport>& given) {
@@ -292,7 +294,7 @@ doctor::MemberReport reach(CommandContext& session, const client::Options& optio
   return first.value_or(doctor::MemberReport{.error = absl::UnavailableError("it has published no client URL")});
 }
 
-// Lets each member ask its peers. So one member that answers tells about all that it reaches.
+// Has each member query its peers, so that one responding member reports on all that it can reach.
 void collect_views(CommandContext& session, ClusterId cluster, doctor::ClusterReport& report) {
   std::vector<doctor::MemberReport>& members = report.members;
   constexpr env::Duration kTimeoutMin = std::chrono::seconds(5);  // the member waits for its peers
@@ -339,8 +341,8 @@ bool is_non_member(const doctor::MemberReport& given, const std::vector<doctor::
   });
 }
 
-// Heartbeats can get through while entries don't, so to know a leader proves little. Listing the alarms needs an entry in
-// the log, as a write does, but changes nothing. Reads take another path, and need no role.
+// Heartbeats can get through while entries don't, so knowing a leader proves little. Listing the alarms needs a Raft
+// log entry, as a write does, but changes nothing. Reads take another path, and need no role.
 void probe_voter(CommandContext& session, doctor::MemberReport& voter) {
   const auto call = [&](const auto& request, std::string_view name) {
     auto response = session.client().call(request, session.short_call(voter.endpoint));
@@ -380,7 +382,7 @@ void probe_replication(CommandContext& session, std::vector<doctor::MemberReport
     const auto status = session.client().call(pb::StatusRequest(), session.short_call(each.endpoint));
     if (status.ok()) each.status.set_leader(status->leader());
     if (status.ok() && status->raftterm() != each.status.raftterm() && each.alarms && !each.stall.empty()) {
-      each.stall.clear();  // a member of etcd doesn't repeat what a former leader has lost
+      each.stall.clear();  // an etcd member doesn't retry requests that a former leader has lost
       probe_voter(session, each);
     }
     if (!client::connection_error(status.status()).empty())

@@ -1,5 +1,5 @@
-// collect_report() and survey_members() ask the members of a cluster for their state, for `holdfastctl doctor` and
-// `member replace`. That changes no data.
+// collect_report() and survey_members() query the state of a cluster's members, for `holdfastctl doctor` and `member
+// replace`. They modify no data.
 #pragma once
 
 #include <map>
@@ -46,9 +46,9 @@ constexpr holdfast::client::Method<DecodeResponse> method_of(const DecodeRequest
 
 namespace holdfast::ctl {
 
-// Asks all members at the same time. Takes at most a few times --command-timeout.
+// Queries all members concurrently. Takes at most a few times --command-timeout.
 doctor::ClusterReport collect_report(CommandContext& session);
-// The same without the comparison of their data, which reads all of it.
+// Like collect_report(), but skips the data comparison, which reads the entire database.
 doctor::ClusterReport inspect_members(CommandContext& session);
 // Finds out only which members run, make progress and reach each other. It reads none of their data.
 doctor::ClusterReport survey_members(CommandContext& session);

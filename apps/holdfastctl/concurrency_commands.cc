@@ -18,8 +18,8 @@ namespace {
 // be created before the client (see Interruption).
 class InterruptibleSession {
  public:
-  // What an interruption does: it ends the program with an error (waiting) or with success (holding), or has no effect,
-  // because another program runs and gets the signal as well.
+  // The effect of an interrupt: the process exits with an error (waiting), exits successfully (holding), or ignores it
+  // because a child process is running and receives the signal too.
   enum class Stage : uint8_t { waiting, holding, running_program };
 
   InterruptibleSession(CommandContext& session, int64_t ttl) : session_(session) {
@@ -68,7 +68,7 @@ class KeyGuard {
         options_{.timeout = options.timeout, .require_leader = true},
         deletions_(session.client().watch(deletions_of(own), options_)) {}
 
-  // Returns why the key is lost, or an empty text. Doesn't block.
+  // Returns why the key is lost, or an empty string. Doesn't block.
   const std::string& loss() {
     pb::WatchResponse response;
     while (is_watching_ && !deletions_.call_when_ready([] {})) {
@@ -80,7 +80,7 @@ class KeyGuard {
     if (const absl::Status lease = session_.check(); loss_.empty() && !lease.ok()) loss_ = message(lease);
     return loss_;
   }
-  // Makes loss() current, if a server answers.
+  // Makes loss() current, if a server responds.
   void refresh() {
     if (loss().empty() && !is_watching_ && lacks(session_.client().get(own_.key(), options_), own_))
       *is_deleted_ = true;

@@ -1,4 +1,5 @@
-// `holdfastctl console` serves the web console on localhost, and makes its calls with the user's certificates and login.
+// `holdfastctl console` serves the web console on localhost, and makes its calls with the user's certificates and
+// login.
 //
 // Other users of the machine and other pages in the browser can reach that port too. So each path begins with a random
 // secret, and only calls that read are passed on.
@@ -67,7 +68,7 @@ std::string user_of(CommandContext& session) {
   return name;
 }
 
-// Lives until the process ends.
+// Lives until the process exits.
 class ConsoleProxy final : public http::HttpHandler {
  public:
   ConsoleProxy(CommandContext& session, std::string secret) : session_(session), root_("/" + std::move(secret)) {}
@@ -108,7 +109,7 @@ class ConsoleProxy final : public http::HttpHandler {
     }).detach();
   }
 
-  // Stays with one member while that answers, because the page shows its history. Skips members of etcd.
+  // Stays with one member while it responds, because the page shows its history. Skips etcd members.
   template <class Request>
   absl::StatusOr<client::ResponseTo<Request>> call(const Request& request) {
     for (size_t tried = 1;; ++tried) {

@@ -48,14 +48,14 @@ cli::Command make_mirror_command(CommandContext& session);
 cli::Command version_command(CommandContext& session);
 cli::Command options_command(CommandContext& session);
 
-// Lists what exists in the cluster, for the completion in a shell. Returns nothing if no member answers soon.
+// Lists what exists in the cluster, for the completion in a shell. Returns nothing if no member responds soon.
 std::vector<std::string> list_keys(CommandContext& session, const std::string& prefix);
 std::vector<std::string> list_members(CommandContext& session);  // IDs
 std::vector<std::string> list_leases(CommandContext& session);   // IDs
 std::vector<std::string> list_users(CommandContext& session);
 std::vector<std::string> list_roles(CommandContext& session);
 
-// Ends the program with exit code 128 and the error.
+// Exits with code 128 and the error.
 [[noreturn]] void refuse_arguments(std::string error, std::string advice = "");
 
 }  // namespace holdfast::ctl

@@ -30,7 +30,7 @@ std::string_view name_of(doctor::Severity severity) {
   return "";
 }
 
-// Returns what is protected and what is open: one line, unless the members differ. Members of etcd don't say it.
+// Returns what is protected and what is open: one line, unless the members differ. etcd members don't report this.
 std::vector<std::string> protection_lines(const doctor::ClusterReport& report) {
   if (!report.error.ok()) return {};
   std::map<std::string, std::vector<std::string>> members;
@@ -118,8 +118,8 @@ std::string measurements_json(const doctor::MemberReport& member) {
                      fmt::join(member.inspection.sync_us(), ","));
 }
 
-// Writes everything that was collected into one archive for support. It has no values or secrets, but the log and the
-// counts name keys, users and addresses.
+// Writes everything that was collected into one archive for support. It has no values or secrets, but the server log
+// and the counts name keys, users and addresses.
 void write_bundle(const std::string& path, const doctor::ClusterReport& report,
                   const std::vector<doctor::Finding>& findings) {
   std::string archive;

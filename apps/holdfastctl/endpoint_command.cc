@@ -22,7 +22,7 @@ std::string quoted_json(std::string_view text) {
   return out;
 }
 
-// The answers of several endpoints, in each format. `simple` and the table have the same cells.
+// The responses of several endpoints, in each format. `simple` and the table have the same cells.
 struct Responses {
   std::vector<std::string> titles;
   std::vector<std::vector<std::string>> rows;
@@ -63,7 +63,7 @@ std::string alarm_names(const pb::AlarmResponse& response) {
   return text;
 }
 
-// An endpoint is healthy if it can read a key, which needs the majority of the members, and if there is no alarm.
+// An endpoint is healthy if it can read a key, which needs a quorum, and if there is no alarm.
 Health check_health(client::Client& client, const std::string& endpoint, env::Duration timeout) {
   const client::CallOptions options{.timeout = timeout, .endpoint = endpoint};
   pb::RangeRequest get;
@@ -119,7 +119,7 @@ void health(CommandContext& session, bool cluster) {
   if (!all_healthy) throw cli::Exit{cli::kExitError, "unhealthy cluster", ""};
 }
 
-// Asks each endpoint in turn. Prints the errors, and returns the last one.
+// Queries each endpoint in turn. Prints the errors, and returns the last one.
 template <class Request>
 absl::Status query_each(CommandContext& session, const std::vector<std::string>& endpoints, const Request& request,
                         std::string_view what,
@@ -140,7 +140,7 @@ absl::Status query_each(CommandContext& session, const std::vector<std::string>&
 }
 
 std::vector<std::string> status_row(const std::string& endpoint, const pb::StatusResponse& status) {
-  // etcdctl divides whole numbers.
+  // etcdctl uses integer division.
   const int64_t unused = status.dbsize() == 0 ? 0 : 100 - status.dbsizeinuse() * 100 / status.dbsize();
   return {endpoint,
           fmt::format("{:x}", status.header().member_id()),

@@ -1,5 +1,5 @@
 // Builds the requests of `get`, `put` and `del` from their flags and arguments, and those of `txn` from its input,
-// whose lines have the same form. Functions end the program if something is wrong.
+// whose lines have the same form. Functions exit if something is wrong.
 #pragma once
 
 #include <optional>
@@ -25,7 +25,7 @@ struct KeyArguments {
   std::string end;  // empty: the key alone; "\0": all keys from `key` on
 };
 
-// `arguments` must not be empty. Ends the program if the flags exclude each other or the second argument.
+// `arguments` must not be empty. Exits if the flags exclude each other or the second argument.
 KeyArguments key_range(const cli::Arguments& arguments, const RangeFlags& options);
 
 struct GetOptions {
@@ -56,7 +56,7 @@ struct DeleteOptions {
 std::vector<cli::Flag> delete_flags(DeleteOptions& options);
 pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments);
 
-// Returns whether --consistency asks for a read without quorum.
+// Returns whether --consistency requests a read without quorum.
 bool is_serializable(const std::string& consistency);
 
 // Splits at white space. Words in double quotes may have Go's escapes, words in single quotes are taken as they are.

@@ -282,11 +282,11 @@ bool is_stream(const std::string& path) {
   return !S_ISREG(target.st_mode) || is_stdout || path.starts_with("/dev/fd/");
 }
 
-// Passes the pieces of a snapshot to `take`, and checks their hash. Returns the server's version, if it tells it.
+// Passes the chunks of a snapshot to `take`, and checks their hash. Returns the server's version, if it reports it.
 std::string download(CommandContext& session, const std::function<void(std::string_view)>& take) {
-  // A server may need minutes for the first piece of a large database.
+  // A server may need minutes for the first chunk of a large database.
   constexpr env::Duration kSilenceMax = std::chrono::minutes(10);
-  // Without --command-timeout, a large database may take as long as it needs. But a member must answer.
+  // Without --command-timeout, a large database may take as long as it needs. But a member must respond.
   client::CallOptions options;
   if (session.is_set("command-timeout")) {
     options = session.short_call();

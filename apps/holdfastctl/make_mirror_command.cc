@@ -113,8 +113,10 @@ class Destination {
       const absl::Status status = client_.call(pb::StatusRequest(), session_.short_call()).status();
       const std::string reason = client::connection_error(status);
       is_connected_ = reason.empty();
-      if (!is_connected_ && !std::exchange(has_warned, true))
+      if (!is_connected_ && !has_warned) {
+        has_warned = true;
         fmt::print(stderr, "Waiting for the destination: {}\n", reason);
+      }
     }
   }
 

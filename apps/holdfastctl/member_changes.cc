@@ -19,7 +19,7 @@ namespace holdfast::ctl {
 
 namespace {
 
-// Attempts to add or remove a member, one a second. The cluster's check of its health looks at the last 5 seconds.
+// Attempts to add or remove a member, one a second. The cluster's health check looks at the last 5 seconds.
 constexpr int kChangeAttempts = 15;
 
 bool is_temporary(const absl::Status& status) {
@@ -39,7 +39,8 @@ doctor::ClusterReport survey(CommandContext& session) {
   return report;
 }
 
-// Waits until the learner runs, and can form a quorum with the members that remain. The leader checks only its own link.
+// Waits until the learner runs, and can form a quorum with the members that remain. The leader checks only its own
+// link.
 void wait_until_connected(CommandContext& session, MemberId old, MemberId learner) {
   auto report = [last = std::string()](const std::string& reason) mutable {
     if (std::exchange(last, reason) != reason) write(fmt::format("Waiting, because {}.\n", reason));
@@ -62,7 +63,7 @@ void wait_until_connected(CommandContext& session, MemberId old, MemberId learne
   }
 }
 
-// Waits until the learner has received the data, and lets it vote.
+// Waits until the learner has received the data, and promotes it.
 void promote_when_ready(CommandContext& session, MemberId old, const pb::Member& learner, const std::string& name) {
   pb::MemberPromoteRequest request;
   request.set_id(learner.id());
@@ -101,9 +102,9 @@ std::string client_url_of(CommandContext& session, uint64_t id) {
   return {};
 }
 
-// If it `may_be_removed`, nobody needs to answer, because it may have been the only endpoint.
+// If it `may_be_removed`, nobody needs to respond, because it may have been the only endpoint.
 void require_quorum_without(CommandContext& session, const pb::Member& old, bool may_be_removed) {
-  constexpr int kSurveys = 3;  // one may meet an election
+  constexpr int kSurveys = 3;  // one may coincide with an election
   for (int attempt = 1;; ++attempt) {
     const doctor::ClusterReport report = survey(session);
     const std::string objection = doctor::removal_rejection_reason(report, MemberId(old.id()));
@@ -117,8 +118,8 @@ void require_quorum_without(CommandContext& session, const pb::Member& old, bool
   }
 }
 
-// The old member may be the only endpoint, and end before it has answered. So each second attempt goes to `other_url`,
-// unless that is empty.
+// The old member may be the only endpoint, and exit before it has responded. So every other attempt goes to
+// `other_url`, unless that is empty.
 void remove_old(CommandContext& session, const pb::Member& old, const pb::ResponseHeader& header,
                 const std::string& other_url = {}) {
   pb::MemberRemoveRequest request;
@@ -138,8 +139,8 @@ void remove_old(CommandContext& session, const pb::Member& old, const pb::Respon
   }
 }
 
-// If the old member leads, makes it hand over, so that its removal doesn't stop writes for an election. Other members
-// reject the request.
+// If the old member is the leader, transfers leadership, so that its removal doesn't stop writes for an election. Other
+// members reject the request.
 void transfer_leadership(CommandContext& session, const pb::Member& old, uint64_t successor) {
   if (old.clienturls().empty()) return;
   pb::MoveLeaderRequest request;
@@ -195,7 +196,7 @@ pb::MemberListResponse current_members(CommandContext& session) {
   return session.call(list);
 }
 
-// `member remove` has only the server's check, and etcd takes a silent machine for connected.
+// `member remove` has only the server's check, and etcd considers an unresponsive machine connected.
 std::string advice_to_finish(CommandContext& session, const pb::Member& old, MemberId successor) {
   const std::string objection = doctor::removal_rejection_reason(survey(session), MemberId(old.id()), successor);
   if (!objection.empty())
@@ -273,7 +274,7 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
     return (view && (view->id == id || view->connected.contains(id))) || responds(session, member);
   };
   plan.old_runs = plan.old && runs(*plan.old);
-  // The leader would promote it for the progress that it once made.
+  // The leader would promote it based on stale replication progress.
   if (plan.added && !plan.added->name().empty() && !runs(*plan.added))
     refuse_arguments(
         fmt::format("the learner {} doesn't answer", describe(*plan.added)),

@@ -243,7 +243,7 @@ class Value {
       case FieldDescriptor::CPPTYPE_ENUM:
         return fmt::format("{}", r.GetEnumValue(message_, &field_));
       default:
-        return "null";  // etcd's answers have no other types
+        return "null";  // etcd's responses have no other types
     }
   }
 
@@ -285,7 +285,7 @@ std::string message_json(const Message& message, bool hex) {
   return message.GetDescriptor() == pb::ResponseOp::descriptor() ? fmt::format("{{\"Response\":{}}}", text) : text;
 }
 
-// Returns the fields of the header, followed by a comma, for answers that have them at the top.
+// Returns the fields of the header, followed by a comma, for responses that have them at the top.
 std::string open_header(const pb::ResponseHeader& header) {
   std::string text;
   for (const std::string& part : fields_json(header, false)) text += part + ",";

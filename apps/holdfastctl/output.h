@@ -1,4 +1,4 @@
-// Formats answers for --write-out, byte for byte like etcdctl (CTL-06..10).
+// Formats responses for --write-out, byte for byte like etcdctl (CTL-06..10).
 #pragma once
 
 #include <concepts>
@@ -12,8 +12,8 @@ namespace holdfast::ctl {
 
 namespace pb = etcdserverpb;
 
-// Format "fields": lines with a name and a value (CTL-08). `hex` prints IDs in hexadecimal. Answers without a function
-// here can't be printed in this format.
+// Format "fields": lines with a name and a value (CTL-08). `hex` prints IDs in hexadecimal. Responses without a
+// function here can't be printed in this format.
 std::string header_fields(const pb::ResponseHeader& header, bool hex);
 
 std::string fields_text(const pb::RangeResponse& response, bool hex);
@@ -30,7 +30,7 @@ std::string fields_text(const pb::AlarmResponse& response, bool hex);
 std::string fields_text(const pb::AuthRoleGetResponse& response, bool hex);
 std::string fields_text(const pb::AuthRoleListResponse& response, bool hex);
 
-// Answers that have nothing but a header.
+// Responses that have nothing but a header.
 template <class Response>
 concept HeaderAlone =
     std::same_as<Response, pb::LeaseRevokeResponse> || std::same_as<Response, pb::AuthRoleAddResponse> ||
@@ -44,11 +44,11 @@ std::string fields_text(const Response& response, bool hex) {
 }
 
 // Format "json": like Go's encoding/json (CTL-06, CTL-07). Numbers aren't quoted, bytes are in base64, enumerations are
-// numbers, and fields with their zero value are left out. The JSON gateway has other rules (rpc/json_mapping.h).
-// `hex` prints the IDs of members and clusters as strings in hexadecimal, in the answers about members alone.
+// numbers, and fields with their zero value are left out. The JSON gateway has other rules (rpc/json_mapping.h). `hex`
+// prints the IDs of members and clusters as strings in hexadecimal, in the responses about members alone.
 std::string json_text(const google::protobuf::Message& response, bool hex);
 
-// Answers for which etcdctl uses its own structures.
+// Responses for which etcdctl uses its own structures.
 std::string json_text(const pb::LeaseGrantResponse& response, bool hex);
 std::string json_text(const pb::LeaseKeepAliveResponse& response, bool hex);
 std::string json_text(const pb::LeaseTimeToLiveResponse& response, bool hex);
@@ -57,16 +57,16 @@ std::string json_text(const pb::WatchResponse& response, bool hex);
 
 enum class Format : uint8_t { simple, fields, json, protobuf, table };
 
-// Ends the program if there is no such format.
+// Exits if there is no such format.
 Format parse_format(std::string_view name);
 
-// Ends the program with "FORMAT not supported as output format".
+// Exits with "FORMAT not supported as output format".
 [[noreturn]] void refuse_format(Format format);
 
 template <class Response>
 concept HasFields = requires(const Response& response) { fields_text(response, false); };
 
-// Must be called before a request is sent: a command must not change anything and then fail to show the answer.
+// Must be called before a request is sent: a command must not change anything and then fail to show the response.
 template <class Response>
 void require_format(Format format) {
   if (format == Format::table || (format == Format::fields && !HasFields<Response>)) refuse_format(format);

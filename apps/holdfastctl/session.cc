@@ -209,7 +209,7 @@ void CommandContext::login(client::Options& to) {
   to.password = options_.password;
   if (to.user.empty() || !to.password.empty()) return;
   const size_t colon = to.user.find(':');
-  // The password is kept, so that a second client doesn't ask again.
+  // The password is kept, so that a second client doesn't prompt again.
   options_.password = colon == std::string::npos ? prompt_password("Password: ") : to.user.substr(colon + 1);
   options_.user = to.user.substr(0, colon);
   to.user = options_.user;

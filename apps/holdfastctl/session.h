@@ -1,6 +1,6 @@
-// CommandContext holds what the commands of holdfastctl share: the global flags with their environment variables, the connection to the
-// cluster, and the output. Functions end the program with cli::Exit if something fails. Not
-// thread-safe, except client() and print() after the first call of client().
+// CommandContext holds what the commands of holdfastctl share: the global flags with their environment variables, the
+// connection to the cluster, and the output. Functions throw cli::Exit if something fails. Not thread-safe, except
+// client() and print() after the first call of client().
 #pragma once
 
 #include <algorithm>
@@ -43,7 +43,7 @@ struct GlobalOptions {
   bool debug = false;
 };
 
-// Writes to standard output at once. Ends the process if that fails. Thread-safe.
+// Writes to standard output at once. Exits if that fails. Thread-safe.
 void write(std::string_view text);
 
 class CommandContext {
@@ -53,7 +53,7 @@ class CommandContext {
 
   // Name of the program, for messages that mention a command.
   const std::string& program() const { return program_; }
-  // Those that the process was started with; see Job.
+  // The file descriptors that the process inherited; see Job.
   const std::set<int>& descriptors() const { return descriptors_; }
   std::vector<cli::Flag> global_flags();
   // Must be called once, when the global flags are in their final place.
@@ -84,12 +84,12 @@ class CommandContext {
   // space before each. They are quoted for a shell, and contain no password or token.
   std::string connection_flags();
   Format format();
-  // Makes a call and returns the answer.
+  // Makes a call and returns the response.
   template <class Request>
   client::ResponseTo<Request> call(const Request& request) {
     return value(client().call(request, short_call()));
   }
-  // Returns the answer of a call, or ends the program with its error. In `form`, {} stands for the error.
+  // Returns the response of a call, or exits with its error. In `form`, {} stands for the error.
   template <class Response>
   Response value(absl::StatusOr<Response> response, int exit_code = cli::kExitError, std::string_view form = "{}") {
     if (!response.ok()) fail(response.status(), exit_code, form);
@@ -97,12 +97,12 @@ class CommandContext {
   }
   [[noreturn]] void fail(const absl::Status& status, int exit_code = cli::kExitError, std::string_view form = "{}");
 
-  // Prints an answer. `simple` makes the text for the format "simple".
+  // Prints a response. `simple` makes the text for the format "simple".
   template <class Response>
   void print(const Response& response, const std::function<std::string()>& simple) {
     write(to_text(response, format(), options().hex, simple));
   }
-  // Checks that the answer can be printed, makes the call and prints the answer.
+  // Checks that the response can be printed, makes the call and prints the response.
   template <class Request>
   void show(const Request& request, const std::function<std::string(const client::ResponseTo<Request>&)>& simple) {
     require_format<client::ResponseTo<Request>>(format());
@@ -123,16 +123,16 @@ class CommandContext {
   std::unique_ptr<client::Client> client_;
 };
 
-// Waits. A signal ends the program as usual.
+// Waits. A signal terminates the process as usual.
 void wait_for(env::Duration duration);
 
 // Returns the error as etcdctl prints it.
 std::string error_text(const absl::Status& status);
 
-// Reads a password from standard input; a terminal doesn't show it. Ends the program if there is no line.
+// Reads a password from standard input; a terminal doesn't show it. Exits if there is no line.
 std::string prompt_password(const std::string& prompt);
 
-// Parses an ID in hexadecimal. Ends the program with "WHAT (reason), expecting ID in Hex" if it is invalid.
+// Parses an ID in hexadecimal. Exits with "WHAT (reason), expecting ID in Hex" if it is invalid.
 int64_t parse_lease(std::string_view text, std::string_view what = "bad lease ID arg");
 uint64_t parse_member(std::string_view text);
 

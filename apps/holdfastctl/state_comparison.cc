@@ -15,7 +15,7 @@ constexpr int kRepetitionsOfADifference = 2;
 
 using PartHashes = std::map<std::string, uint32_t>;  // by endpoint
 
-// Asks all endpoints that haven't failed at the same time. Returns their hashes by part.
+// Concurrently queries all endpoints that haven't failed. Returns their hashes by part.
 std::map<std::string, PartHashes> query_round(CommandContext& session, const std::vector<std::string>& endpoints,
                                               doctor::StateComparison& result) {
   client::Client& client = session.client();

@@ -1,5 +1,5 @@
-// compare_state() compares what members of Holdfast replicate besides the keys: users, roles, leases, members and
-// alarms.
+// compare_state() checks that Holdfast members agree on the replicated state other than keys. It compares a hash of
+// each part of that state: users, roles, leases, members and alarms.
 #pragma once
 
 #include <string>
@@ -11,7 +11,7 @@
 
 namespace holdfast::ctl {
 
-// Works while clients write. Members answer at different moments, so a part counts as different only if it stays the
+// Works while clients write. Members respond at different times, so a part counts as different only if it stays the
 // same on each member during three rounds of linearizable calls.
 doctor::StateComparison compare_state(CommandContext& session, const std::vector<std::string>& endpoints);
 

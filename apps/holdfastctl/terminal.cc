@@ -31,7 +31,7 @@ std::vector<char*> pointers(const std::vector<std::string>& texts) {
   return pointers;
 }
 
-// Keeps the variables of this process, except those that `added` replaces.
+// Keeps the environment variables of this process, except those that `added` replaces.
 std::vector<std::string> merge_environment(const std::vector<std::string>& added) {
   std::vector<std::string> all = added;
   for (char** entry = environ; *entry != nullptr; ++entry) {
@@ -44,7 +44,7 @@ std::vector<std::string> merge_environment(const std::vector<std::string>& added
   return all;
 }
 
-// Returns the processes that descend from this one, without those that have ended, and without `spared` and theirs.
+// Returns the processes that descend from this one, without those that have exited, and without `spared` and theirs.
 std::vector<pid_t> descendants(const std::vector<pid_t>& spared = {}) {
   std::multimap<pid_t, pid_t> children;
   std::error_code ignored;
@@ -68,7 +68,7 @@ constexpr int kPauseMillisecondsMax = 20;
 
 void end_descendants(pid_t child, const std::vector<pid_t>& spared) {
   constexpr auto kGrace = std::chrono::seconds(2);
-  std::set<pid_t> all = {child};  // also without /proc
+  std::set<pid_t> all = {child};  // even without /proc
   for (const pid_t process : descendants(spared)) all.insert(process);
   for (const pid_t process : all) kill(process, SIGTERM);
   const auto deadline = std::chrono::steady_clock::now() + kGrace;
@@ -78,14 +78,14 @@ void end_descendants(pid_t child, const std::vector<pid_t>& spared) {
   kill(child, SIGKILL);
 }
 
-// Returns the child's status. Also collects the orphans that this process has adopted.
+// Returns the child's status. Also reaps the orphans that this process has adopted.
 int wait_for_child(pid_t child, std::vector<pid_t> spared, const std::function<bool()>& may_run) {
   bool is_ended = false;
   for (int pause = 1;; pause = std::min(2 * pause, kPauseMillisecondsMax)) {
     int status = 0;
     for (pid_t ended = 0; (ended = waitpid(-1, &status, WNOHANG)) != 0;)
       if (ended == child || ended < 0) return status;
-    std::erase_if(spared, [](pid_t process) { return getsid(process) < 0; });  // the job may get its number
+    std::erase_if(spared, [](pid_t process) { return getsid(process) < 0; });  // the job may reuse its PID
     if (!is_ended && !may_run()) {
       is_ended = true;
       end_descendants(child, spared);

@@ -1,5 +1,5 @@
-// run_program() runs a child process, Interruption lets a command finish its work after a signal, ProgressLine
-// shows its progress on the terminal, and Keyboard reads single keys.
+// Process and terminal helpers for holdfastctl. run_program() runs a child process, Interruption lets a command clean
+// up after a signal, ProgressLine shows progress on the terminal, and Keyboard reads single keystrokes.
 #pragma once
 
 #include <termios.h>
@@ -25,19 +25,19 @@ std::set<int> inherited_descriptors();
 
 struct Job {
   std::vector<std::string> command;
-  std::vector<std::string> environment;  // "NAME=value"; added to the variables of this process
+  std::vector<std::string> environment;  // "NAME=value"; added to the environment of this process
   std::set<int> descriptors;             // that it inherits, besides standard output and error
-  std::function<bool()> may_run = {};    // asked several times a second; only one job at a time may have it
+  std::function<bool()> may_run = {};    // polled several times a second; only one job at a time may have it
 };
-// Runs a program and waits for it. It has no input. When it may not run any more, it and all processes that it has
-// started get SIGTERM, and SIGKILL two seconds later.
+// Runs a program and waits for it. It has no input. Once Job::may_run returns false, the child and all its descendants
+// get SIGTERM, and SIGKILL two seconds later.
 Ended run_program(const Job& job);
 
 // Lets a command finish its work when the user interrupts it (SIGINT, SIGTERM, or SIGHUP without nohup).
 class Interruption {
  public:
-  // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a thread
-  // of its own. A second signal ends the process, except while signals are ignored.
+  // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a
+  // dedicated thread. A second signal terminates the process, except while signals are ignored.
   explicit Interruption(std::function<void()> act);
   ~Interruption();
   Interruption(const Interruption&) = delete;

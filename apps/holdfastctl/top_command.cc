@@ -88,7 +88,7 @@ struct TopTable {
 
 struct TopFrame {
   std::set<uint64_t> members;
-  std::string endpoint;                        // one that has answered
+  std::string endpoint;                        // one that has responded
   std::map<std::string, absl::Status> errors;  // by endpoint
   TopTable prefixes{TopIn::prefixes}, clients{TopIn::clients};
 };
@@ -235,8 +235,8 @@ TopFrame sorted_frame(TopFrame frame, size_t order, uint64_t limit) {
   return frame;
 }
 
-// Shows the frames in a terminal, and follows the user's keys. Requests are counted only by short prefixes, so within one,
-// it shows how fast the revisions of each folder grow.
+// Shows the frames in a terminal, and handles keystrokes. Requests are counted only by short prefixes, so within one,
+// it shows how fast the revisions of each nested prefix grow.
 class TopScreen {
  public:
   TopScreen(CommandContext& session, const TopOptions& options, size_t order)
@@ -388,7 +388,7 @@ void show_top(CommandContext& session, const TopOptions& options) {
 
   for (uint64_t shown = 0; shown < count; ++shown) {
     if (shown > 0 && !live) wait_for(options.interval);
-    // The keys wait meanwhile, also for a member that is down.
+    // Keystrokes aren't handled during this request, which waits even for a member that is down.
     const bool hurries = live && shown > 0 && !session.is_set("command-timeout");
     TopFrame frame =
         request_frame(session, endpoints, hurries ? std::chrono::seconds(1) : session.options().command_timeout);

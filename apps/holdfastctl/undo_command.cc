@@ -1,4 +1,4 @@
-// `holdfastctl undo` puts the keys under some prefixes back as they were, with ordinary transactions.
+// `holdfastctl undo` reverts the keys under some prefixes to an earlier state, using ordinary transactions.
 #include <algorithm>
 #include <cstdlib>
 #include <map>
@@ -132,7 +132,7 @@ class Undo {
     restore(target, cluster, known.backup_history());
   }
 
-  // Right after a mistake, the moment before it may not be uploaded yet.
+  // Right after a mistake, the restore point before it may not be uploaded yet.
   backup::Catalog wait_for_backup(const backup::RestoreTarget& target, const std::string& current) {
     constexpr int kSecondsMax = 30;
     const auto is_behind = [&](const backup::StoredTimeline& each) {
@@ -233,7 +233,8 @@ class Undo {
   }
 
   void show(const std::string& action, const std::string& key) {
-    if (++counts_[action] <= kShownMax || options_.dry_run) write(fmt::format("  {:8}{}\n", action, go_quote(key)));
+    const size_t count = ++counts_[action];
+    if (count <= kShownMax || options_.dry_run) write(fmt::format("  {:8}{}\n", action, go_quote(key)));
   }
 
   void summarize() {
@@ -267,7 +268,7 @@ class Undo {
                       fmt::format("To see what still differs, run the command with {}.", fixed_target_)};
   }
 
-  // A batch that is refused is halved, until the keys that are to blame stand alone.
+  // Bisects a rejected batch until the offending keys are isolated.
   void commit(std::span<const Change> batch) {
     pb::TxnRequest txn;
     for (const Change& change : batch) {
@@ -305,9 +306,9 @@ class Undo {
 
   CommandContext& session_;
   UndoOptions& options_;
-  std::string fixed_target_;  // flags that name the same moment later
+  std::string fixed_target_;  // flags that name the same restore point later
   int64_t past_ = 0, now_ = 0;
-  backup::Restored restored_;  // has the past, unless the cluster does
+  backup::Restored restored_;  // holds the earlier state, unless the cluster still has it
   std::map<LeaseId, bool> leases_;
   std::map<std::string, size_t> counts_;  // by action
   std::vector<Change> changes_;

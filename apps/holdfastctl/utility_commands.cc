@@ -7,12 +7,12 @@ namespace holdfast::ctl {
 
 namespace {
 
-// A user who presses Tab waits for the answer.
+// A user who presses Tab waits for the response.
 constexpr auto kTimeout = std::chrono::seconds(1);
 // A shell can't show more in a useful way.
 constexpr int64_t kKeysMax = 500;
 
-// Returns an empty answer if the call fails.
+// Returns an empty response if the call fails.
 template <class Request>
 client::ResponseTo<Request> send_request(CommandContext& session, const Request& request) {
   return session.client().call(request, {.timeout = kTimeout}).value_or(client::ResponseTo<Request>());

@@ -75,7 +75,7 @@ WatchStream start(CommandContext& session, const WatchOptions& options, const cl
   return session.client().watch(request, {.require_leader = true});
 }
 
-// Runs the program once for each event. Ends the process if it fails, like etcdctl.
+// Runs the program once for each event. Exits if it fails, like etcdctl.
 void run_for_events(CommandContext& session, const std::vector<std::string>& program,
                     const pb::WatchResponse& response) {
   for (const mvccpb::Event& event : response.events()) {

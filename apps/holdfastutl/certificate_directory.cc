@@ -20,7 +20,7 @@ namespace {
 
 constexpr const char* kKinds[] = {"clients", "peers"};
 constexpr int64_t kDaySeconds = 24 * 3600, kAuthorityDays = 3650;
-constexpr int64_t kClockSkewSeconds = 3600;  // certificates begin this much earlier
+constexpr int64_t kClockSkewSeconds = 3600;  // certificates are backdated by this much
 
 [[noreturn]] void refuse(std::string error, std::string advice = "") {
   throw cli::Exit{cli::kExitError, std::move(error), std::move(advice)};
@@ -67,7 +67,7 @@ void CertificateDirectory::load_authorities() {
       const auto generation = cli::parse_int(name.substr(kind.size() + 1, name.size() - kind.size() - 5), 10);
       if (!generation.ok()) continue;
       const std::string path = path_ + "/ca/" + name, text = read(path);
-      // The certificate is handed out, so it must be cut off exactly.
+      // The certificate is distributed, so it must be extracted without the private key.
       constexpr std::string_view kBegin = "-----BEGIN CERTIFICATE-----", kEnd = "-----END CERTIFICATE-----";
       const size_t begin = std::min(text.find(kBegin), text.size());
       const tls::PemPair pair{text.substr(begin, text.find(kEnd, begin) - begin).append(kEnd) + "\n", text};
@@ -130,7 +130,7 @@ std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::issue
   return all;
 }
 
-// Returns null if no CA of the folder has issued it, or its key is another one.
+// Returns null if no CA in the directory issued the certificate, or if its key doesn't match.
 const CertificateDirectory::Authority* CertificateDirectory::issuer_of(const IssuedCertificate& issued_certificate) {
   const bool has_key = console_.files.exists(issued_certificate.stem + ".key").value_or(true);
   const tls::PemPair pair{read(issued_certificate.stem + ".crt"),
@@ -155,7 +155,7 @@ void CertificateDirectory::write_bundle(const IssuedCertificate& issued_certific
   write_for_holder(issued_certificate.bundle, bundle);
 }
 
-// The certificate comes last, because it marks the holding as complete.
+// The certificate is written last, because its presence marks the set of files as complete.
 void CertificateDirectory::issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content,
                                  const Authority& authority) {
   content.not_before = now_ - kClockSkewSeconds;

@@ -1,9 +1,9 @@
-// CertificateDirectory keeps a cluster's CAs and the certificates that they have issued (docs/tls.md):
+// CertificateDirectory manages a cluster's CAs and the certificates that they have issued (docs/tls.md):
 //   ca/clients-N.pem, ca/peers-N.pem     certificate and key of each CA; N grows with each rotation
 //   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt
 //   clients/NAME/                        client.crt, client.key, ca.crt
 // Peers have a CA of their own, so that no client's certificate opens the peer port. The files are the only state, and
-// each is replaced at once, so a command that was interrupted can be repeated. Errors end the program (cli::Exit).
+// each is replaced atomically, so a command that was interrupted can be repeated. Errors throw cli::Exit.
 #pragma once
 
 #include <cstdint>
@@ -22,7 +22,7 @@ class CertificateDirectory {
   CertificateDirectory(Console& console, std::string path, int64_t days);
 
   using Members = std::map<std::string, std::vector<std::string>>;  // hosts by name
-  // Creates the CAs if the folder is new, and issues the certificates that are missing.
+  // Creates the CAs if the directory is new, and issues the certificates that are missing.
   void create(const Members& members, const std::vector<std::string>& clients);
   // Issues new keys and certificates for these members and clients; for all if `names` is empty.
   void renew(const std::vector<std::string>& names);
@@ -33,7 +33,7 @@ class CertificateDirectory {
   void switch_authorities();
   void drop_old_authorities();
 
-  // Prints each certificate with its CA and its last day.
+  // Prints each certificate with its CA and its expiry date.
   void list();
   // Returns the names of the members and clients, with commas.
   std::string names();

@@ -25,7 +25,7 @@ void require(bool condition, std::string error) {
   if (!condition) throw cli::Exit{cli::kExitBadArguments, std::move(error), ""};
 }
 
-// A name is also that of a folder.
+// The name is also used as a directory name.
 void check_name(const std::string& name) {
   constexpr size_t kCommonNameBytesMax = 64;
   const auto is_plain = [](unsigned char c) { return c > ' ' && c < 0x7f && c != '/'; };

@@ -35,7 +35,8 @@ struct RecoverOptions {
   bool disable_auth = false;
 };
 
-// The new member is built in this folder of the data directory, so that nobody can start it before it is complete.
+// The new member is built in this subdirectory of the data directory, so that nobody can start it before it is
+// complete.
 constexpr const char* kUnfinished = "unfinished-recovery";
 
 template <class T>
@@ -50,7 +51,7 @@ cluster::OpenEngine lmdb_opener(Console& console) {
   };
 }
 
-// Returns when the log or the database was last written; 0 if that is unknown. Copying may have changed it.
+// Returns when the WAL or the database was last written; 0 if that is unknown. Copying may have changed it.
 std::time_t last_write(const cluster::MemberConfig& paths) {
   std::vector<std::string> files = {paths.backend_path()};
   std::error_code ignored;
@@ -98,7 +99,7 @@ void print_comparison(const std::vector<recovery::Survivor>& survivors, uint64_t
                                    : "It is unknown which copy is right.");
 }
 
-// A script must not go on if the choice is doubtful.
+// A script must not continue if the choice is doubtful.
 void check_choice(const RecoverOptions& options, const std::vector<recovery::Survivor>& survivors,
                   const recovery::Plan& plan) {
   constexpr std::time_t kAgeMax = 24 * 3600;

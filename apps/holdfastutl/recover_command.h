@@ -1,6 +1,5 @@
-// Implements `recover DIR...`: makes a new cluster of one member from the data directories that are left of a cluster
-// without a majority. It prints what is kept and what is lost, and asks before it creates the cluster. The old
-// directories are only read.
+// Implements `recover DIR...`: disaster recovery after quorum loss. Creates a single-member cluster from the surviving
+// data directories, which it only reads. It first prints what is kept and what is lost, and prompts for confirmation.
 #pragma once
 
 #include "cli/command_tree.h"

@@ -20,7 +20,7 @@ namespace holdfast::utl {
 
 namespace {
 
-std::atomic<bool> is_interrupted = false;  // a signal handler has no other place
+std::atomic<bool> is_interrupted = false;  // global, for the signal handler
 
 void handle_interrupts(void (*handler)(int)) {
   struct sigaction action = {};
@@ -125,7 +125,7 @@ void restore_backup(BackupOptions& options) {
       const backup::RestoreWorkspace place = access.place(directory);
       restore_into(place);
       RETURN_IF_ERROR(console.files.rename(place.database(), config.backend_path()));
-      // The IDs follow from the token. So neither the old members nor those with another moment can join.
+      // The IDs are derived from the token, so neither the old members nor those from another restore point can join.
       config.initial_cluster_token += fmt::format(" {} {} {}", timeline.id.text(), last_index.value, revision.value);
       return recovery::create_cluster(place.environment, config,
                                       *expect_value(place.open_engine(config.backend_path())), revision);

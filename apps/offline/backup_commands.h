@@ -1,5 +1,5 @@
-// backup_command() returns `holdfastutl backup`. BackupAccess holds the flags that name a backup and a moment in it, and
-// restores that moment; `holdfastctl undo` uses it too. Errors end the program with cli::Exit.
+// backup_command() creates the `holdfastutl backup` command. BackupAccess holds the flags that select a backup and a
+// restore point, and opens the backup for reading; `holdfastctl undo` uses it too. Errors throw cli::Exit.
 #pragma once
 
 #include <memory>
@@ -12,7 +12,8 @@
 
 namespace holdfast::utl {
 
-// A new folder in `parent`, which is deleted with this object. Meanwhile, the first SIGINT, SIGTERM or SIGHUP only ends a restore.
+// A temporary directory in `parent`, deleted with this object. While it exists, the first SIGINT, SIGTERM or SIGHUP
+// only cancels a restore.
 class ScratchDirectory {
  public:
   ScratchDirectory(env::FileSystem& files, const std::string& parent);
@@ -40,7 +41,7 @@ class BackupAccess {
   std::string url, timeline;
 
  private:
-  // An empty shell variable must not select the latest moment.
+  // An empty shell variable must not select the latest restore point.
   static constexpr std::string_view kUnset = "none";
   std::string key_file_, time_{kUnset}, revision_{kUnset};
   os::SystemRandom random_;

@@ -1,4 +1,5 @@
-// Provides all commands with the real files and clock, and the formats in which they print their results.
+// Console is the environment of the offline commands: the real file system and clock, and a logger. This header also
+// declares their output formatting and error helpers.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +19,7 @@ namespace holdfast::utl {
 // Formats a command's result for -w simple, fields, json or table, as etcdutl prints it.
 
 enum class Format : uint8_t { simple, fields, json, table };
-// Ends the program if there is no such format.
+// Exits if there is no such format.
 Format output_format(std::string_view name);
 
 struct Value {
@@ -34,10 +35,10 @@ Value number(std::string name, std::string json_name, std::string field_name, in
 // The result ends with a newline.
 std::string render(Format format, const std::vector<Value>& values);
 
-// Ends the program if the status is an error, by throwing cli::Exit.
+// Exits if the status is an error, by throwing cli::Exit.
 void expect(const absl::Status& status);
 
-// Returns the only argument, or ends the program.
+// Returns the only argument, or exits.
 const std::string& only_file(const std::vector<std::string>& arguments, std::string_view command);
 
 class Warnings : public Logger {

@@ -98,7 +98,7 @@ absl::Status replace_etcd_database(Console& console, const DataDir& dir, backend
   return env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path());
 }
 
-// Copies etcd's database into an engine whose files have no names. The log must be locked.
+// Copies etcd's database into an engine whose files are unlinked. The WAL must be locked.
 absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& console, const DataDir& dir) {
   const auto source = open_database(console, dir.paths().backend_path());
   if (!source.ok()) return source.status();
@@ -113,9 +113,9 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& con
   return engine;
 }
 
-// The database of a directory. No member can start there while it exists.
+// The database of a directory. No member can start there while this object exists.
 struct LockedDatabase {
-  std::unique_ptr<env::File> etcd_log;      // null in a directory of Holdfast
+  std::unique_ptr<env::File> etcd_log;      // null in a Holdfast data directory
   std::unique_ptr<backend::Engine> engine;  // for etcd, a copy
 };
 
@@ -151,7 +151,7 @@ absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& st
   return membership::RaftCluster::from_records(id, records);
 }
 
-// Writes a snapshot at the current index. Older versions of etcd then don't read earlier log entries, whose types they
+// Writes a snapshot at the current index. Older versions of etcd then don't read earlier WAL entries, whose types they
 // may not know.
 absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine::Reader& state,
                            raft::SnapshotMetadata at) {
@@ -167,7 +167,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   wal::Snapshotter snapshotter(console.wal_environment(), dir.paths().snap_dir());
   RETURN_IF_ERROR(snapshotter.save_snap(snapshot));
   RETURN_IF_ERROR(opened->wal->save_snapshot({at.index, at.term, at.conf_state}));
-  // A snapshot is valid only up to the log's commit index. All applied entries are committed.
+  // A snapshot is valid only up to the WAL's commit index. All applied entries are committed.
   raft::HardState hard_state = opened->contents.hard_state;
   hard_state.commit = std::max(hard_state.commit, at.index);
   RETURN_IF_ERROR(opened->wal->save(hard_state, {}, wal::Sync::always));
@@ -261,7 +261,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   return absl::OkStatus();
 }
 
-// Without room for a copy, it makes room as a member does (backend/backend_maintenance.h).
+// Without free space for a copy, it reclaims space as a member does (backend/backend_maintenance.h).
 absl::Status repack(backend::Engine& engine) {
   absl::Status copied = engine.defragment();
   if (!absl::IsResourceExhausted(copied)) return copied;
@@ -275,7 +275,8 @@ absl::Status repack(backend::Engine& engine) {
   return absl::OkStatus();
 }
 
-// The log can't be opened while it is locked. The database is read again afterwards, because etcd may have run between.
+// The WAL can't be opened while it is locked. The database is read again afterwards, because etcd may have run in
+// between.
 absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, LockedDatabase& database) {
   RETURN_IF_ERROR(datadir::check_log_of_etcd(console.wal_environment(), dir.paths()));
   database.etcd_log.reset();
@@ -339,7 +340,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   if (status.ok() && changes && is_etcd) status = replace_etcd_database(console, dir, *database->engine);
   if (status.ok() && !is_etcd) status = convert_to_etcd(console, dir, *std::move(database), stored.at.index);
   if (!status.ok()) return status;
-  RETURN_IF_ERROR(datadir::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it true
+  RETURN_IF_ERROR(datadir::store_cluster_of_database(console.files, dir.paths(), {}));  // etcd wouldn't keep it current
   const char* changed = options.force ? "forcefully set storage version" : "updated storage version";
   fmt::print(stderr, "{}\t{{\"storage-version\": \"{}\"}}\n", changes ? changed : "storage version up-to-date",
              version.major_minor());

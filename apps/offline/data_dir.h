@@ -1,5 +1,5 @@
-// These functions open, defragment, convert and check the data directory of a member of Holdfast or etcd. While a
-// member runs there, those that write wait for Console::lock_timeout and then return Unavailable.
+// These functions open, defragment, convert and check the data directory of a Holdfast or etcd member. While a member
+// runs there, those that write wait for Console::lock_timeout and then return Unavailable.
 #pragma once
 
 #include <memory>
@@ -28,7 +28,7 @@ cluster::OpenBackendFile backend_reader(Console& console);
 absl::Status defragment(Console& console, const DataDir& dir);
 
 // Implements `migrate`: converts a data directory back to etcd's format. The backend is written as a bbolt file,
-// member/snap/db. A .snap file and a log record state that it contains everything up to its index; they include the
+// member/snap/db. A .snap file and a WAL record state that it contains everything up to its index; they include the
 // membership in the form that etcd before 3.7 reads (MEM-10, RAFT-19). Holdfast's own file is kept as
 // holdfast.lmdb.kept-{consistent index}.
 //
@@ -36,19 +36,19 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // can start there; Holdfast would convert the directory again (datadir/takeover.h).
 //
 // `target_version` ("3.6") is the storage version to write (UTL-08); empty: the stored one, which follows the
-// cluster's. The log needn't be checked for newer entries, because the snapshot contains them. In a directory of etcd,
-// only this version changes.
+// cluster's. The WAL needn't be checked for newer entries, because the snapshot contains them. In an etcd data
+// directory, only this version changes.
 struct MigrateOptions {
   std::string target_version;
-  bool force = false;  // accepts a version that this program doesn't know, and a database from before 3.5
+  bool force = false;  // accepts a version that this binary doesn't know, and a database from before 3.5
 };
 absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const MigrateOptions& options);
 
-// Implements `check DIR`: prints whether a member can start in a data directory of Holdfast or etcd, and what is
-// damaged. Returns an error if a start would fail.
+// Implements `check DIR`: prints whether a member can start in a Holdfast or etcd data directory, and what is corrupt.
+// Returns an error if startup would fail.
 absl::Status check(Console& console, const DataDir& dir);
 
-// Writes the engine's state as a database of etcd, and syncs it. Replaces a file at `path`.
+// Writes the engine's state as an etcd database, and fsyncs it. Replaces a file at `path`.
 absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const std::string& path);
 
 }  // namespace holdfast::utl

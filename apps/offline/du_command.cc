@@ -49,9 +49,9 @@ holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& pat
   expect(file->confirm(file->for_each(backend::Bucket::key, [&](const backend::DatabaseFile::Cursor& at) {
     mvcc::RevisionKey id;
     mvcc::KeyValueView pair;
-    if (!mvcc::decode_record(at.key(), at.value(), id, pair) || id.revision.main <= 0 ||
-        id.revision <= std::exchange(last, id.revision))
+    if (!mvcc::decode_record(at.key(), at.value(), id, pair) || id.revision.main <= 0 || id.revision <= last)
       return absl::DataLossError("a record of bucket \"key\" can't be understood");
+    last = id.revision;
     const mvcc::KeyIndex::Record record{id.revision, id.tombstone, pair.create_revision.value, pair.version,
                                         pair.value.size()};
     if (pair.key.starts_with(request.prefix())) index.restore(&pair.key, &record, 1, [](const auto&) {});

@@ -1,5 +1,5 @@
-// `du` shows what fills a database, by prefix. holdfastutl reads a file, and holdfastctl asks a member; they share the
-// flags and the output.
+// `du` shows a database's space usage by key prefix. holdfastutl reads a file, and holdfastctl queries a member; they
+// share the flags and the output.
 #pragma once
 
 #include <string>

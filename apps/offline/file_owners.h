@@ -1,4 +1,5 @@
-// FileOwners keeps a data directory usable for its member while a tool, often run by root, changes it.
+// FileOwners is a scope guard that preserves file ownership in a data directory while an offline tool, often run as
+// root, modifies it. Otherwise the member might be unable to open its files afterwards.
 #pragma once
 
 #include <sys/stat.h>
@@ -13,8 +14,8 @@
 
 namespace holdfast::utl {
 
-// When it is destroyed, a file that has replaced another one gets that one's owner and mode, and any other new file the
-// owner of its directory. It follows no link that appears meanwhile, because the member's user may not be trusted.
+// The destructor gives each replaced file its previous owner and mode, and each new file the owner of its directory. It
+// follows no symlink created in the meantime, because the member's Unix user may be untrusted.
 class FileOwners {
  public:
   explicit FileOwners(const DataDir& dir);

@@ -327,7 +327,7 @@ absl::Status write_member(Console& console, const cluster::MemberConfig& config,
   // The hash only shows that the file is what its server has sent.
   RETURN_IF_ERROR(check_records(**source));
   RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
-  // Synced once at the end. Until the log exists, no member starts in this directory.
+  // Fsynced once at the end. Until the WAL exists, no member starts in this directory.
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
                                           console.process, console.log);
   if (!engine.ok()) return engine.status();

@@ -68,16 +68,16 @@ struct RestoreOptions {
   bool mark_compacted = false;  // required with bump_revision: old revisions count as compacted, so old watches fail
 };
 
-// Returns InvalidArgument for contradicting options, DataLoss for a damaged file, and otherwise errors with etcd's
+// Returns InvalidArgument for contradicting options, DataLoss for a corrupt file, and otherwise errors with etcd's
 // texts.
 absl::Status restore_snapshot(Console& console, RestoreOptions options);
 cli::Command restore_command();
-// The flags for the new member's name, log and cluster.
+// The flags for the new member's name, WAL directory and cluster.
 std::vector<cli::Flag> new_member_flags(RestoreOptions& options);
 // Checks these flags and that the directories are empty, and calls `write`. Removes its files if it fails or throws.
 absl::Status create_data_directory(Console& console, const RestoreOptions& options,
                                    absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write);
-// Writes the engine's state as a snapshot of etcd, with its hash.
+// Writes the engine's state as an etcd snapshot, with its hash.
 absl::Status write_snapshot(Console& console, backend::Engine& engine, const std::string& path);
 
 // Returns an error if a member couldn't load the file's records. A newer version of etcd is no error.

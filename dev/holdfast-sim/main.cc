@@ -72,7 +72,7 @@ bool parse_seeds(std::string_view text, Flags& flags) {
          flags.first <= flags.last;
 }
 
-// Parses a virtual time. The limit leaves room for additions in 64-bit nanoseconds.
+// Parses a virtual time. The limit leaves headroom for additions in 64-bit nanoseconds.
 bool parse_time(std::string_view text, double unit_seconds, holdfast::env::Duration& time) {
   constexpr double kLongest = 8e9;
   double number = 0;
@@ -137,7 +137,7 @@ std::string take_over(const GivenTexts& given, const holdfast::cli::Flags& decla
   return "";
 }
 
-// Printed if the program itself crashes: a memory error ends the whole process, not only a simulated member.
+// Printed if the simulator itself crashes: a memory error kills the real process, not only a simulated member.
 volatile uint64_t seed_under_way = 0;
 
 void last_words(int signal) {
@@ -158,7 +158,8 @@ T* map_shared(size_t count) {
   return static_cast<T*>(shared);
 }
 
-// Counts the runs for each coverage probe, and for each pair of a feature and a fault. Worker processes inherit the counters and share them.
+// Counts the runs for each coverage probe, and for each (feature, fault) pair. Worker processes inherit the counters
+// and share them.
 class Coverage {
  public:
   Coverage() {

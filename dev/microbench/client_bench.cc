@@ -1,4 +1,4 @@
-// Makes calls or watches with the client library. tools/benchmarks/bench_client.py measures it beside
+// Makes calls or watches with the client library. tools/benchmarks/bench_client.py compares it with
 // test/etcd-programs/clientv3-bench, which does the same with Go's client.
 #include <cstdlib>
 #include <iostream>

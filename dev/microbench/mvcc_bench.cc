@@ -3,7 +3,7 @@
 //
 //   mvcc-bench put KEYS PUTS [FOLDER]      fill KEYS keys, then PUTS puts to random ones
 //   mvcc-bench read KEYS READS [FOLDER]    random point reads
-//   mvcc-bench fill KEYS [FOLDER]          64-byte keys, 256-byte values; keeps the folder for
+//   mvcc-bench fill KEYS [FOLDER]          64-byte keys, 256-byte values; keeps the directory for
 //   mvcc-bench reopen KEYS [FOLDER]        time to open it again, and memory
 #include <time.h>
 

@@ -1,11 +1,11 @@
-// replication-model measures the CPU time that a replicated write can't avoid: its TLS records, sends and syncs. Three
+// replication-model measures the CPU time that a replicated write can't avoid: its TLS records, sends and fsyncs. Three
 // processes with one thread each pass the messages of a Raft write over loopback. They parse and store nothing.
 //
 //   replication-model DIRECTORY [buffered|direct|dsync] [WRITES_PER_SECOND] [SECONDS]
 //
 // One client writes 1.5 KB at a time, to the members in turn, and watches at a follower. A write takes a request, a
-// proposal unless it went to the leader, two appends, three syncs, two acknowledgements, two commit indexes, an answer
-// and an event. As in etcd's peer protocol, a connection between members carries messages in one direction.
+// proposal unless it went to the leader, two appends, three fsyncs, two acknowledgements, two commit indexes, a
+// response and an event. As in etcd's peer protocol, a connection between members carries messages in one direction.
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -33,7 +33,7 @@ constexpr size_t kValueBytes = 1500, kHeaderBytes = 50, kBlockBytes = 4096, kLog
 enum class Type : uint8_t { request, append, acknowledgement, commit, response, event };
 struct Message {
   Type type;
-  int origin = 0;  // the member that answers
+  int origin = 0;  // the member that responds to the client
   int index = 0;
   char rest[kValueBytes] = {};
 };
@@ -83,7 +83,7 @@ Message receive(SSL* from) {
   return message;
 }
 
-// A log whose blocks are all written already, so that no sync involves the file system's journal.
+// A WAL whose blocks are all written in advance, so that no fsync involves the file system's journal.
 class Log {
  public:
   Log(const std::string& directory, std::string_view mode)

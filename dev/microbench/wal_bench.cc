@@ -1,5 +1,5 @@
 // Benchmark of the WAL and of posting between threads: save() without a disk, save() with fdatasync, and post().
-//   wal-bench --benchmark_filter=... ; WAL_BENCH_DIR is the folder for the runs with a real disk (default /tmp).
+//   wal-bench --benchmark_filter=... ; WAL_BENCH_DIR is the directory for the runs with a real disk (default /tmp).
 #include <benchmark/benchmark.h>
 
 #include <atomic>

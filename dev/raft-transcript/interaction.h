@@ -94,7 +94,7 @@ class Interaction {
     std::deque<raft::Message> apply_work;
   };
 
-  // Limits stabilize() if the cluster never comes to rest.
+  // Bounds stabilize() if the cluster never becomes quiescent.
   static constexpr int kMaxRounds = 100'000;
 
   absl::Status append(Node& node, const raft::HardState& state, const raft::Entries& entries,

@@ -91,7 +91,7 @@ std::optional<MessageType> type_named(std::string_view text) {
   return std::nullopt;
 }
 
-// Limits the memory after a typing error. No transcript needs more.
+// Bounds memory use in case of a typo. No transcript needs more.
 constexpr size_t kMaxNodes = 1000;
 
 class InteractionKind : public Kind {
@@ -265,8 +265,10 @@ class InteractionKind : public Kind {
       if (argument.values.empty()) status = add(argument.key, false);
       for (const std::string& value : argument.values) {
         if (argument.key == "drop") status.Update(add(value, true));
-        if (argument.key == "type" && !(type = type_named(value)))
-          return broken(fmt::format("unknown message type {}", value));
+        if (argument.key == "type") {
+          type = type_named(value);
+          if (!type) return broken(fmt::format("unknown message type {}", value));
+        }
       }
       if (!status.ok()) return status;
     }

@@ -14,7 +14,7 @@ struct Panic {
 
 }  // namespace
 
-// Replaces base/check.cc in programs that link this library.
+// Replaces base/check.cc in binaries that link this library.
 void check_failed(const char* file, int line, const char* condition, std::string_view message) {
   throw Panic{message.empty() ? fmt::format("CHECK failed at {}:{}: {}", file, line, condition) : std::string(message)};
 }

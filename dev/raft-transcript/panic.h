@@ -1,5 +1,5 @@
 // Converts failed CHECKs into errors. Where etcd's raft panics, ours fails a CHECK; a transcript that causes this is
-// invalid, and the runner reports the place instead of aborting.
+// invalid, and the runner reports the location instead of aborting.
 #pragma once
 
 #include "absl/functional/function_ref.h"

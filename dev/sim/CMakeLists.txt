@@ -5,7 +5,7 @@ holdfast_library(sim_disk
   PACKAGES absl::status absl::statusor)
 
 # LMDB on the simulated disk: a copy of its static library, with the functions of simulated_lmdb.cc in place of the system's.
-# Its objects go into the program itself, so that they take precedence over the shared library.
+# Its objects go into the binary itself, so that they take precedence over the shared library.
 find_library(LMDB_STATIC_LIBRARY liblmdb.a HINTS ${LMDB_LIBRARY_DIRS} REQUIRED)
 set(renamed abort close writev fdatasync fsync munmap mdb_txn_renew)
 foreach(name open fcntl fstatfs pread pwrite pwritev lseek ftruncate mmap)

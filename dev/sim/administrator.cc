@@ -13,7 +13,7 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 constexpr env::Duration kTick = milliseconds(200);
-// After this time no answer is expected: several times ReqTimeout and the network delay.
+// After this time no response is expected: several times ReqTimeout and the network delay.
 constexpr env::Duration kResponseMax = seconds(30);
 // After healing, a proposed change is committed and visible within this time.
 constexpr env::Duration kQuiet = seconds(3);
@@ -102,7 +102,8 @@ void Administrator::reconcile(const membership::RaftCluster& cluster) {
   for (const auto& machine : machines_) {
     if (!machine->in_cluster()) continue;
     if (!removal_is_known(machine->id())) {
-      // A removed leader may have stopped before anybody else knew, and its vote may be needed. A supervisor restarts it.
+      // A removed leader may have stopped before any other member learned of the removal, and its vote may be needed. A
+      // supervisor restarts it.
       if (machine->down() && machine->was_told_of_removal()) machine->start();
       continue;
     }
@@ -110,7 +111,7 @@ void Administrator::reconcile(const membership::RaftCluster& cluster) {
     if (going_.insert(machine->id()).second)
       scheduler_.after(env::Duration(random_.between(0, kHandlingMax)), [this, &m = *machine, id = machine->id()] {
         going_.erase(id);
-        if (m.id() == id) take_out(m);  // unless the nemesis has given it up
+        if (m.id() == id) take_out(m);  // unless the nemesis has removed it from the run
       });
   }
 }

@@ -1,6 +1,6 @@
-// Simulated administrator that changes the cluster's membership at random times. It adds, promotes, removes and
-// replaces members, and moves leadership, through any member that serves. A request may fail or stay unanswered, so it
-// reads the result from the member list: it starts the machines of listed members, and it stops and wipes those of
+// Administrator simulates an operator who changes the cluster's membership at random times. It adds, promotes, removes
+// and replaces members, and transfers leadership, through any serving member. A request may fail or get no response, so
+// it reads the result from the member list: it starts the machines of listed members, and stops and wipes those of
 // removed ones.
 //
 // With Knobs::address_mistakes it also adds members with the address of a running one, a typical operator mistake, and
@@ -68,7 +68,7 @@ class Administrator {
   void remove(MemberId id);
   // Returns the member that was added by mistake, or null.
   const membership::MemberRecord* alias_in(const membership::RaftCluster& cluster) const;
-  // Runs on the member's RPC executor and calls Answered there, at most once.
+  // Runs on the member's RPC executor and calls the ResponseCallback there, at most once.
   using ResponseCallback = UniqueFunction<void(const absl::Status&)>;
   using Request = UniqueFunction<void(member::Member&, const consensus::CallContext&, ResponseCallback)>;
   void send_request(std::string_view what, Request request, uint64_t* acknowledged = nullptr);

@@ -12,7 +12,7 @@ namespace {
 using std::chrono::seconds;
 
 constexpr env::Duration kDeliveryMax = seconds(4);
-// A member that is paused, or whose disk hangs, may act on a list for so long after it was replaced.
+// A member that is paused, or whose disk hangs, may act on a list for this long after it was replaced.
 constexpr env::Duration kListUsedMax = seconds(40);
 
 }  // namespace
@@ -33,7 +33,7 @@ AutoOperator::AutoOperator(SimScheduler& scheduler, std::vector<std::unique_ptr<
 }
 
 void AutoOperator::start() {
-  // The cluster is founded at about this time.
+  // The cluster is bootstrapped at about this time.
   if (random_.chance(1, 3))
     scheduler_.after(env::Duration(random_.between(1'500'000'000, 2'600'000'000)), [this] { wipe(); });
   act_later();
@@ -77,7 +77,7 @@ bool AutoOperator::has_majority_without(const Machine* lost) const {
   Machine* const best = most_advanced();
   if (best == nullptr) return false;
   std::vector<MemberId> voters = best->member().info().cluster()->voters();
-  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+  // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
   for (const auto& machine : machines_)
     if (voters == std::vector{machine->id()} && machine->serving())
       voters = machine->member().info().cluster()->voters();

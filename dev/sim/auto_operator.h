@@ -1,9 +1,9 @@
-// AutoOperator looks after a simulated cluster with --initial-cluster-state=auto. It only replaces disks by empty ones,
-// and changes the list of wanted members, which reaches each machine at another time. It checks that no second cluster
-// ever gets a leader.
+// AutoOperator simulates the operator of a cluster with --initial-cluster-state=auto. It wipes disks and edits the list
+// of desired members (--members-file); each machine sees an edit after a different delay. It checks for split brain: no
+// second cluster may ever elect a leader.
 //
-// It keeps one rule, without which no member could know better: each list names a machine that has had data. In some
-// runs it wipes disks without regard to the majority. The cluster must then wait for ever.
+// Every list in use includes a machine that has had data. Otherwise the listed members couldn't know that a cluster
+// already exists. In some runs it wipes disks even if that causes quorum loss; the cluster must then wait forever.
 #pragma once
 
 #include <functional>
@@ -23,12 +23,12 @@ class AutoOperator {
                Logger& log, std::function<void(std::string)> violation);
 
   void start();
-  // Makes no more changes. Lists that are on their way still arrive.
+  // Makes no more changes. Lists that are in flight still arrive.
   void finish() { is_over_ = true; }
   // Must be called after each change of a member's raft state.
   void on_step(const raft::Raft& raft);
 
-  // True if the voters are exactly the wanted machines.
+  // True if the voters are exactly the desired machines.
   bool settled() const;
   // True if too few voters have their data to elect a leader.
   bool has_lost_majority() const { return !has_majority_without(nullptr); }

@@ -1,5 +1,5 @@
-// Replaces base/check.cc in programs that link this library: a failed CHECK ends only the simulated process, not the
-// program. The executor catches the exception, and the run decides whether an injected fault explains it.
+// Replaces base/check.cc in binaries that link this library: a failed CHECK kills only the simulated process, not the
+// simulator. The executor catches the exception, and the run decides whether an injected fault explains it.
 #include "base/check.h"
 #include "sim/sim_process.h"
 

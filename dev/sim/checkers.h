@@ -115,7 +115,7 @@ struct LeaseHistory {
     int64_t ttl_seconds = 0;  // from the response; <= 0: the lease is gone
   };
   std::vector<Renewal> renewals;  // the grant, then the keep-alives; only acknowledged ones
-  // When a client asked to revoke it, in true time; {-1}: never.
+  // When a client requested its revocation, in true time; {-1}: never.
   env::Instant revoked_by_client{-1};
   // When a client first saw that the lease's key was gone; {-1}: never.
   env::Instant seen_gone{-1};

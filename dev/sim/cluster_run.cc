@@ -89,7 +89,7 @@ bool ClusterRun::last_voter_is_stranded() const {
   });
 }
 
-// Judges by the member list of each running machine.
+// Uses the member list of each running machine.
 bool ClusterRun::quorum_needs(const Machine& machine) const {
   const auto is_elsewhere = [&](MemberId id) {
     return id != machine.id() && std::ranges::count(machines_, id, &Machine::id) != 0;
@@ -216,7 +216,7 @@ SimReport ClusterRun::run() {
   report_coverage();
   report_clients(report_);
   report_.digest = scheduler_.digest();
-  // End all processes while the objects that their callbacks use still exist.
+  // Kill all processes while the objects that their callbacks use still exist.
   for (auto& machine : machines_) machine->crash(Machine::Loss::process);
   return report_;
 }

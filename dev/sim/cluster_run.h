@@ -67,7 +67,7 @@ class ClusterRun {
   std::vector<size_t> part_of_cluster() const;
   // True if the injected faults explain why the healed cluster hasn't converged.
   bool cannot_recover();
-  // Must be called when the machine's process has ended by itself.
+  // Must be called when the machine's process has exited on its own.
   virtual void on_ended(Machine& machine, const std::string& message);
   // Records the first violation and ends the run. Later ones are ignored.
   void violate(std::string what);
@@ -79,7 +79,7 @@ class ClusterRun {
   SimNetwork network_;
   raft::ClusterInvariants invariants_;
   raft::ConfigurationHistory configurations_;
-  // Their callbacks refer to the subclass. run() ends their processes before it returns.
+  // Their callbacks refer to the subclass. run() kills their processes before it returns.
   std::vector<std::unique_ptr<Machine>> machines_;
   std::unique_ptr<Nemesis> nemesis_;
   std::unique_ptr<Administrator> administrator_;
@@ -89,11 +89,11 @@ class ClusterRun {
  private:
   Machine* find(MemberId id);
   Machine* find_url(const std::string& url);
-  // The last voter may have lost power before it had stored that it is alone. No leader can tell it (docs/auto.md).
+  // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
   bool last_voter_is_stranded() const;
   bool quorum_needs(const Machine& machine) const;
   void report_coverage();
-  // Reports a violation if a member has a CORRUPT alarm: no simulated fault damages the backend's data.
+  // Reports a violation if a member has a CORRUPT alarm: no simulated fault corrupts the backend's data.
   void look_for_alarms();
 };
 

@@ -53,7 +53,7 @@ struct DiskNode {
   std::vector<PagePointer> pages;
   std::vector<PagePointer> durable_pages;
   std::set<uint64_t> dirty_pages;      // pages whose current and durable contents may differ
-  std::set<uint64_t> forgotten_pages;  // also differ, but a failed sync marked them clean: no later sync writes them
+  std::set<uint64_t> forgotten_pages;  // also differ, but a failed fsync marked them clean: no later fsync writes them
 
   std::set<uint64_t> holes;  // pages that occupy no space
   const void* lock_holder = nullptr;
@@ -84,16 +84,17 @@ struct DiskNode {
   uint64_t bytes_to_allocate(uint64_t offset, uint64_t bytes) const;
   void allocate(uint64_t offset, uint64_t bytes);
   void update_mirror(uint64_t offset, uint64_t bytes) const;
-  // What a sync made durable, with the contents before it. Until the sync has returned, a power cut may still undo it.
+  // What an fsync made durable, with the contents before it. Until the fsync has returned, a power cut may still undo
+  // it.
   struct Persisted {
     uint64_t size_before = 0;
     std::vector<std::pair<uint64_t, PagePointer>> pages_before;
   };
   // Makes all dirty pages durable.
   Persisted persist();
-  // Undoes that sync, which must be the last one.
+  // Undoes that fsync, which must be the last one.
   void undo(const Persisted& persisted);
-  // Reverts the pages that a failed sync marked clean to their durable contents.
+  // Reverts the pages that a failed fsync marked clean to their durable contents.
   void drop_forgotten();
   // Simulates a power cut for a file. What remains is durable.
   void crash(Random& random, Unsynced unsynced);

@@ -227,7 +227,7 @@ void EngineRun::cut_power() {
   open({records_, next_});
 }
 
-// Another program takes all free space, again and again.
+// Another process repeatedly takes all free space.
 void EngineRun::fill_disk() {
   while (!readers_.empty()) end_read();
   for (uint64_t rounds = 1 + random_.below(3); rounds > 0; --rounds) {

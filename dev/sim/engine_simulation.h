@@ -1,8 +1,8 @@
 // Runs one simulation of the LMDB engine alone, and compares it with a model (docs/decisions/0099). It mixes commits,
 // readers, defragmentations and replacements with full disks, power cuts and flipped bits in meta pages.
 //
-// In a cluster, a member with such a fault may end or fetch another database, and the run still passes. Here the engine
-// itself must cope: a delete commits on a full disk, and one sound meta page is enough.
+// In a cluster simulation, a member with such a fault may exit or fetch a peer's database, and the run still passes.
+// Here the engine itself must cope: a delete must commit on a full disk, and one intact meta page must be enough.
 #pragma once
 
 #include "sim/simulation.h"

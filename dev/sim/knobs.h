@@ -23,14 +23,14 @@ struct ClientKnobs {
   int keys = 10;
   size_t key_padding = 0;  // bytes that are added to every third key
   int watchers = 3;
-  env::Duration think_min{0};  // pause between an answer and the next operation
+  env::Duration think_min{0};  // pause between a response and the next operation
   env::Duration think_max{0};
   env::Duration timeout_min = std::chrono::milliseconds(500);
   env::Duration timeout_max = std::chrono::seconds(9);
   // Relative weights of the operations.
   uint32_t puts = 30, ranges = 25, deletes = 8, txns = 25, compactions = 1, leases = 2;
   uint32_t replacing_txn_ppm = 0;  // of txns: they also delete all keys from one on, even those that they put
-  // An operator defragments members now and then, and makes room when the alarm NOSPACE is raised.
+  // An operator occasionally defragments members, and frees space when the NOSPACE alarm is raised.
   bool has_operator = false;
   size_t value_bytes_max = 64;
   uint32_t big_value_ppm = 0;  // of puts
@@ -45,8 +45,8 @@ struct ClientKnobs {
 };
 
 struct Knobs {
-  int members = 3;   // founding members
-  int machines = 3;  // founding members and spare machines that may join
+  int members = 3;   // initial members
+  int machines = 3;  // initial members and spare machines that may join
   int members_max = 3;
   env::Duration between_changes{0};         // average time between membership changes; 0: none
   bool learners_stay = false;               // members join only as learners and aren't promoted
@@ -61,7 +61,7 @@ struct Knobs {
   env::Duration between_faults{0};  // on average
   ClientKnobs clients;
   size_t snapshot_piece_bytes = 65'536;  // size of the pieces in which snapshots are sent
-  bool refused_dials = false;            // dials of an ended process are refused (peer_traffic.h)
+  bool refused_dials = false;            // connections to a dead process are refused (peer_traffic.h)
   bool clock_faults = true;              // clocks may jump or run at a wrong rate
   bool detects_stalls = false;           // members run jobs::StallMonitor
   bool busy_io_threads = false;          // at times, each turn of an I/O thread's event loop takes long
@@ -86,7 +86,7 @@ void use_production_settings(Knobs& knobs);
 // Draws the kind and the lifetime of tokens.
 void draw_tokens(Random& random, cluster::MemberConfig& config);
 
-// Settings of one member: the common ones with its name, directories and addresses, and the founding members.
+// Settings of one member: the common ones with its name, directories and addresses, and the initial members.
 cluster::MemberConfig config_of(const Knobs& knobs, int machine);
 
 }  // namespace holdfast::sim

@@ -1,4 +1,4 @@
-// Converts the model's operations to etcd requests, and the answers back.
+// Converts the model's operations to etcd requests, and the responses back.
 #pragma once
 
 #include "rpc.pb.h"

@@ -183,7 +183,7 @@ void KvModel::rollback(int64_t revision) {
   while (revision_ > revision) {
     for (const std::string& key : log_.back().keys) {
       auto found = keys_.find(key);
-      // A key that was put and deleted in one transaction is in the log twice.
+      // A key that was put and deleted in one transaction is in log_ twice.
       if (found == keys_.end()) continue;
       Versions& versions = found->second;
       while (!versions.empty() && versions.back().mod == revision_) {

@@ -82,8 +82,8 @@ class KvModel {
 
   std::vector<KvPair> pairs() const;                      // all current pairs
   std::optional<KvPair> get(std::string_view key) const;  // now
-  // Hash of the current state. Two states with the same hash answer all later operations alike, except reads of past
-  // revisions.
+  // Hash of the current state. Two states with the same hash give the same results for all later operations, except
+  // reads of past revisions.
   uint64_t hash() const { return hash_at(revision_); }
   // Hash of the state at `revision`, which must be one that rollback() can return to.
   uint64_t hash_at(int64_t revision) const;

@@ -93,7 +93,7 @@ void LeaseWorkload::next(Client& client) {
   later(client, env::Duration(wait), renews ? &LeaseWorkload::keep_alive : &LeaseWorkload::look);
 }
 
-// Records the renewals of the library's LeaseKeeper, and ends it after the last one.
+// Records the renewals of the library's LeaseKeeper, and stops it after the last one.
 class LeaseWorkload::Renewals final : public client::LeaseKeeper::Listener {
  public:
   Renewals(LeaseWorkload& all, Client& client) : all_(all), client_(client), asked_(all.scheduler_.now()) {}
@@ -103,7 +103,8 @@ class LeaseWorkload::Renewals final : public client::LeaseKeeper::Listener {
     ++all_.counts_.kept_alive;
     client_.lease.renewals.push_back({asked_, now, response.ttl()});
     asked_ = now;
-    if (--client_.renewals_left <= 0 || all_.stopped_) on_end(absl::OkStatus());
+    --client_.renewals_left;
+    if (client_.renewals_left <= 0 || all_.stopped_) on_end(absl::OkStatus());
   }
   void on_end(const absl::Status&) override {
     if (std::exchange(ended_, true)) return;
@@ -212,7 +213,7 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// Limit for all leases to end after healing: several times the sum of an election, the clients' timeouts, and the
+// Limit for all leases to expire after healing: several times the sum of an election, the clients' timeouts, and the
 // longest TTL with its extension.
 constexpr env::Duration kQuietMax = seconds(180);
 

@@ -1,7 +1,7 @@
 // Runs one simulation of clients with leases. It works like simulate(), but checks that no lease expires early despite
-// faults and changes of leader (LEA-08, LEA-13, TRP-25, TRP-27), and that all leases end after healing. Clocks have no
-// faults, because a TTL depends on them. LeaseWorkload simulates the clients, which grant leases, renew them and wait
-// for them to expire.
+// faults and changes of leader (LEA-08, LEA-13, TRP-25, TRP-27), and that all leases expire after healing. Clocks have
+// no faults, because a TTL depends on them. LeaseWorkload simulates the clients, which grant leases, renew them and
+// wait for them to expire.
 #pragma once
 
 #include <cstdint>
@@ -28,7 +28,7 @@ class LeaseWorkload {
     uint64_t operations = 0;
     uint64_t acknowledged = 0;
     uint64_t kept_alive = 0;
-    uint64_t ended = 0;  // leases whose end was observed
+    uint64_t ended = 0;  // leases whose expiry was observed
   };
   LeaseWorkload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs);
 

@@ -110,7 +110,7 @@ namespace {
 
 using Sent = client::CallEvents::Sent;
 
-// How long a client may need to notice that a connection is dead, or that a machine doesn't answer its dial.
+// How long a client may need to notice that a connection is dead, or that a machine doesn't respond to a dial.
 constexpr env::Duration kNoticeMax = std::chrono::seconds(1);
 // How often a call waits for the login of its token, and how long each time.
 constexpr int kTokenWaitsMax = 100;
@@ -173,7 +173,8 @@ class SimConnection : public std::enable_shared_from_this<SimConnection> {
   bool member_serves() const { return machine.starts() == start_ && machine.serving(); }
   bool loses(uint32_t ppm) { return cut_ = cut_ || (machine.loses_messages && host.random.chance(ppm, 1'000'000)); }
   void check_later() {
-    if (calls_.empty() || std::exchange(checking_, true)) return;
+    if (calls_.empty() || checking_) return;
+    checking_ = true;
     host.executor.post_after(host.up_to(kNoticeMax), [self = shared_from_this()] {
       self->checking_ = false;
       self->cut_ || !self->member_serves() ? self->fail() : self->check_later();
@@ -199,8 +200,10 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
 
   void write(std::string message) override {
     if (events_ == nullptr) return;
+    const bool is_first_write = !written_;
+    written_ = true;
     // A member that stops announces which calls it hasn't accepted (GOAWAY).
-    if (!std::exchange(written_, true) && connection_->member_stops()) {
+    if (is_first_write && connection_->member_stops()) {
       return connection_->host.executor.post([self = shared_from_this()] {
         self->end(absl::UnavailableError("the connection is draining"), Sent::no);
         self->connection_->fail();
@@ -256,16 +259,19 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
     return metadata("hasleader") && !member.leader() ? error(EtcdError::no_leader) : absl::OkStatus();
   }
 
-  // Serves the first of `requests_`. It stays there until it is answered, and for ever after an error.
+  // Serves the first of `requests_`. It stays queued until its response is sent, or forever after an error.
   void serve_next() {
     if (const absl::Status status = admit(); !status.ok()) return respond(status);
     env::Executor& executor = machine().rpc();
     const server::Authenticator& authenticator = machine().member().authenticator();
     const auto token = metadata("token");
     const auto caller = authenticator.identify({.token = token, .common_name = {}});
-    if (!caller.ok() && authenticator.is_early(*token) && ++token_waits_ <= kTokenWaitsMax) {
-      executor.post_after(kTokenWait, [self = shared_from_this()] { self->serve_next(); });
-      return;
+    if (!caller.ok() && authenticator.is_early(*token)) {
+      ++token_waits_;
+      if (token_waits_ <= kTokenWaitsMax) {
+        executor.post_after(kTokenWait, [self = shared_from_this()] { self->serve_next(); });
+        return;
+      }
     }
     if (method_name(head_.path) == "Watch") {
       serve_watch(decode<pb::WatchRequest>(requests_.front()), caller);
@@ -335,7 +341,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
   int token_waits_ = 0;
   std::shared_ptr<SlowWatchStream> watch_;  // null for other calls
   size_t in_flight_ = 0;                    // watch responses
-  size_t window_ = SIZE_MAX;                // so many of them fill the outbox
+  size_t window_ = SIZE_MAX;                // this many of them fill the outbox
 };
 
 void SimConnection::fail() {

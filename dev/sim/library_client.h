@@ -38,13 +38,13 @@ Message decode(const std::string& bytes) {
 }
 
 // Executes a unary call, or one keep-alive. Must be called on machine.rpc(), and calls `done` there at most once:
-// never, if the process ends first. A method that no simulated client uses is a failed CHECK. Large
-// answers are read slowly, and some ranges are served as a RangeStream.
+// never, if the process exits first. A method that no simulated client uses is a failed CHECK. Large
+// responses are read slowly, and some ranges are served as a RangeStream.
 void serve_call(Machine& machine, const api::CallContext& context, std::string_view path, std::string request,
                 Responded done);
 
 // Its endpoints are the names of all machines. A connection keeps the order of its messages. After a message was lost
-// (ClientKnobs) or the member has ended, it carries nothing, and the client notices that within a second.
+// (ClientKnobs) or the member has exited, it carries nothing, and the client notices that within a second.
 //
 // The scheduler must not run after the client's destruction.
 class LibraryClient {

@@ -1,11 +1,11 @@
 // Checks that a history of client operations is linearizable: there must be an order of all operations that respects
-// real time and in which the model (kv_model.h) gives the same answers.
+// real time and in which the model (kv_model.h) gives the same responses.
 //
-// The general problem is NP-complete, but etcd's answers contain the store's revision, and each change creates exactly
-// one. So the position of every acknowledged change is known, and each read lies between two revisions. What remains is
-// to find which operations of unknown outcome created the revisions that no client saw acknowledged (gaps). This is a
-// depth-first search over the gaps that remembers failed states. Answers with a pair of a gap's revision tell what the
-// gap wrote; answers with an older pair rule writes out.
+// The general problem is NP-complete, but etcd's responses contain the store's revision, and each change creates
+// exactly one. So the position of every acknowledged change is known, and each read lies between two revisions. What
+// remains is to find which operations of unknown outcome created the revisions that no client saw acknowledged (gaps).
+// This is a depth-first search over the gaps that remembers failed states. Responses with a pair of a gap's revision
+// tell what the gap wrote; responses with an older pair rule writes out.
 //
 // Serializable reads must show the state of the revision that they return, which must have existed when they returned.
 // Reads of a past revision must show that revision. Compactions aren't part of the order. They are checked separately:

@@ -19,9 +19,9 @@ namespace holdfast::sim {
 namespace {
 // How long a process continues after it has learned that its member was removed.
 constexpr env::Duration kStopAfterRemoval = std::chrono::milliseconds(500);
-// How long the threads may go on after the member has stopped: the server closes its connections first.
+// How long the threads may keep running after the member has stopped: the server closes its connections first.
 constexpr env::Duration kExitMax = std::chrono::milliseconds(100);
-// How long a member runs without the entries that it has lost, until an operator ends it.
+// How long a member runs without the entries that it has lost, until an operator kills it.
 constexpr env::Duration kEndAfterLoss = std::chrono::seconds(5);
 
 // Resolves addresses to themselves. The simulation has no host names.
@@ -80,7 +80,7 @@ class Machine::Link : public consensus::Peers {
                                                         *target, std::move(snapshot), machine_.snapshot_piece_bytes_));
     streams_.back()->start();
   }
-  // Aborts all snapshot transfers, after the end of the process.
+  // Aborts all snapshot transfers after the process has exited.
   void give_up() {
     for (const auto& stream : streams_) stream->give_up();
   }
@@ -322,7 +322,7 @@ void Machine::receive(raft::Message message) {
   if (const Machine* from = world_.find(message.from); from != nullptr && from->cluster_ != cluster_)
     return;  // RAFT-03
   if (!member_->info().cluster()->is_removed(message.from)) {
-    // Allows answers to a sender that isn't in the member list yet, so that it can catch up (RAFT-23).
+    // Allows responses to a sender that isn't in the member list yet, so that it can catch up (RAFT-23).
     link_->add_remote(message.from, {});
     return member_->receive({std::move(message)}, [] {});
   }
@@ -351,19 +351,23 @@ void Machine::told_of_removal() {
 void Machine::inspect(const SimExecutor& executor) {
   if (power_is_cut_) return end_after({}, std::string(kPowerCut));
   const uint64_t reads = database_reads();
-  if (std::exchange(database_reads_, reads) != reads && &executor == timers_ && timers_ != raft_)
+  const bool has_read = reads != database_reads_;
+  database_reads_ = reads;
+  if (has_read && &executor == timers_ && timers_ != raft_)
     world_.violation(fmt::format("a task on the timers executor of {} has read the database", name()));
   if (member_ == nullptr) return;
   if (&executor == timers_ && !expects_corruption && !stopping_ && !member_->backend()->corruption().empty())
     world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->corruption().structure())));
-  if (world_.ends_after_loss && member_->has_missed_entries() && !std::exchange(lacks_entries_, true))
+  if (world_.ends_after_loss && member_->has_missed_entries() && !lacks_entries_) {
+    lacks_entries_ = true;
     end_after(kEndAfterLoss, std::string(kLostEntries));
+  }
   const raft::Raft& raft = member_->node().raft();
   // Skips the check if raft's state hasn't changed.
   if (&executor == raft_ && raft_changes_ != raft.changes()) {
     raft_changes_ = raft.changes();
     absl::Status status = invariants_.check(raft);
-    // A cluster that was founded while a disk was replaced may never get a leader.
+    // A cluster that was bootstrapped while a disk was replaced may never get a leader.
     const bool is_unborn = config_.is_auto() && !raft.lead() && raft.log().last_id().term <= Term(1);
     if (status.ok() && !is_unborn) status = world_.cluster_invariants.check(raft);
     if (status.ok() && !is_unborn) status = world_.configurations.check(raft);
@@ -410,7 +414,9 @@ void Machine::crash_at_disk_operation(uint64_t nth) {
   CHECK(nth > 0);
   disk_operations_left_ = nth;
   disk_.set_hook([this](const DiskOperation&) {
-    if (process_ == nullptr || --disk_operations_left_ != 0) return absl::OkStatus();
+    if (process_ == nullptr) return absl::OkStatus();
+    --disk_operations_left_;
+    if (disk_operations_left_ != 0) return absl::OkStatus();
     power_is_cut_ = true;
     disk_.halt();
     // Destructors use the disk too, and can't throw. So the process dies of the error, or after its task.

@@ -1,11 +1,11 @@
 // Simulates a machine with a disk, a clock and at most one server process. The process runs a complete member::Member
 // with simulated network, disk and time. Its backend is the real LMDB engine (simulated_lmdb.h).
 //
-// A machine is a member of the cluster or a spare. Founders are members from the start. A spare join()s with the id
-// that the cluster has assigned to it. After the cluster has removed it, it must leave(), which wipes the disk; then it
-// may join again with a new id.
+// A machine is either a cluster member or a spare. Initial members bootstrap the cluster. A spare is added with join(),
+// using the id that the cluster has assigned to it. After the cluster has removed a machine, call leave(), which wipes
+// its disk; it may then join again with a new id.
 //
-// With --initial-cluster-state=auto, all machines count as part of the cluster, and their ids change by themselves.
+// With --initial-cluster-state=auto, all machines count as part of the cluster, and their ids change automatically.
 //
 // Call all methods from scheduler events, never from a task of the process.
 //
@@ -86,17 +86,17 @@ class Machine {
     std::function<Machine*(const std::string&)> find_url;
     // Returns --initial-cluster for a joining member, as known when its process starts.
     std::function<membership::InitialCluster()> initial_cluster;
-    // Called when a process has ended while its machine still has power, so that dials are refused. Runs outside of its
-    // tasks.
+    // Called when a process has exited while its machine still has power, so that dials are refused. Runs outside of
+    // its tasks.
     std::function<void(Machine&)> refuses;
     // Called after each task that has changed the state of raft. May be empty.
     std::function<void(const raft::Raft&)> stepped = {};
-    // If set, a member that lacks entries that it has acknowledged is ended some seconds later, and reported to `ended`
-    // with kLostEntries.
+    // If set, a member that lacks entries that it has acknowledged is killed some seconds later, and reported to
+    // `ended` with kLostEntries.
     bool ends_after_loss = false;
   };
   // What a crash loses. power: some unsynced data. process: nothing that was written. cache: all unsynced data, and
-  // data whose sync returned OK but was lost (DiskFaults::lost_sync_ppm).
+  // data whose fsync returned OK but was lost (DiskFaults::lost_sync_ppm).
   enum class Loss : uint8_t { power, process, cache };
 
   enum class Role : uint8_t { initial_member, spare };
@@ -116,7 +116,7 @@ class Machine {
   // Replaces the disk by an empty one. The machine must be down, and have --initial-cluster-state=auto.
   void wipe();
   bool has_had_data() const { return has_had_data_; }  // since the last wipe()
-  // Number of ids that it has had, besides that of a founder.
+  // Number of member ids that it has had, not counting its id as an initial member.
   uint64_t lives() const { return lives_; }
   const std::string& peer_url() const { return config_.advertise_peer_urls.front(); }
   // A second URL for the same address, as localhost is for 127.0.0.1.
@@ -131,9 +131,9 @@ class Machine {
 
   // Starts the process. The machine must be down and belong to the cluster.
   void start();
-  // Ends the process at once.
+  // Kills the process at once.
   void crash(Loss loss);
-  // Stops the member gracefully and then ends the process. Does nothing if it isn't serving.
+  // Stops the member gracefully and then terminates the process. Does nothing if it isn't serving.
   void stop();
   // Cuts the power during the `nth` disk operation from now on (1: the next one).
   void crash_at_disk_operation(uint64_t nth);
@@ -156,7 +156,7 @@ class Machine {
   env::Executor& rpc() { return *rpc_; }
   // Context of a call on rpc() by a client with root's certificate.
   api::CallContext root_context();
-  // The hub of all watch streams, on rpc(). It ends with the process; it is shared only as a weak pointer.
+  // The hub of all watch streams, on rpc(). Destroyed with the process, and shared only as a weak pointer.
   const std::shared_ptr<watch::WatchHub>& watch_hub();
   const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& bulk() { return *bulk_; }
@@ -169,7 +169,7 @@ class Machine {
   uint64_t starts() const { return starts_; }
   // Time of the last start, in true time.
   env::Instant started_at() const { return started_at_; }
-  // The last process died while it had no log yet and was looking for the cluster to join. It may be started again.
+  // The last process died while it had no WAL yet and was looking for the cluster to join. It may be started again.
   bool died_joining() const { return died_joining_; }
   // Totals of all processes of this machine.
   uint64_t snapshots_sent() const { return snapshots_sent_; }
@@ -184,13 +184,14 @@ class Machine {
   std::string members_file;
   bool is_wanted = true;
   bool detects_stalls = false;  // for the next start
-  // Unless it is set, damage that the member finds in its database is a violation.
+  // Unless it is set, corruption that the member finds in its database is a violation.
   bool expects_corruption = false;
   // For the next start; without the path.
   backend::LmdbOptions database_options{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
-  // Longest time that a client takes to read a large answer from this machine.
+  // Longest time that a client takes to read a large response from this machine.
   env::Duration read_time_max{0};
-  // Between it and the client library. A response of hundreds of fragments might never get through.
+  // Whether messages to and from the client library can be lost. If so, a response of hundreds of fragments might never
+  // get through.
   bool loses_messages = true;
   // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
@@ -233,7 +234,7 @@ class Machine {
   bool died_joining_ = false;
   bool told_ = false;           // the process has learned that its member was removed
   bool lacks_entries_ = false;  // the process has learned that it has lost entries
-  bool power_is_cut_ = false;   // but the process hasn't ended yet
+  bool power_is_cut_ = false;   // but the process hasn't died yet
   uint64_t snapshots_installed_ = 0;
   uint64_t starts_ = 0;
   uint64_t snapshots_sent_ = 0;

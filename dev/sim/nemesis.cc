@@ -71,7 +71,7 @@ constexpr uint32_t kFaultMillion = 1'000'000;
 constexpr int64_t kSyncMax = 2'000'000;
 constexpr int64_t kOtherMax = 20'000;
 constexpr int kSlowFactor = 50;
-// Longest sync of a hanging disk, in nanoseconds.
+// Longest fsync of a hanging disk, in nanoseconds.
 constexpr int64_t kHangMax = 3'000'000'000;
 
 // Adds `time` to each of the next turns of the I/O thread's event loop.
@@ -360,8 +360,8 @@ void Nemesis::isolate(Machine& machine, env::Duration time) {
   });
 }
 
-// Isolates a machine and restarts all others meanwhile. Their logs then begin at their last snapshots, so the machine
-// needs a snapshot when it returns.
+// Isolates a machine and restarts all others meanwhile. Their Raft logs then begin at their last snapshots, so the
+// machine needs a snapshot when it returns.
 void Nemesis::leave_behind() {
   Machine& machine = any_machine();
   isolate(machine, milliseconds(random_.between(3'000, 20'000)));
@@ -453,7 +453,7 @@ void Nemesis::heal() {
   }
 }
 
-// Injects faults at critical moments of an election (nemesis.h).
+// Injects faults at critical points of an election (nemesis.h).
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
@@ -479,7 +479,7 @@ void Nemesis::strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger t
   Machine& machine = **found;
   if (trigger == ElectionFaultInjector::Trigger::votes_requested) return overthrow(machine);
   ++faults_;
-  // A restart makes the member forget unsaved promises. It returns early enough to be asked again.
+  // A restart makes the member forget unsaved votes. It returns early enough to get another vote request.
   if (trigger == ElectionFaultInjector::Trigger::vote_given || ambush_style_ == 0) {
     note(FaultKind::power_loss, "power cut from ambush", machine.name());
     machine.crash(Machine::Loss::power);

@@ -1,8 +1,8 @@
 // Nemesis injects random faults into processes, disks, clocks and the network. It repairs most of them after a while,
 // and all of them at the end. The faults depend only on the seed.
 //
-// Nemesis does this with two helpers: Ambush triggers a fault at a critical moment of an election, and BitRot flips a
-// bit in a stored file. Free functions decide whether a member can lose data without breaking raft's safety.
+// It has two helpers: ElectionFaultInjector triggers a fault at a critical point of an election, and BitRot flips a bit
+// in a stored file. Free functions decide whether a member can lose data without breaking raft's safety.
 #pragma once
 
 #include <array>
@@ -28,19 +28,19 @@
 
 namespace holdfast::sim {
 
-// Watches raft messages for critical moments of an election and triggers a fault there: a member has just granted its
+// Watches raft messages for critical points of an election and triggers a fault there: a member has just granted its
 // vote, has just requested votes, or has just become leader.
 class ElectionFaultInjector {
  public:
   enum class Trigger : uint8_t { vote_given, votes_requested, leader_elected };
-  // Called when a member reaches such a moment. For votes_requested it runs at once, within the sender's task; for the
+  // Called when a member reaches a trigger. For votes_requested it runs at once, within the sender's task; for the
   // others it runs as an event of its own.
   using InjectFault = std::function<void(MemberId, Trigger)>;
 
-  // Calls `strike` within `delay_max` of the moment, usually much sooner.
+  // Calls `inject_fault` within `delay_max` of the trigger, usually much sooner.
   ElectionFaultInjector(SimScheduler& scheduler, Random random, env::Duration delay_max, InjectFault inject_fault);
 
-  // Triggers on `moment` from now until `until`.
+  // Enables `trigger` from now until `until`.
   void arm(Trigger trigger, env::Instant until);
   void call_off();
   // The caller must pass every message that is sent. May be called within a task of the sender.
@@ -54,8 +54,8 @@ class ElectionFaultInjector {
   Random random_;
   const env::Duration delay_max_;
   const InjectFault inject_fault_;
-  std::array<env::Instant, 3> until_{};  // by moment
-  // Highest terms seen so far: each moment causes many messages of its term.
+  std::array<env::Instant, 3> until_{};  // indexed by Trigger
+  // Highest terms seen so far: each trigger causes many messages of its term.
   Term leader_seen_{0};
   Term candidate_seen_{0};
 };
@@ -72,29 +72,29 @@ class BitRot {
   bool corrupt_any_file(SimDisk& disk, const std::string& directory);
   // The same for one given file.
   bool corrupt_file(SimDisk& disk, const std::string& path);
-  // Leaves the damage in place: mend() won't repair it.
+  // Leaves the corruption in place: mend() won't repair it.
   void forget() { path_.clear(); }
   bool corrupted() const { return !path_.empty(); }
-  // Returns true if the error message names the damaged file.
+  // Returns true if the error message names the corrupt file.
   bool named_in(std::string_view message) const;
   // Restores the bit, unless the byte was overwritten meanwhile.
   void mend(SimDisk& disk);
 
  private:
   Random random_;
-  std::string path_;  // empty: no damage
+  std::string path_;  // empty: no corruption
   uint64_t offset_ = 0;
   int bit_ = 0;
   char corrupt_byte_ = 0;
 };
 
-// Decides whether a member may lose its synced data without harm to the cluster. It may, if a majority without it has
+// Decides whether a member may lose its synced data without harm to the cluster. It may, if a quorum without it has
 // synced everything that this member has ever promised. Then every later quorum includes a member that remembers it.
 
 // Returns true if all of these hold:
-//  - `machine` follows a leader that a majority without `machine` voted for.
+//  - `machine` follows a leader that a quorum without `machine` voted for.
 //  - Its last entry is of the leader's term.
-//  - That majority has synced this entry, and therefore all entries before it.
+//  - That quorum has synced this entry, and therefore all entries before it.
 //
 // If only this member voted for the leader, or only it and the leader have an entry, the cluster needs its data: raft
 // would lose safety, in clusters of any odd size.
@@ -116,7 +116,7 @@ class Nemesis {
   // Returns true if an injected fault explains that a process died with `message`. The machine is then started again
   // later. If its disk lost synced data, it is removed from the run instead.
   bool excuses(Machine& machine, std::string_view message);
-  // Returns true if no member has damage left that a fault has done to its database.
+  // Returns true if no member's database still has injected corruption.
   bool databases_are_sound();
   // Returns the machine whose database was corrupted or whose fsyncs were lost, if it hasn't recovered; otherwise null.
   const Machine* unrepaired_victim();
@@ -129,9 +129,9 @@ class Nemesis {
   enum class Disk : uint8_t { good, slow, hung };
   struct FaultState {
     Disk disk = Disk::good;
-    bool excused = false;        // a fault since its last start may end the process
+    bool excused = false;        // a fault since its last start may kill the process
     bool forgot = false;         // its disk lost synced data
-    std::string stalls;          // the next sync under this directory stalls; empty: none
+    std::string stalls;          // the next fsync under this directory stalls; empty: none
     env::Instant busy_until{0};  // its I/O thread
     Random latency{0};
     BitRot rot{0};
@@ -178,7 +178,7 @@ class Nemesis {
   void disk_full();
   void slow_disk();
   void stall_at_next_sync();
-  // Isolates the machine. Returns how long its current sync takes.
+  // Isolates the machine. Returns how long its current fsync takes.
   env::Duration stall(Machine& machine);
   void corrupt_database_later(Machine& machine);
   void corrupt_database(Machine& machine);
@@ -190,13 +190,13 @@ class Nemesis {
   void rot_snapshot(Machine& machine, BitRot& rot);
   void lie_later();
   void lie();
-  // A disk that loses syncs: the machine's start count and log term (nemesis.h), and when its power may be cut.
+  // A disk that loses fsyncs: the machine's start count and settled_term(), and when its power may be cut.
   struct LostSyncFault {
     uint64_t start;
     Term term;
     env::Instant earliest, latest;
   };
-  // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for this moment.
+  // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for that condition.
   void forget(Machine& machine, LostSyncFault lie);
   bool noticed_loss(Machine& machine, std::string_view message);
   void replace(Machine& machine);
@@ -209,11 +209,11 @@ class Nemesis {
   Random random_;
   Random rot_random_;
   Random lie_random_;
-  std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being damaged
+  std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being corrupted
   std::vector<FaultState> fault_states_;           // same order as machines_
   std::vector<Fault> chosen_;                      // enabled faults of this run
   ElectionFaultInjector election_faults_;
-  // All strikes of an ambush are of the same kind, so that successive leaders are cut off one after the other.
+  // All election faults in a series are of the same kind, so that successive leaders are cut off one after the other.
   uint64_t ambush_style_ = 0;
   env::Duration ambush_time_{0};
   Machine* victim_ = nullptr;  // the only one whose database is corrupted and whose fsyncs are lost

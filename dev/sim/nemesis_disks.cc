@@ -38,7 +38,7 @@ bool BitRot::corrupt_file(SimDisk& disk, const std::string& path) {
   const auto file = disk.open(path, env::OpenMode::read);
   const uint64_t size = file.ok() ? (*file)->size().value_or(0) : 0;
   if (size == 0) return false;
-  // Prefers the front: most of a log segment may be unused.
+  // Prefers the front: most of a WAL segment may be unused.
   offset_ = random_.below((size >> random_.below(16)) + 1) % size;
   bit_ = static_cast<int>(random_.below(8));
   disk.flip_bit(path, offset_, bit_);
@@ -89,7 +89,7 @@ namespace {
 constexpr uint64_t kSnapshotFileMax = 1 << 20;
 }  // namespace
 
-// Makes earlier lost syncs durable first, so that this fault loses only data whose sync failed.
+// Makes earlier lost fsyncs durable first, so that this fault loses only data whose fsync failed.
 void Nemesis::break_disk(Machine& machine, const DiskFaults& faults) {
   machine.disk().write_back();
   machine.disk().set_faults(faults);
@@ -126,8 +126,8 @@ void Nemesis::slow_disk() {
   later(a_while(seconds(20)), [&p] { p.disk = Disk::good; });
 }
 
-// A machine with a remote disk loses its network during a sync, which returns only after the machine is back. By then a
-// new leader may have replaced the entries that wait for the log, or sent a later snapshot than the one being saved.
+// A machine with a remote disk loses its network during an fsync, which returns only after the machine is back. By then
+// a new leader may have replaced the entries that wait for the WAL, or sent a later snapshot than the one being saved.
 void Nemesis::stall_at_next_sync() {
   Machine& machine = any_machine();
   note("a sync will stall", machine.name());
@@ -142,7 +142,7 @@ env::Duration Nemesis::stall(Machine& machine) {
   return away + env::Duration(random_.between(0, timeout));
 }
 
-// True if the other voters are a majority now. Later membership changes don't take the fault into account.
+// True if the other voters form a quorum now. Later membership changes don't take the fault into account.
 bool Nemesis::is_expendable(const Machine& machine) {
   if (knobs_.between_changes.count() == 0) return knobs_.members >= 3;
   Machine* const current = leader();
@@ -231,7 +231,7 @@ void Nemesis::corrupt_database(Machine& machine) {
       earlier_pages_[i * kPageBytes] = std::move(bytes);
 }
 
-// Aims at the records of keys, which random damage rarely hits just before they are needed. Flips a bit in some of
+// Aims at the records of keys, which random corruption rarely hits just before they are needed. Flips a bit in some of
 // their values, or makes leaves lose their last record, as a lost write would.
 void Nemesis::corrupt_leaves(Machine& machine, uint64_t pages, bool flips) {
   constexpr size_t kTypeOffset = 10, kLowerOffset = 12, kHeaderBytes = 16, kKeySizeOffset = 6, kNodeBytes = 8,
@@ -276,7 +276,7 @@ void Nemesis::rot_later() {
   });
 }
 
-// Damages one machine at a time, so that the others can continue without it.
+// Corrupts one machine at a time, so that the others can continue without it.
 void Nemesis::rot() {
   const size_t i = rot_random_.below(machines_.size());
   Machine& machine = *machines_[i];
@@ -295,18 +295,18 @@ void Nemesis::rot() {
   restart_later(machine);
 }
 
-// Damages a snapshot file. A member starts from its backend and doesn't read these files, so it must not be affected.
-// Programs that read them (holdfastutl, etcd) must detect the damage, rename the file, and use the previous one.
+// Corrupts a snapshot file. A member starts from its backend and doesn't read these files, so it must not be affected.
+// Programs that read them (holdfastutl, etcd) must detect the corruption, rename the file, and use the previous one.
 void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
   std::vector<std::string> files = machine.disk().files_under(machine.snap_dir());
   std::erase_if(files, [](const std::string& path) { return !path.ends_with(".snap"); });
   if (files.empty()) return;
   const auto before = env::read_file(machine.disk(), files.back(), kSnapshotFileMax);
-  // The file may already be damaged, and a second flip might repair it.
+  // The file may already be corrupt, and a second flip might repair it.
   if (!before.ok() || !wal::decode_snapshot_file(*before).ok() || !rot.corrupt_file(machine.disk(), files.back()))
     return;
   rot.forget();
-  // The damage is invisible if the page is cached.
+  // The corruption is invisible if the page is cached.
   const auto after = env::read_file(machine.disk(), files.back(), kSnapshotFileMax);
   if (after.ok() && *before == *after) return;
   note("a bit of a snapshot file flips", machine.name());
@@ -326,15 +326,15 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
   CHECK(good->ends_with(wal::snapshot_file_name(loaded->metadata.term, loaded->metadata.index)), "not {}", *good);
 }
 
-// Simulates a disk that returns OK for every sync but loses the data when the power fails. At most one machine of a run
-// has such a disk, and its power is cut only while a majority of the others has all its data (nemesis.h): raft
+// Simulates a disk that returns OK for every fsync but loses the data when the power fails. At most one machine of a
+// run has such a disk, and its power is cut only while a majority of the others has all its data (nemesis.h): raft
 // survives that. If the database loses its commits too, the member starts from an older copy of its disk. It must not
 // continue as if nothing was missing. There are three correct results:
-//  - It refuses to start, because its log is damaged or doesn't fit its database.
-//  - It finds that the leader counts on missing entries (docs/decisions/0081). The simulator ends the process later.
+//  - It refuses to start, because its WAL is corrupt or doesn't match its database.
+//  - It finds that the leader counts on missing entries (docs/decisions/0081). The simulator kills the process later.
 //  - A new leader probes its log and sends the missing entries.
 //
-// A member whose process has ended is removed from the run, and the others continue without it.
+// A member whose process has exited is removed from the run, and the others continue without it.
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;

@@ -68,7 +68,7 @@ class SimNetwork {
 
   // Connects the process of member `id` to the network at address `at`.
   void attach(MemberId id, Address at, Endpoint endpoint);
-  // Disconnects a process that ended at `at`. Messages that would have left later are dropped.
+  // Disconnects a process that exited at `at`. Messages that would have left later are dropped.
   void detach(MemberId id, env::Instant at);
 
   // Sends a message at `leaves`, which must not be in the past. Messages to members that were never attached are lost.

@@ -228,7 +228,7 @@ namespace {
 // The transfer fails after this time without a response, as in peer/.
 constexpr env::Duration kSilenceMax = std::chrono::seconds(5);
 constexpr uint64_t kSnapshotResponseBytes = 64;
-// Each piece waits for the answer to the previous one. Large bodies are sent in larger pieces, because otherwise they
+// Each piece waits for the response to the previous one. Large bodies are sent in larger pieces, because otherwise they
 // would take minutes even over a good network.
 constexpr uint64_t kPiecesMax = 200;
 }  // namespace
@@ -327,7 +327,7 @@ void SnapshotStream::complete() {
 }
 
 void SnapshotStream::answer(env::Instant leaves, UniqueFunction<void()> then) {
-  // If the answer is lost, the sender's timeout ends the transfer.
+  // If the response is lost, the sender's timeout ends the transfer.
   network_.carry(to_.address(), from_.address(), kSnapshotResponseBytes, leaves, std::move(then), [] {});
 }
 

@@ -1,5 +1,5 @@
 // Simulates the traffic between machines other than raft messages. SimRemoteCalls carries HTTP calls between members,
-// and SnapshotStream transfers a snapshot in pieces. Connections to a process that has ended are refused.
+// and SnapshotStream transfers a snapshot in pieces. Connections to a process that has exited are refused.
 #pragma once
 
 #include <cstdint>
@@ -18,16 +18,16 @@
 
 namespace holdfast::sim {
 
-// Simulates refused connections: a dial to a machine whose process has ended fails at once (peer/streams). The
+// Simulates refused connections: a dial to a machine whose process has exited fails at once (peer/streams). The
 // dialing member can then start an election without waiting for the lost leader (ElectionAfterLeaderExit). A
-// machine without power doesn't answer. Call when the process on `gone` has ended. Every serving member dials it once,
-// within a short time, unless the link is blocked. The refusal may arrive after the machine was started again.
+// machine without power doesn't respond. Call when the process on `gone` has exited. Every serving member dials it
+// once, within a short time, unless the link is blocked. The refusal may arrive after the machine was started again.
 void refuse_dials(SimScheduler& scheduler, SimNetwork& network, Machine& gone,
                   const std::vector<std::unique_ptr<Machine>>& machines);
 
 // Simulates the HTTP calls between members over the simulated network. Requests and responses may be delayed or lost
 // with their connection. The caller then gets an error after its timeout. Belongs to one process. Responses that arrive
-// after its end are dropped.
+// after it exits are dropped.
 class SimRemoteCalls final : public cluster::RemoteCluster, public server::LeaderLessor {
  public:
   SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Machine& self,
@@ -50,7 +50,7 @@ class SimRemoteCalls final : public cluster::RemoteCluster, public server::Leade
  private:
   template <class T>
   struct Call;
-  // Runs on the called machine's RPC executor and answers there at most once.
+  // Runs on the called machine's RPC executor and responds there at most once.
   template <class T>
   using Serve = UniqueFunction<void(Machine&, Done<T>)>;
   template <class T>
@@ -66,7 +66,7 @@ class SimRemoteCalls final : public cluster::RemoteCluster, public server::Leade
 // body piece by piece; the receiver writes the pieces to its disk and passes the complete file to its member, as
 // peer/snapshots do. Only one piece is in flight at a time.
 //
-// The sender's member gets exactly one result, unless its process ends first. If the receiver's answer is lost, the
+// The sender's member gets exactly one result, unless its process exits first. If the receiver's response is lost, the
 // result is a failure, even if the receiver has installed the snapshot.
 //
 // Shared by its pending tasks.
@@ -77,7 +77,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
                  consensus::OutgoingSnapshot snapshot, size_t piece_bytes);
   // Must be called from a task of the sender.
   void start();
-  // Aborts the transfer without reporting a result. Call it when the sender's process has ended.
+  // Aborts the transfer without reporting a result. Call it when the sender's process has exited.
   void give_up();
   // Cancels the transfer at the sender's request. The result is reported as a failure.
   void cut();

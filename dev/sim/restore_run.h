@@ -1,4 +1,4 @@
-// Simulates disaster recovery: empty members start with --restore-from-backup, and lose power at random disk operations.
+// Simulates disaster recovery: empty members start with --restore-from-backup and lose power at random disk operations.
 #pragma once
 
 #include "sim/simulated_backup.h"

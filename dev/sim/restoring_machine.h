@@ -1,4 +1,5 @@
-// RestoringMachine gives a restore of a backup its own simulated disk, and a database in memory.
+// RestoringMachine is the environment in which the simulator restores a backup: a simulated disk of its own and an
+// in-memory database.
 #pragma once
 
 #include "backend/memory_engine.h"

@@ -152,7 +152,7 @@ void PermissionChecker::on_response(const std::string& user, const KvOp& op, Ind
   const bool succeeded = response.outcome == Outcome::ok;
   if (!succeeded && (!is(response.status, EtcdError::permission_denied) || has_empty_range(op))) return;
   if (!succeeded) ++denied_;
-  // A member checks these two by its own state, however old that is.
+  // A member checks these two against its local state, however stale that is.
   const bool local = op.serializable || op.kind == KvKind::compact;
   Indices during{local ? Index(0) : began, committed_};
   if (succeeded && op.kind != KvKind::compact) {

@@ -1,6 +1,6 @@
-// PermissionChanger changes users, roles and permissions while the clients work. PermissionChecker verifies that the members
-// decide each request by the rights of its revision (AUT-17, AUT-18). Rights is the checker's independent model of the
-// rights at one log index.
+// PermissionChanger changes users, roles and permissions while the clients run. PermissionChecker verifies that members
+// authorize each request against the permissions in effect at its revision (AUT-17, AUT-18). The Rights class is the
+// checker's independent model of the permissions at one Raft log index.
 #pragma once
 
 #include <array>
@@ -23,8 +23,8 @@ namespace holdfast::sim {
 
 inline constexpr std::array<const char*, 3> kUsers = {"root", "ann", "bob"};
 
-// A model of the rights at one log index, which shares no code with auth::AuthStore. The permissions of a role must
-// have different keys, and only the user root may have the role root.
+// A model of the permissions at one log index, which shares no code with auth::AuthStore. The permissions of a role
+// must have different keys, and only the root user may have the root role.
 class Rights {
  public:
   // Applies a command of the Auth service. Returns true if it changed anything.
@@ -42,7 +42,7 @@ class Rights {
   std::map<std::string, std::map<std::string, auth::Permission>> roles_;  // with their permissions by key
 };
 
-// Derives the rights at each index from the committed log, and compares answers and stored values with them.
+// Derives the permissions at each index from the committed log, and compares responses and stored values with them.
 class PermissionChecker {
  public:
   // Must be called for each committed entry, in order.
@@ -52,13 +52,13 @@ class PermissionChecker {
   void on_applied(Index index, int64_t revision);
   Index applied() const { return applied_; }
 
-  // Checks an answer when it arrives. `began` is applied() at the time of the request. If it succeeded, the rights must
-  // have allowed it at some index during the call at which the store had the answer's revision. If it was denied, they
-  // must have forbidden it at some index during the call.
+  // Checks a response when it arrives. `began` is applied() at the time of the request. If it succeeded, the
+  // permissions must have allowed it at some index during the call at which the store had the response's revision. If
+  // it was denied, they must have forbidden it at some index during the call.
   void on_response(const std::string& user, const KvOp& op, Index began, const KvResponse& response);
 
-  // Returns the first wrong answer. Also checks that each stored value comes from a log entry that was allowed at its
-  // index, which includes the requests without an answer. No two puts may have the same value.
+  // Returns the first wrong response. Also checks that each stored value comes from a log entry that was allowed at its
+  // index, which includes the requests without a response. No two puts may have the same value.
   Verdict check(const ChangesByRevision& changes) const;
 
   uint64_t changes() const { return rights_.size() - 1; }
@@ -81,7 +81,7 @@ class PermissionChecker {
 };
 
 // Creates the users, switches authentication on, and then makes random changes as root. It also sends requests with the
-// tokens that root had before its password changed. They must have no rights on any member.
+// tokens that root had before its password changed. They must have no permissions on any member.
 class PermissionChanger {
  public:
   PermissionChanger(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,

@@ -1,16 +1,16 @@
-// In-memory file system that can simulate power cuts, lost syncs, errors and slow operations. The simulator and the
+// In-memory file system that can simulate power cuts, lost fsyncs, errors and slow operations. The simulator and the
 // crash tests use it. The same seed and the same calls give the same result.
 //
 // After crash(), everything that env/file_system.h promises is still there, and a random part of the rest:
 //  - Of a file's unsynced data, any subset of 512-byte sectors. Of an unsynced change of length, the old length, the
 //    new one, or a sector boundary between them.
-//  - Of unsynced changes of names (create, remove, rename), a random subset. A change is lost if an earlier one that it
+//  - Of unsynced directory changes (create, remove, rename), any subset. A change is lost if an earlier one that it
 //    depends on is lost. A rename is kept or lost as a whole.
 //  - A file's fsync doesn't make its name durable, as the contract says, although most file systems do that.
-//  - Not the last sync, if it hadn't returned yet in virtual time and nothing was changed after it.
+//  - The last fsync is undone if it hadn't returned yet in virtual time and nothing was changed after it.
 //
-// After a failed sync, the data that it should have written counts as clean but isn't on the disk, as on Linux. A later
-// successful sync doesn't write it.
+// After a failed fsync, the data that it should have written counts as clean but isn't on the disk, as on Linux. A
+// later successful fsync doesn't write it.
 //
 // Thread-safe. Files opened before a crash return Unavailable afterwards and hold no locks.
 #pragma once
@@ -67,7 +67,7 @@ struct DiskFaults {
 // Returns the virtual time that an operation takes; take_busy_time() returns the sum. Called with the disk's lock held.
 using DiskLatency = std::function<env::Duration(const DiskOperation&)>;
 // Called before each operation, without locks held. If it returns an error, the operation isn't performed and the
-// caller gets the error. It may throw, to end the simulated process.
+// caller gets the error. It may throw, to kill the simulated process.
 using DiskHook = std::function<absl::Status(const DiskOperation&)>;
 
 class SimDisk final : public env::FileSystem {
@@ -90,17 +90,17 @@ class SimDisk final : public env::FileSystem {
   static SimDisk* last_opened_on();                                       // by this thread
   std::shared_ptr<void> mirror(env::File& file, std::span<char> memory);  // shared with nobody
 
-  // Makes all reads, writes, syncs and changes of names return Unavailable until crash() or end_process(). Call it
+  // Makes all reads, writes, fsyncs and changes of names return Unavailable until crash() or end_process(). Call it
   // before destroying the objects of a dead process, so that their destructors can't change the disk.
   void halt();
-  // Simulates a power cut. `at` is its time on the clock of set_return_time(). Syncs that would return later are
+  // Simulates a power cut. `at` is its time on the clock of set_return_time(). Fsyncs that would return later are
   // undone.
   using Unsynced = sim::Unsynced;
   void crash(Unsynced unsynced = Unsynced::kept_in_part, env::Instant at = {INT64_MAX});
-  // Makes durable what lost syncs should have written, as a cache that was flushed in time. This includes everything
-  // written to these files since. A sync that would return after `at` is undone first.
+  // Makes durable what lost fsyncs should have written, as a cache that was flushed in time. This includes everything
+  // written to these files since. An fsync that would return after `at` is undone first.
   void write_back(env::Instant at = {INT64_MAX});
-  // The process ends but the machine keeps running: all data is kept, open files become invalid, and locks are
+  // The process exits but the machine keeps running: all data is kept, open files become invalid, and locks are
   // released.
   void end_process();
   // Returns a disk with the same contents, synced and unsynced. Open files and settings aren't copied.
@@ -128,7 +128,7 @@ class SimDisk final : public env::FileSystem {
   // Returns the full paths of all files under `directory`, sorted.
   std::vector<std::string> files_under(const std::string& directory) const;
   uint64_t used_bytes() const;
-  uint64_t syncs() const;  // number of successful syncs of files and directories
+  uint64_t syncs() const;  // number of successful fsyncs of files and directories
 
  private:
   friend class SimFile;
@@ -143,16 +143,16 @@ class SimDisk final : public env::FileSystem {
     NodePointer node;  // what the name refers to afterwards; null: removed
   };
   using NameChange = std::vector<Entry>;  // atomic
-  // The last operation, if it was a sync: of a file, or of a directory with the previous durable entries, in the order
-  // in which they changed. A task performs all its operations at once, but in virtual time they happen one after the
-  // other.
+  // The last operation, if it was an fsync: of a file, or of a directory with the previous durable entries, in the
+  // order in which they changed. A task performs all its operations at once, but in virtual time they happen one after
+  // the other.
   struct Sync {
     env::Instant returns;
     NodePointer file;  // null: a directory was synced
     Node::Persisted persisted;
     std::vector<NameChange> changes;
     NameChange before;
-    NodePointer lied_before;  // an earlier sync of this node was lost, and this one made up for it
+    NodePointer lied_before;  // an earlier fsync of this node was lost, and this one made up for it
   };
 
   void change_names(NameChange change) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -160,7 +160,7 @@ class SimDisk final : public env::FileSystem {
   static void set_entry(std::map<std::string, NodePointer>& entries, const Entry& entry);
   env::Instant returns() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return returns_ ? returns_() : env::Instant{}; }
   void undo_sync(env::Instant not_returned_by) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  // Draws whether this sync is lost, and remembers the node if so.
+  // Draws whether this fsync is lost, and remembers the node if so.
   bool loses_sync(const NodePointer& node) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void crash_names(uint64_t keep_of_four) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void drop_handles() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -182,7 +182,7 @@ class SimDisk final : public env::FileSystem {
   NodePointer root_ ABSL_GUARDED_BY(mutex_);
   std::vector<NameChange> pending_names_;  // not yet durable, in order
   std::optional<Sync> under_way_;
-  std::set<NodePointer> lied_about_;  // nodes whose sync was lost
+  std::set<NodePointer> lied_about_;  // nodes whose fsync was lost
 };
 
 }  // namespace holdfast::sim

@@ -1,4 +1,4 @@
-// Open file of a SimDisk. It becomes invalid at a crash or at the end of the process.
+// Open file of a SimDisk. It becomes invalid at a crash or when the process exits.
 #pragma once
 
 #include <string>
@@ -141,7 +141,7 @@ class SimFile final : public env::File {
     RETURN_IF_ERROR(alive(operation));
     if (disk_.loses_sync(node_)) return absl::OkStatus();
     if (disk_.strikes(disk_.faults_.sync_error_ppm)) {
-      // The pages are clean now but never reached the disk, and a later sync doesn't write them. They stay readable
+      // The pages are clean now but never reached the disk, and a later fsync doesn't write them. They stay readable
       // until a crash, which reverts them.
       node_->forgotten_pages.merge(node_->dirty_pages);
       node_->dirty_pages.clear();

@@ -1,6 +1,6 @@
-// SimProcess simulates a process with its clock, executors and random source. It runs one member from
-// start to end, and ends by die(), kill() or destruction. SimClock is a clock that may drift and jump. Each SimExecutor
-// keeps its tasks in a TaskQueue, ordered by the time at which they are ready.
+// SimProcess simulates a process with its clock, executors and random source. It runs one member until die(), kill() or
+// destruction terminates it. SimClock is a clock that may drift and jump. Each SimExecutor keeps its tasks in a
+// TaskQueue, ordered by the time at which they are ready.
 //
 //   SimProcess process(scheduler, clock, options);      // the clock belongs to the machine and outlives the process
 //   env::Executor& raft = process.add_executor("raft");
@@ -162,10 +162,10 @@ class SimProcess final : public env::Process {
   void on_death(std::function<void(std::string message)> told) { on_death_ = std::move(told); }
 
   [[noreturn]] void die(std::string_view message) override;
-  // Ends the process. May be called from one of its tasks, which then runs to its end.
+  // Kills the process. May be called from one of its tasks, which then runs to completion.
   void kill();
   bool alive() const { return alive_; }
-  // When the process ended; only valid if it isn't alive. After die() this lies within the fatal task.
+  // When the process exited; only valid if it isn't alive. After die() this lies within the fatal task.
   env::Instant ended_at() const { return ended_at_; }
 
   // Makes the current task take longer.

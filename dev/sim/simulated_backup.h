@@ -1,5 +1,6 @@
-// SimulatedBackup is an object store that fails, delays and repeats requests. At the end of a run, it restores moments
-// from its objects, and compares them with what the members had.
+// SimulatedBackup is an in-memory object store that fails, delays and repeats requests. At the end of a run, it
+// performs point-in-time restores from its objects and compares the keys with those that the members had at the same
+// revision.
 #pragma once
 
 #include <map>
@@ -21,14 +22,14 @@ class SimulatedBackup final : public backup::ObjectStore {
  public:
   // Draws the faults and the uploaders' options.
   SimulatedBackup(SimScheduler& scheduler, uint64_t seed);
-  // Takes over the objects and options of another run.
+  // Copies the objects and options of another run.
   void copy_from(const SimulatedBackup& other) {
     objects_ = other.objects_;
     options_ = other.options_;
   }
   const backup::Uploader::Options& options() const { return options_; }
 
-  // Remembers the keys of a member's current revision, now and then.
+  // Occasionally records a digest of the keys at a member's current revision.
   void observe(mvcc::Store& store);
   void heal() { is_healed_ = true; }
   // Only after heal().

@@ -28,7 +28,7 @@ struct Descriptor {
 
 struct Process {
   std::map<int, Descriptor> descriptors;
-  int next = 1 << 28;  // no real one is that high
+  int next = 1 << 28;  // no real file descriptor is that high
   std::map<void*, std::shared_ptr<void>> mirrors;
   uint64_t reads = 0;
 };
@@ -108,8 +108,8 @@ int sim_fdatasync(int number) {
 }
 int sim_fsync(int number) { return sim_fdatasync(number); }
 
-// The disk keeps a map for reading equal to its file. The only other one is that of the lock file, which LMDB fills
-// anew. The memory is shared, so that MADV_DONTNEED keeps its contents.
+// The disk keeps a read-only mapping in step with its file. The only other mapping is the lock file's, which LMDB
+// reinitializes. The memory is shared, so that MADV_DONTNEED keeps its contents.
 void* sim_mmap(void*, size_t size, int protection, int, int number, off_t) {
   void* const map = mmap(nullptr, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
   if (map == MAP_FAILED || (protection & PROT_WRITE) != 0) return map;

@@ -29,11 +29,11 @@ using std::chrono::seconds;
 // disk operations. It begins after the last membership change that had to be completed.
 constexpr env::Duration kConvergeMax = seconds(120);
 constexpr env::Duration kSettleMax = seconds(240);
-// Time limit for the next lease to end after all members agree: twice the longest TTL, because a new leader extends
+// Time limit for the next lease to expire after all members agree: twice the longest TTL, because a new leader extends
 // leases, and the time to revoke it.
 constexpr env::Duration kLeasesEndMax = seconds(40);
 
-// How long a cluster that has lost its majority is watched, in case a second one appears.
+// How long a cluster is observed after quorum loss, in case a second cluster appears.
 constexpr env::Duration kWithoutMajority = seconds(40);
 
 class Simulation final : public ClusterRun {
@@ -191,7 +191,7 @@ void Simulation::learn_changes(mvcc::Store& store) {
     found[event.revision].push_back(std::move(event));
     return true;
   });
-  if (backend::is_corrupt_read(status)) return;  // another member will tell
+  if (backend::is_corrupt_read(status)) return;  // another member will supply the changes
   if (!status.ok()) violate(fmt::format("changes after revision {} cannot be read", from));
   last_change_ = now;
   changes_.merge(found);
@@ -201,7 +201,7 @@ void Simulation::compare_digests() {
   for (auto& machine : machines_) {
     try {
       if (machine->serving()) add_digest(*machine);
-    } catch (const ProcessDied& died) {  // as a client's read can end a member with a damaged database
+    } catch (const ProcessDied& died) {  // as a client's read can kill a member with a corrupt database
       machine->crash(Machine::Loss::process);
       on_ended(*machine, died.message);
     }

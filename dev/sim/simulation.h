@@ -1,4 +1,4 @@
-// simulate() runs a complete cluster in one thread from one seed. First, clients send requests while the nemesis injects
+// simulate() runs a whole cluster in one thread from one seed. First, clients send requests while the nemesis injects
 // faults. Then all faults are repaired, and the cluster must converge within a time limit and serve requests through
 // every member. Finally the recorded history is checked. The same seed and options give the same run, bit for bit.
 #pragma once
@@ -18,9 +18,9 @@ struct SimOptions {
   env::Duration until{INT64_MAX};  // virtual time at which the run ends, in any phase; then nothing is checked
   bool trace = false;              // logs all events to stderr
   bool direct = false;             // clients call the members directly, without the client library
-  bool auth = false;               // clients log in, and their rights change; not with `direct`
+  bool auth = false;               // clients log in, and their permissions change; not with `direct`
   bool auto_membership = false;    // --initial-cluster-state=auto, with lost disks and changing lists
-  bool prefix_rules = false;       // writes take turns, and one prefix has a limit
+  bool prefix_rules = false;       // prefixes have write weights, and one has a quota
   bool backup = false;             // the members back up to a store with faults
   // Three members with the settings of the Helm chart: the defaults, automatic membership and a backup.
   bool production = false;

@@ -47,7 +47,7 @@ SlowWatchStream::~SlowWatchStream() {
 }
 
 void SlowWatchStream::send(std::string head, SharedBytes tail) {
-  // Only events have a tail. Answers to requests may be sent at any time, and so may the rest of a response.
+  // Only events have a tail. Responses to requests may be sent at any time, and so may the rest of a response.
   CHECK(tail.empty() || in_fragments_ || waiting_bytes() < machine_.thresholds().watch_outbox_bytes,
         "events were sent to a full outbox");
   head.append(tail.view());

@@ -1,5 +1,5 @@
-// Simulated clients read large answers as slowly as real connections may: read_slowly() reads one answer piece by
-// piece, and SlowWatchStream does so for the responses of a watch stream, in their order. Use them on machine.rpc().
+// These helpers simulate slow clients. read_slowly() reads one large response piece by piece, with pauses, and
+// SlowWatchStream does the same for each response of a watch stream, in order. Use them on machine.rpc().
 #pragma once
 
 #include <deque>
@@ -16,15 +16,15 @@ namespace holdfast::sim {
 // Gets the encoded response, or an error.
 using Responded = UniqueFunction<void(absl::StatusOr<std::string>)>;
 
-// Returns how long a client takes for one large answer: Machine::read_time_max at most.
+// Returns how long a client takes for one large response: Machine::read_time_max at most.
 env::Duration draw_read_time(Machine& machine);
 
-// Reads all pieces, with a pause before each. Calls `done` in a later task, or never if the process ends first. An error
-// other than a revoked pin is a failed CHECK.
+// Reads all pieces, with a pause before each. Calls `done` in a later task, or never if the process exits first. An
+// error other than a revoked pin is a failed CHECK.
 void read_slowly(Machine& machine, std::unique_ptr<Pieces> pieces, Responded done);
 
 // The member's end of a watch stream, in the machine's hub. Must be owned by a shared_ptr, because its tasks keep weak
-// references. May be destroyed at any time outside its own callbacks, also after the end of the process.
+// references. May be destroyed at any time outside its own callbacks, even after the process has exited.
 class SlowWatchStream final : public watch::WatchSink, public std::enable_shared_from_this<SlowWatchStream> {
  public:
   struct Client {

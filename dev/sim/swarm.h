@@ -1,5 +1,5 @@
 // Lists the features and the faults that a simulation draws independently (swarm testing; Groce et al., ISSTA 2012).
-// PairCounts reports how many runs combined each feature with each fault, so that no combination is skipped by accident.
+// PairCounts reports how many runs combined each feature with each fault, so that no pair is skipped by accident.
 #pragma once
 
 #include <array>

@@ -1,4 +1,5 @@
-// check_usage() compares what `du` would report with a recount of the backend's records. It passes while a compaction runs.
+// check_usage() compares what `du` would report with a recount of the backend's records. The check is skipped while a
+// compaction is in progress.
 #pragma once
 
 #include <map>

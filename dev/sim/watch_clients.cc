@@ -49,7 +49,7 @@ class WatchClients::Client {
     record_.key = fmt::format("k{}", random_.below(5));
     const std::string ends[] = {"", kNoEnd, record_.key + "\xff"};
     record_.end = ends[random_.below(3)];
-    if (record_.end == kNoEnd && random_.chance(1, 2)) record_.key = "a";  // all keys, also those of leases
+    if (record_.end == kNoEnd && random_.chance(1, 2)) record_.key = "a";  // all keys, including those of leases
   }
   // Ends the record of the current watch, and begins that of the next one.
   void start_again(int64_t revision) {
@@ -115,7 +115,9 @@ class WatchClients::DirectWatch final : public Client {
   // After a new compaction, may start again at its revision, while its records are still being deleted.
   bool follow_compaction() {
     const int64_t compacted = machine_->member().info().store()->compacted_revision().value;
-    if (all_.settled_ || std::exchange(compacted_, compacted) >= compacted || random_.chance(1, 3)) return false;
+    if (all_.settled_) return false;
+    const int64_t previous = std::exchange(compacted_, compacted);
+    if (previous >= compacted || random_.chance(1, 3)) return false;
     start_again(compacted);
     connect(*machine_);
     return true;
@@ -204,7 +206,7 @@ class WatchClients::LibraryWatch final : public Client {
     request.set_start_revision(next_);
     request.set_prev_kv(prev_kv_);
     request.set_fragment(fragment_);
-    request.set_progress_notify(true);  // otherwise the library would move on without telling
+    request.set_progress_notify(true);  // otherwise the library would advance silently
     number_ = watcher_.add(std::move(request), std::make_shared<Listener>(*this));
   }
   void on_end(const absl::Status& status) {
@@ -251,7 +253,7 @@ void WatchClients::learn(Machine& machine) {
                       std::string(change.pair.value), change.revision.main, change.revision.sub});
     return true;
   });
-  if (backend::is_corrupt_read(status)) return truth_.resize(known_events);  // another member will tell
+  if (backend::is_corrupt_read(status)) return truth_.resize(known_events);  // another member will supply them
   has_gap_ = !status.ok();
   known_ = current.value;
 }

@@ -1,7 +1,7 @@
-// WatchClients watch one range each, and check() compares the received events with the changes that members applied.
-// They use the client library's Watcher, or else a member's watch hub directly. Direct clients read fast or slowly, and
-// sometimes move to another member and resume there, or start again at the compacted revision. Some clients ask for
-// fragments, which are joined before the check.
+// WatchClients simulates clients that each watch one range; check() compares the events they received with the changes
+// that members applied. They use either the client library's Watcher or a member's watch hub directly. Direct clients
+// read quickly or slowly, and sometimes resume on another member or restart at the compacted revision. Some clients
+// request fragmented responses, which are reassembled before the check.
 #pragma once
 
 #include <memory>

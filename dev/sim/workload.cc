@@ -377,7 +377,7 @@ KvOp Workload::draw_txn() {
   };
   fill(op.then_ops);
   fill(op.else_ops);
-  // Avoids transactions without operations: etcd answers them with the local state, which may be old.
+  // Avoids transactions without operations: etcd serves them from local state, which may be stale.
   if (op.then_ops.empty() && op.else_ops.empty()) op.then_ops.push_back(draw_range(true));
   return op;
 }

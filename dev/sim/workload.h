@@ -25,12 +25,12 @@ class Workload {
     uint64_t acknowledged = 0;
     uint64_t unknown = 0;
   };
-  // With `rights`, the clients log in as different users and report their answers to it. That needs knobs.library.
+  // With `rights`, the clients log in as different users and report their responses to it. That needs knobs.library.
   Workload(SimScheduler& scheduler, std::vector<std::unique_ptr<Machine>>& machines, const ClientKnobs& knobs,
            PermissionChecker* rights = nullptr);
 
   void start();
-  // Starts no new operations. Those in progress end or time out. The operator still makes room.
+  // Starts no new operations. Those in progress end or time out. The operator still frees space.
   void stop() { stopped_ = true; }
   bool idle() const;
   // Sends one put through that machine and then a linearizable read of its key. Both are recorded. `done` gets whether
@@ -80,7 +80,7 @@ class Workload {
   void put_kept_key();
   void send_request_later(Client& client);
   void send_request(Client& client);
-  // Sends a request and calls `done` once, with an unknown outcome if no answer arrives in time.
+  // Sends a request and calls `done` once, with an unknown outcome if no response arrives in time.
   void send(Client& client, size_t machine, Request request, UniqueFunction<void(const KvResponse&)> done);
   void call_library(Client& client, size_t machine, env::Duration call_timeout, std::shared_ptr<Call> call);
   EncodedRequest encode_request(const Request& request) const;

@@ -1,6 +1,6 @@
-// An Auditor is told of each change of users, roles, members and alarms where it is applied, and of each refusal and
-// administrative action where it is decided (docs/decisions/0094). rpc::AuditLog implements it. Free functions say
-// which commands and errors count.
+// Auditor is the interface that receives audit events (docs/decisions/0094). Changes to users, roles, members and
+// alarms are reported when they are applied; denied requests and administrative actions are reported when access is
+// decided. rpc::AuditLog implements it. Free functions determine which commands and errors are audited.
 #pragma once
 
 #include <cstdint>
@@ -17,7 +17,7 @@ class Message;
 
 namespace holdfast::api {
 
-// Thread-safe. The methods never block, and keep no pointer of their arguments.
+// Thread-safe. The methods never block, and keep no pointers to their arguments.
 class Auditor {
  public:
   struct Event {
@@ -39,7 +39,7 @@ class Auditor {
   virtual void on_applied(Index index, const Event& event) = 0;
   // A snapshot has replaced the entries after `applied`, whose changes are therefore unknown here.
   virtual void on_snapshot_installed(Index applied, Index snapshot) = 0;
-  // An action that doesn't go through the log begins, such as the download of the database.
+  // An action that doesn't go through the Raft log begins, such as the download of the database.
   virtual void on_allowed(const Event& event) = 0;
   virtual void on_refused(const Event& event) = 0;
 };
@@ -50,7 +50,7 @@ std::string_view method_of(Command command);
 bool is_audited_change(Command command);
 // True if the member has probably made this request id, which begins with 16 bits of the member's id.
 inline bool is_request_of(MemberId member, uint64_t id) { return id >> 48 == (member.value & 0xffff); }
-// True if the error means that the caller lacks a right, or has the wrong password or token.
+// True if the error means that the caller lacks a permission, or has the wrong password or token.
 bool is_refusal(const absl::Status& status, const auth::Permissions& permissions, const auth::Caller& caller);
 
 }  // namespace holdfast::api

@@ -1,5 +1,5 @@
-// Defines what each request has besides its message: its CallContext, and the callback Done. An Answer is a response
-// that may be too large to keep in memory.
+// Defines the types that accompany every API request: its CallContext and the completion callback Done. EncodedResponse
+// is a serialized response, which is streamed if it is too large to keep in memory.
 #pragma once
 
 #include <cstdint>
@@ -25,7 +25,7 @@ struct CallContext {
   // For proposals that only the current leader may make, such as the revocation of expired leases. If this member no
   // longer leads, the proposal fails with ErrNotLeader and isn't forwarded to the new leader.
   bool only_as_leader = false;
-  const limits::Requester* client = &limits::kOwnRequest;  // exists until the request is answered
+  const limits::Requester* client = &limits::kOwnRequest;  // exists until the request completes
 };
 
 // Gets the serialized response with its header, or an error. Holds small callables without an allocation, and fits into
@@ -34,7 +34,7 @@ using Done = UniqueFunction<void(absl::StatusOr<std::string>), 32>;
 
 // A serialized response that may be too large to keep in memory.
 struct EncodedResponse {
-  std::string bytes;               // if there are `pieces`: only for the log; it may lack its pairs
+  std::string bytes;               // if there are `pieces`: only for the server log; it may lack its pairs
   std::unique_ptr<Pieces> pieces;  // the whole response if it is large, otherwise null
   size_t size() const { return pieces != nullptr ? pieces->size() : bytes.size(); }
 };

@@ -95,7 +95,7 @@ bool collect(const Operations& operations, Writes& writes) {
 }
 
 // Returns true if a put needs the old value or lease of a key that an earlier delete without an upper bound has
-// removed. Every release of etcd ends its process when it applies that (VD-47). `deleted_from` is the lowest key of
+// removed. Every etcd release crashes when it applies that (VD-47). `deleted_from` is the lowest key of
 // such deletes.
 bool reuses_deleted_key(const pb::TxnRequest& txn, std::optional<std::string_view>& deleted_from) {
   const std::optional<std::string_view> before = deleted_from;

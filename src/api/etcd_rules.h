@@ -49,7 +49,7 @@ bool has(Release release, Command command);
 
 // Returns false if a later patch release of the same series applies entries differently.
 bool is_safe_in_mixed_clusters(Release release);
-// Returns the oldest release of each series that is: "3.5.36, 3.6.14 or 3.7.1".
+// Returns the oldest release of each series that is safe in mixed clusters: "3.5.36, 3.6.14 or 3.7.1".
 std::string safe_releases();
 
 }  // namespace holdfast::api

@@ -93,8 +93,8 @@ WireFault find_fault(std::string_view bytes, const Descriptor& type, int depth) 
   return reader.ok() ? WireFault::none : WireFault::malformed;
 }
 
-// Returns the size of the fields that belong into a canonical encoding. A message that is larger has others too, or a number
-// in a longer encoding.
+// Returns the size of the fields that belong in a canonical encoding. A message that is larger has others too, or a
+// number in a longer encoding.
 size_t canonical_size(std::string_view bytes, const Descriptor& type) {
   size_t size = 0;
   uint64_t seen = 0;  // by the fields' indexes; a oneof has that of its first field

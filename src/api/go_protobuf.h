@@ -1,9 +1,10 @@
 // These functions check whether Go's protobuf parser accepts a message. Its rules differ slightly from those of the C++
-// parser. An etcd member crashes on an entry that it can't unmarshal, so such a request must never get into the log.
-// And we must be able to read every entry that etcd can read.
-// Source: google.golang.org/protobuf v1.36, internal/impl/decode.go. Pure; any thread.
+// parser. An etcd member crashes on an entry that it can't unmarshal, so such a request must never get into the Raft
+// log. And we must be able to read every entry that etcd can read. Source: google.golang.org/protobuf v1.36,
+// internal/impl/decode.go. Pure; any thread.
 //
-// Other functions remove unknown fields from a message, and give it the encoding that all members read alike.
+// Other functions remove unknown fields from a message, and give it a canonical encoding that all members parse
+// identically.
 #pragma once
 
 #include <cstdint>

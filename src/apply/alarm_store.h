@@ -1,5 +1,5 @@
-// Stores the cluster's alarms (etcd v3alarm; MNT-01..03, BKT-05). Alarms are raised and cleared through the log and
-// stored in the bucket `alarm`, so they are the same on every member.
+// Stores the cluster's alarms (etcd v3alarm; MNT-01..03, BKT-05). Alarms are raised and cleared through the Raft log
+// and stored in the bucket `alarm`, so they are the same on every member.
 #pragma once
 
 #include <atomic>
@@ -37,7 +37,7 @@ class AlarmStore {
 
   // --- apply owner only ---
 
-  // Replaces all alarms by those in the bucket. Returns DataLoss if a record is damaged.
+  // Replaces all alarms by those in the bucket. Returns DataLoss if a record is corrupt.
   absl::Status restore(backend::ReadView& view);
   // Raises an alarm and stores it, unless it is already raised.
   void activate(const Alarm& alarm, backend::Backend& backend);

@@ -27,7 +27,7 @@ std::optional<std::string> decode_padded_base64(std::string text) {
   return decoded;
 }
 
-// Derives the salt from the entry, so that all members of Holdfast store the same hash.
+// Derives the salt from the entry, so that all Holdfast members store the same hash.
 class EntrySalt : public env::SecretRandom {
  public:
   explicit EntrySalt(uint64_t request_id) : random_(request_id) {}
@@ -40,7 +40,8 @@ class EntrySalt : public env::SecretRandom {
 };
 
 // Returns the bcrypt hash of the new password, or nothing if the request has none that is valid. Members before 3.5
-// write the password itself into the log. Only in a cluster with them, bcrypt runs here and delays other commands.
+// write the password itself into the Raft log. Only in a cluster with such members does bcrypt run here and delay other
+// commands.
 template <class Request>
 std::optional<std::string> password_hash(const Request& request, uint64_t request_id) {
   if (request.password().empty() || !request.hashedpassword().empty())

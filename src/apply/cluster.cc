@@ -151,8 +151,8 @@ absl::Status validate(State& state, const raft::ConfChange& change) {
   return promotes ? error(EtcdError::member_not_learner) : absl::OkStatus();
 }
 
-// The log doesn't say whether a change was refused when it was new. The stored cluster has the result of all replayed
-// changes, so one that contradicts it was refused, or replaced by a later one.
+// The Raft log doesn't say whether a change was refused when it was new. The stored cluster has the result of all
+// replayed changes, so one that contradicts it was refused, or replaced by a later one.
 bool is_in_effect(const membership::RaftCluster& cluster, const raft::ConfChange& change) {
   if (change.type == raft::ConfChangeType::remove_node) return cluster.is_removed(change.node_id);
   const membership::MemberRecord* stored = cluster.find(change.node_id);

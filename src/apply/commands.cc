@@ -19,7 +19,7 @@ using api::Command;
 // The most frequent commands come first, because the table is searched from its beginning.
 constexpr Handler kHandlers[] = {
     {.command = Command::put, .apply = apply_put, .refused_if_corrupt = true, .refused_if_full = true},
-    // Refused by the alarm NOSPACE only if it puts: see apply_txn().
+    // Refused by the NOSPACE alarm only if it puts: see apply_txn().
     {.command = Command::txn, .apply = apply_txn, .refused_if_corrupt = true},
     {.command = Command::delete_range, .apply = apply_delete_range, .refused_if_corrupt = true},
     {.command = Command::range, .apply = apply_range, .only_responds = true, .refused_if_corrupt = true},

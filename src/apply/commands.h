@@ -21,8 +21,8 @@ struct Handler {
   void (*apply)(State& state, const Invocation& call, Result& result);
   bool only_responds = false;       // changes nothing, so it is skipped if there is no waiter (PUT-17)
   bool repeats = false;             // also called for entries that aren't new, to change the state in memory (PUT-16)
-  bool refused_if_corrupt = false;  // by the alarm CORRUPT (MNT-03)
-  bool refused_if_full = false;     // by the alarm NOSPACE
+  bool refused_if_corrupt = false;  // by the CORRUPT alarm (MNT-03)
+  bool refused_if_full = false;     // by the NOSPACE alarm
 };
 const Handler& handler_of(api::Command command);
 
@@ -65,7 +65,7 @@ void skip_v2_request(State& state, const Invocation& call, Result& result);
 // The result of a conf change.
 struct ConfChangeOutcome {
   enum class Effect : uint8_t { none, added, promoted, removed, updated };
-  // The answer for the proposer: OK, or why the change was rejected (CLU-05).
+  // The response for the proposer: OK, or why the change was rejected (CLU-05).
   absl::Status status;
   // If true, raft must apply `for_raft`. For a rejected change this has node_id 0 and changes nothing (MEM-06). False
   // for changes that the backend already contains (MEM-07).

@@ -16,7 +16,7 @@ namespace {
 
 using backend::Bucket;
 
-// Leaves room for more revisions than a cluster can ever add.
+// Leaves headroom for more revisions than a cluster can ever add.
 constexpr int64_t kRevisionMax = INT64_MAX / 4 * 3;
 
 // Checks the records of one database, which must come in the order of their keys.

@@ -6,7 +6,7 @@
 
 namespace holdfast::apply {
 
-// Reads the whole file and parses each record, so it may block for minutes. Returns DataLoss for a damaged page or
+// Reads the whole file and parses each record, so it may block for minutes. Returns DataLoss for a corrupt page or
 // record, FailedPrecondition if the cluster's version is newer than this server's, or the file system's error.
 // If `imported_bytes` isn't null, it gets an estimate of the database's size in Holdfast's format.
 absl::Status check_database(backend::DatabaseFile& database, uint64_t* imported_bytes = nullptr);

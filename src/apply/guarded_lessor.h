@@ -1,6 +1,6 @@
-// GuardedLessor locks the Lessor, updates its metrics and reports finished revocations. The apply owner changes leases
-// and attaches keys (as mvcc's LeaseAttacher). Background jobs and RPCs renew and read leases on any thread.
-// lease_of(), which every put calls, needs no lock (see lease/lessor.h).
+// GuardedLessor wraps the Lessor in a mutex, updates its metrics and reports finished revocations. The apply owner
+// changes leases and attaches keys (as mvcc's LeaseAttacher). Background jobs and RPCs renew and read leases on any
+// thread. lease_of(), which every put calls, needs no lock (see lease/lessor.h).
 #pragma once
 
 #include <map>

@@ -18,7 +18,7 @@ namespace pb = etcdserverpb;
 
 namespace {
 
-// A write can't wait until its client has read other answers. So while memory isn't plentiful, its answer copies
+// A write can't wait until its client has read other responses. So while memory isn't plentiful, its response copies
 // little.
 ResponseBudget response_budget_for(const State& state, Result& result) {
   constexpr size_t kCopiedBytesMin = 4096;

@@ -35,8 +35,8 @@ Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put) {
 
 namespace {
 
-// Gives `response` the pairs that are about to be changed: to `copy` while there is room, otherwise as left out.
-// Returns false in that case; the caller must remove the copies.
+// Adds the pairs that are about to be changed to `response`: through `copy` while the budget allows, otherwise as
+// DeferredPairs. Returns false in that case; the caller must remove the copies.
 bool add_previous_pairs(mvcc::WriteTxn& txn, const api::RangeView& range, const google::protobuf::MessageLite& response,
                         uint32_t field, ResponseBudget& response_budget, mvcc::PairVisitor copy) {
   bool copying = true;
@@ -270,7 +270,7 @@ absl::Status read_branch(mvcc::TxnRead& txn, const pb::TxnRequest& request, Path
   return absl::OkStatus();
 }
 
-// `answered` becomes response_too_large() when a range doesn't fit. The ranges after it are skipped.
+// `response_status` becomes response_too_large() when a range doesn't fit. The ranges after it are skipped.
 void write_branch(mvcc::WriteTxn& txn, const pb::TxnRequest& request, PathWalk& walk, ResponseBudget& response_budget,
                   absl::Status& response_status, pb::TxnResponse* response) {
   const Operations& operations = walk.take_branch(request);

@@ -64,15 +64,15 @@ absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const
                             const TxnPath& path);
 
 // Executes a read-only txn (TXN-13). Any thread. `stop` is as in mvcc::RangeOptions. Errors: those of
-// check_txn_path(), those of `stop`, response_too_large() if the ranges return more than `room.bytes`.
+// check_txn_path(), those of `stop`, response_too_large() if the ranges return more than `response_budget.bytes`.
 absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRead& txn,
                                                                     const etcdserverpb::TxnRequest& request,
                                                                     limits::StopToken* stop = nullptr,
                                                                     ResponseBudget response_budget = {});
 
 // Executes the operations on the path. If `response` is null, nobody waits for it: no response is built, and ranges are
-// skipped (TXN-17). Returns response_too_large() if the ranges return more than `room.bytes`. All writes are executed
-// then too, but the response is incomplete.
+// skipped (TXN-17). Returns response_too_large() if the ranges return more than `response_budget.bytes`. All writes are
+// executed then too, but the response is incomplete.
 absl::Status execute_txn(mvcc::WriteTxn& txn, const etcdserverpb::TxnRequest& request, const TxnPath& path,
                          etcdserverpb::TxnResponse* response, ResponseBudget response_budget = {});
 

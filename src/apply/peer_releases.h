@@ -1,9 +1,10 @@
-// PeerReleases knows the oldest release of etcd in the cluster, whose rules this member follows when it applies entries
-// (api/etcd_rules.h, docs/decisions/0091). Holdfast's members count as api::kOwnRelease.
+// PeerReleases tracks the oldest etcd release in the cluster, whose behaviour this member matches when it applies
+// entries (api/etcd_rules.h, docs/decisions/0091). Holdfast members count as api::kOwnRelease.
 //
-// It learns the release when a connection is made, before any entry arrives on it: from members of etcd, or else from
-// what a member of Holdfast follows. The release also rises with the cluster's version, at the same entry on all
-// members, and through raise() when no etcd is left. It is committed with the entries.
+// It learns the release when a connection is made, before any entry arrives on it: directly from etcd members, or else
+// from the release that another Holdfast member matches. The release also advances with the cluster's version, at the
+// same entry on all members, and through raise() when no etcd member is left. It is stored in the same backend commit
+// as the applied entries.
 #pragma once
 
 #include <atomic>
@@ -36,14 +37,14 @@ class PeerReleases {
   api::Release oldest_possible() const { return oldest_possible_.load(std::memory_order_acquire); }
   // Returns a member that runs oldest(); 0 if none was seen since the start.
   MemberId oldest_member() const;
-  // `followed` is the oldest() of a member of Holdfast.
+  // `followed` is the oldest() of a Holdfast member.
   void observe(MemberId member, api::Release release, std::optional<api::Release> followed);
-  // The member's process has ended. May be called repeatedly.
+  // The member's process has exited. May be called repeatedly.
   void on_gone(MemberId member);
   // Returns the oldest release that the members run now; nothing unless all were seen since the start.
   std::optional<api::Release> oldest_present(const membership::RaftCluster& cluster) const;
   // Sets oldest() to `release` if that is still oldest_present(). This member must have applied all entries that were
-  // committed when that was first so.
+  // committed when oldest_present() first returned it.
   void raise(const membership::RaftCluster& cluster, api::Release release);
 
   // Sets oldest(), for the replay of entries whose rules were recorded.
@@ -57,11 +58,11 @@ class PeerReleases {
   // Stores what has changed.
   void save(backend::Backend& backend);
 
-  // The learners that old releases take for voters, because their URLs were updated (VD-45).
+  // The learners that old releases mistake for voters, because their URLs were updated (VD-45).
   std::set<MemberId> mistaken_learners;
-  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. etcd 3.5 goes
-  // by this instead of the alarms (VD-43, VD-44), until it restarts or installs a snapshot. So it is empty after those,
-  // here or at the last etcd. Any thread.
+  // The type whose first alarm was raised last, or `none` if a type's last alarm was cleared after that. etcd 3.5
+  // checks this instead of the alarms (VD-43, VD-44), until it restarts or installs a snapshot. So it is empty after
+  // either event, on this member or on the last etcd member. Any thread.
   std::atomic<std::optional<AlarmType>> last_alarm;
 
  private:

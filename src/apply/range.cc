@@ -133,7 +133,7 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
   ResponseBudget& reply = budget_left != nullptr ? *budget_left : own_budget;
   size_t response_budget = reply.bytes;
   bool copying = true;
-  size_t too_large = 0;  // size of the answer with the first pair that doesn't fit
+  size_t too_large = 0;  // size of the response with the first pair that doesn't fit
 
   limits::StopToken part(stop);
   if (!request.range_end.empty()) options.stop = &part;

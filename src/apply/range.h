@@ -1,6 +1,7 @@
 // Executes a Range request on a snapshot of the store (etcd txn/range.go; KV-02..12). Used by the Range RPC on I/O
-// threads, in txns, and for range entries that older members wrote to the log. ResponseBudget tracks the room left in an
-// answer. Helper functions interpret a request's limit, filters and sort order, and copy pairs into a response.
+// threads, in txns, and for range entries that older members wrote to the Raft log. ResponseBudget tracks the remaining
+// capacity of a response. Helper functions interpret a request's limit, filters and sort order, and copy pairs into a
+// response.
 #pragma once
 
 #include <functional>
@@ -21,20 +22,20 @@ class KeyValue;
 
 namespace holdfast::apply {
 
-// The room that is left in one answer. All operations of a txn share it.
+// The remaining capacity of one response. All operations of a txn share it.
 struct ResponseBudget {
   DeferredPairsList* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
-  size_t bytes = kMessageBytesMax;        // by which the answer may still grow
+  size_t bytes = kMessageBytesMax;        // by which the response may still grow
   size_t copied = 0;                      // memory of the pairs that were copied
-  absl::Status corruption = {};           // previous pairs were damaged: the write is executed, but has no answer
+  absl::Status corruption = {};           // previous pairs were corrupt: the write is executed, but has no response
 
   // Counts the pair and returns true if it should be copied into the response.
   bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);
 };
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
-// passed check_range_request(). `stop` is as in mvcc::RangeOptions (KV-15). `room` may be null. Errors: compacted,
-// future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
+// passed check_range_request(). `stop` is as in mvcc::RangeOptions (KV-15). `response_budget` may be null. Errors:
+// compacted, future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            etcdserverpb::RangeResponse& response, ResponseBudget* response_budget = nullptr);
 

@@ -135,7 +135,7 @@ class RangePieces final : public mvcc::PinnedPieces {
     request_.bytes = request_.key = request_.range_end = {};
   }
 
-  // Must be called once, before the transaction continues. Errors: those of `stop`, and damage.
+  // Must be called once, before the transaction continues. Errors: those of `stop`, and corruption.
   absl::Status select(limits::StopToken* stop, SelectedPairs& selected);
 
   Pin& pin() { return *pin_; }
@@ -157,7 +157,7 @@ class RangePieces final : public mvcc::PinnedPieces {
     offset = list_.size() - rest.size();
     return record;
   }
-  // Returns a pair as the answer has it (KV-07).
+  // Returns a pair as it appears in the response (KV-07).
   KeyValueView pair_for_response(Pin::Reader& reader, RevisionPair record) const {
     KeyValueView pair = reader.get(record);
     if (!request_.keys_only) return pair;
@@ -200,8 +200,9 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   int64_t passed = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
     ++selected.count;
-    if (!passes_filters(request_, indexed) || ++passed > taken_max)
-      return selected.count % mvcc::kSkippedKeysPerStep != 0 || step(1);
+    const bool matches = passes_filters(request_, indexed);
+    if (matches) ++passed;
+    if (!matches || passed > taken_max) return selected.count % mvcc::kSkippedKeysPerStep != 0 || step(1);
     if (sorted) {
       const KeyValueView pair = by_value ? reader.get(record) : indexed;
       sorter.add(pair, record);

@@ -1,5 +1,6 @@
-// select_pairs() finds and measures the pairs of a large range without copying them. They are read from the store again
-// while the client receives them (docs/decisions/0060). serialize_response() encodes a response together with such pairs.
+// select_pairs() finds and measures the key-value pairs of a large range without copying them. They are read from the
+// store again while the client receives them (docs/decisions/0060). serialize_response() encodes a response together
+// with such pairs.
 #pragma once
 
 #include <cstdint>

@@ -23,7 +23,7 @@ class CompactionBarrier {
   virtual void on_done(env::Executor& executor, Task done) = 0;
 };
 
-// Pairs that belong into a response, but were left in the store because they are large; see serialize_response().
+// Pairs that belong in a response, but were left in the store because they are large; see serialize_response().
 struct DeferredPairs {
   const google::protobuf::MessageLite* message;  // the response, or one of a txn's
   uint32_t field;

@@ -1,5 +1,5 @@
 // serialize() encodes protobuf messages. Use it instead of protobuf's own functions: those return an empty string for a
-// message of more than 2 GiB, which a client reads as a valid answer without content. tools/tidy forbids them
+// message of more than 2 GiB, which a client reads as a valid response without content. tools/tidy forbids them
 // elsewhere.
 #pragma once
 
@@ -16,7 +16,7 @@ namespace holdfast::apply {
 // The largest message that protobuf can encode and that etcd's gRPC server sends.
 inline constexpr size_t kMessageBytesMax = std::numeric_limits<int32_t>::max();
 
-// grpc-go's error for an answer that is too large to send.
+// grpc-go's error for a response that is too large to send.
 absl::Status response_too_large(size_t bytes);
 
 // Returns response_too_large() if the message has more than kMessageBytesMax bytes.

@@ -1,6 +1,6 @@
 // State holds what commands read and change: the store, leases, alarms, members and users, and the backend that stores
-// them. StateMachine loads it, and passes it to the functions in commands.h. All members belong to the apply owner's
-// executor, unless a comment allows other threads.
+// them. StateMachine loads it, and passes it to the functions in commands.h. All fields belong to the apply owner (the
+// executor that applies committed entries), unless a comment allows other threads.
 //
 // StateObserver is the interface that is notified of changes. ApplyMetrics holds the metrics of applied commands and of
 // the cluster's members.

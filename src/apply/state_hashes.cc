@@ -57,7 +57,7 @@ std::map<std::string, uint32_t> hash_state(backend::ReadView& view) {
       return true;
     });
   }
-  // Apart from the users, because each member of etcd 3.4 hashed a password with its own salt.
+  // Hashed separately from the users, because each etcd 3.4 member hashed a password with its own salt.
   uint32_t& passwords = hashes["passwords"];
   view.scan(Bucket::auth_users, {}, {}, [&](std::string_view, std::string_view value) {
     add_record(passwords, {}, auth::parse_user(value).value_or(auth::User()).password);

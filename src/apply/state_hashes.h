@@ -1,4 +1,4 @@
-// hash_state() hashes the replicated state besides the keys, so that members can be compared.
+// hash_state() hashes the replicated state other than the key-value data, so that members can be compared.
 #pragma once
 
 #include <cstdint>

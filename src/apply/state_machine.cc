@@ -239,7 +239,7 @@ void StateMachine::audit(api::Auditor& auditor, const api::ParsedRequest& reques
                          const absl::Status& status) const {
   const api::Command command = request.command();
   const bool is_refused = !status.ok() && api::is_refusal(status, state_.environment.auth, request.caller());
-  // A refusal is reported by the member that proposed the entry: with the answer, or here if its client has given up.
+  // A refusal is reported by the member that proposed the entry: with the response, or here if its client has given up.
   if (is_refused ? has_waiter || !api::is_request_of(state_.options.self, request.id())
                  : !api::is_audited_change(command))
     return;
@@ -273,7 +273,7 @@ ConfChangeOutcome StateMachine::apply_conf_change(const raft::ConfChange& change
   return outcome;
 }
 
-// Returns an error if an alarm forbids the command. The corrupt alarm comes before nospace (MNT-03).
+// Returns an error if an alarm forbids the command. The CORRUPT alarm takes precedence over NOSPACE (MNT-03).
 absl::Status StateMachine::refuse(const Handler& handler) const {
   if (handler.refused_if_corrupt && state_.is_restricted_by(AlarmType::corrupt)) return error(EtcdError::corrupt);
   if (handler.refused_if_full && state_.is_restricted_by(AlarmType::nospace)) return error(EtcdError::no_space);

@@ -1,4 +1,4 @@
-// The replicated state machine: applies committed log entries to the store, leases, alarms and members (etcd
+// The replicated state machine: applies committed Raft log entries to the store, leases, alarms and members (etcd
 // etcdserver/apply; PUT-13..18, CLU-05, MNT-01..03). All functions must be called on the apply owner's executor, unless
 // their comment allows other threads. They never block.
 //
@@ -32,9 +32,9 @@ class StateMachine {
   using Environment = State::Environment;
 
   // Opens the store and loads leases, alarms, users and members, in the order of BKT-16. `members` is the cluster as
-  // known from the flags (Cluster::provisional), or just the cluster's id. It is ignored if the backend contains
+  // known from the flags (RaftCluster::provisional), or just the cluster's id. It is ignored if the backend contains
   // members.
-  // Errors: DataLoss for damaged records, FailedPrecondition if the server is older than its cluster (VER-02).
+  // Errors: DataLoss for corrupt records, FailedPrecondition if the server is older than its cluster (VER-02).
   // The backend must outlive the state machine and every store() taken from it; a backend from Backend::make_shared()
   // is kept alive by them. Sets the backend's commit hook.
   static absl::StatusOr<std::unique_ptr<StateMachine>> open(backend::Backend& backend, membership::RaftCluster members,
@@ -46,7 +46,7 @@ class StateMachine {
   void set_observer(StateObserver* observer) { state_.observer = observer; }  // null: none
 
   // Switches to the backend of a received snapshot (BKT-16). Call it between two entries. The old store is destroyed
-  // when its last reader is done, and then the old backend if it is shared. Unread answers keep it open
+  // when its last reader is done, and then the old backend if it is shared. Unread responses keep it open
   // for at most StoreOptions::compaction_delay_ms. The lessor isn't primary afterwards.
   absl::Status install(backend::Backend& backend);
 

@@ -1,11 +1,12 @@
 // AuthStore manages users, roles and permissions, and checks each access (AUT-01..20; etcd auth/store.go). It is a
 // state machine without threads or I/O: the caller stores the records that each change returns.
 //
-// The apply owner alone changes it. All functions of Permissions, and state(), may be called on any thread.
+// Only the apply owner (the executor that applies committed entries) changes it. All functions of Permissions, and
+// state(), may be called on any thread.
 //
-// RolePermissions and UserPermissions hold the keys that a role or user may read and write, as sorted ranges (KeyRanges).
-// SharedMap is a copy-on-write map from names to immutable values. AuthState is an immutable snapshot of all users and
-// roles. The file also defines User, Role and Permission, and encodes and parses their stored records.
+// RolePermissions and UserPermissions hold the keys that a role or user may read and write, as sorted ranges
+// (KeyRanges). SharedMap is a copy-on-write map from names to immutable values. AuthState is an immutable snapshot of
+// all users and roles. The file also defines User, Role and Permission, and encodes and parses their stored records.
 #pragma once
 
 #include <algorithm>
@@ -268,7 +269,7 @@ class AuthStore : public Permissions {
   // --- changes: apply owner only ---
 
   // Replaces everything by the stored records. Returns the record to write if there was no auth revision yet (AUT-04),
-  // or DataLoss if a record is damaged.
+  // or DataLoss if a record is corrupt.
   absl::StatusOr<RecordChanges> load(const AuthRecords& records);
 
   // Each function returns the records to store, or etcd's error. Without records, nothing changed.

@@ -66,7 +66,8 @@ size_t split(PermissionSpan list, Predicate is_left) {
 // How the partition went that produced a list.
 enum class Partition : uint8_t { unchanged, balanced, unbalanced };
 
-// `before` is the element in front of the list, or null. After `patience` unbalanced partitions, heapsort takes over.
+// `before` is the element in front of the list, or null. After `bad_partitions_left` unbalanced partitions, heapsort
+// takes over.
 void quicksort(PermissionSpan list, const Permission* before, int bad_partitions_left, Partition last) {
   if (list.size() <= kShortList) return std::stable_sort(list.begin(), list.end(), by_key);
   if (bad_partitions_left == 0) return heap_sort(list);

@@ -1,6 +1,7 @@
-// These algorithms reproduce two decisions of etcd that depend on the order in its data structures. All members of a
-// mixed cluster must decide alike, or their data diverge (docs/decisions/0063). insert_like_go() orders permissions as
-// Go's sort does, and IntervalTree decides requests whose range ends at or below its key.
+// These algorithms reproduce two etcd permission behaviours that depend on the internal order of its data structures.
+// All members of a mixed cluster must reach the same result, or their data diverges (docs/decisions/0063).
+// insert_like_go() orders permissions as Go's sort does, and IntervalTree checks permissions for requests whose range
+// ends at or below its key.
 #pragma once
 
 #include <array>
@@ -16,8 +17,8 @@ namespace holdfast::auth {
 // (since Go 1.19) gives them after an append. It decides which of them a later grant replaces (AUT-15).
 void insert_like_go(std::vector<Permission>& permissions, Permission added);
 
-// IntervalTree decides requests whose range ends at or below its key (AUT-17). It is a red-black tree as in Cormen et
-// al., "Introduction to Algorithms", so it has the shape of etcd's. Immutable; any thread.
+// IntervalTree checks permissions for requests whose range ends at or below its key (AUT-17). It is a red-black tree as
+// in Cormen et al., "Introduction to Algorithms", so it has the shape of etcd's. Immutable; any thread.
 class IntervalTree {
  public:
   // Inserts the ranges in this order. They point into strings that the caller keeps alive.

@@ -106,7 +106,7 @@ bool parse_claims(std::string_view json, JwtClaims& claims) {
          (claims.revision = static_cast<uint64_t>(revision), true);
 }
 
-// Never asks for a password on the terminal: encrypted keys are rejected.
+// Never prompts for a password on the terminal: encrypted keys are rejected.
 int no_password(char*, int, int, void*) { return -1; }
 
 PkeyPtr read_private_key(const std::string& pem) {

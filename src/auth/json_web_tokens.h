@@ -28,7 +28,7 @@ struct JwtOptions {
   env::Duration ttl = std::chrono::minutes(5);
 };
 
-// What a token says. Times are Unix seconds; a missing one doesn't limit the token.
+// A token's claims. Times are Unix seconds; a missing one doesn't limit the token.
 struct JwtClaims {
   std::string username;
   uint64_t revision = 0;

@@ -146,7 +146,7 @@ void Passwords::add(Queue& queue, std::unique_ptr<Job> job) {
   while (!limits_.waiting.allows(queue.bytes())) queue.take_back()->fail(EtcdError::too_many_requests);
 }
 
-// Gives each idle worker the next job that needs bcrypt, and answers those before it.
+// Gives each idle worker the next job that needs bcrypt, and completes those before it.
 void Passwords::dispatch() {
   while (!idle_.empty() && !(checks_.empty() && hashes_.empty())) {
     Queue& queue = checks_.empty() || (is_turn_of_hashes_ && !hashes_.empty()) ? hashes_ : checks_;

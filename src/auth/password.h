@@ -1,8 +1,8 @@
 // Hashes and checks passwords with bcrypt, in the form that etcd stores: "$2a$10$", 22 characters of salt, 31 of hash
 // (golang.org/x/crypto/bcrypt; AUT-05, AUT-10).
 //
-// At the default cost, bcrypt takes about 50 ms of CPU time. The functions do the work at once. The class Passwords
-// does it on worker threads, and remembers successful checks.
+// At the default cost, bcrypt takes about 50 ms of CPU time. The functions run synchronously. The class Passwords
+// runs them on worker threads, and caches successful checks.
 #pragma once
 
 #include <array>
@@ -32,20 +32,20 @@ inline constexpr int kMaxBcryptCost = 31;
 inline constexpr int kDefaultBcryptCost = 10;
 
 // Returns the bcrypt hash of a password, with a new salt. Passwords of more than 72 bytes are rejected with Go's error.
-// A password may contain any bytes, also zeros.
+// A password may contain any bytes, including zeros.
 absl::StatusOr<std::string> hash_password(std::string_view password, int cost, env::SecretRandom& random);
 
-// Returns whether `password` belongs to `hash`; false if the hash is malformed. Compares in constant time. Like Go, it
+// Returns whether `password` matches `hash`; false if the hash is malformed. Compares in constant time. Like Go, it
 // uses only the first 72 bytes of the password.
 bool check_password(std::string_view password, std::string_view hash);
 
 // Passwords runs bcrypt on worker executors, one job on each at a time (docs/decisions/0093). Hosts take turns, and so
 // do the users within a host. New passwords have a queue of their own, which gets every other turn.
 //
-// After a successful check, it remembers a keyed hash (HMAC-SHA256) of the stored hash and the password, so that the
-// next login costs microseconds. The key is random and exists only in this process. A check looks at that memory only
-// once it has a worker, and a miss then occupies the worker for a whole run of bcrypt, even if its client leaves. So no
-// client learns anything about more passwords than bcrypt could test.
+// After a successful check, it caches a keyed hash (HMAC-SHA256) of the stored hash and the password, so that the
+// next login costs microseconds. The key is random and exists only in this process. A check consults the cache only
+// once it has a worker, and a miss then occupies the worker for a whole run of bcrypt, even if its client disconnects.
+// So no client can test passwords faster than bcrypt allows.
 //
 // Thread-safe. Each callback runs exactly once, on `reply_on`, never inside the call. After the workers have stopped,
 // callbacks are destroyed without being run.
@@ -68,11 +68,11 @@ class Passwords {
   Passwords& operator=(const Passwords&) = delete;
 
   // Hashes a new password. Errors: those of hash_password(), canceled if the client has gone before its turn, and
-  // too_many_requests if its memory is taken back.
+  // too_many_requests if its memory is reclaimed.
   using Hashed = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void hash(std::string password, const limits::Requester& client, env::Executor& reply_on, Hashed done);
 
-  // Returns whether `password` belongs to `hash`, the user's stored hash. For a user who doesn't exist or has no
+  // Returns whether `password` matches `hash`, the user's stored hash. For a user who doesn't exist or has no
   // password, `hash` is empty; that takes as long as a wrong password. Errors: canceled and too_many_requests, as
   // above.
   using Checked = UniqueFunction<void(absl::StatusOr<bool>)>;

@@ -1,6 +1,6 @@
-// Permissions decides what a user may do (etcd auth.AuthStore; AUT-*). The request path asks it before a request is
-// proposed or a read is served, and apply asks it again for each entry of the log. AllowAll is used while auth is off.
-// Caller is the verified user behind a request.
+// Permissions decides what a user may do (etcd auth.AuthStore; AUT-*). The request path consults it before a request is
+// proposed or a read is served, and apply consults it again for each Raft log entry. AllowAll is used while auth is
+// off. Caller is the verified user behind a request.
 #pragma once
 
 #include <cstdint>

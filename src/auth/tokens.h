@@ -2,8 +2,9 @@
 // implementation: SimpleTokens, JsonWebTokens (json_web_tokens.h), or NoTokens. parse_token_settings() parses that
 // flag.
 //
-// A login takes three steps. The member that got the call adds new_prefix() to the Authenticate entry of the log. Every
-// member calls assign() when it applies the entry. Then the first member calls complete() and returns its result.
+// A login takes three steps. The member that received the request adds new_prefix() to the Authenticate entry in the
+// Raft log. Every member calls assign() when it applies the entry. Then the first member calls complete() and returns
+// its result.
 #pragma once
 
 #include <array>

@@ -107,7 +107,7 @@ void Backend::Pending::check_after(Backend& backend, int more_intervals) {
                                                         });
 }
 
-// A commit writes some 30 KB and syncs twice, however little has changed. So a small batch waits as long as it grows.
+// A commit writes some 30 KB and fsyncs twice, however little has changed. So a small batch waits as long as it grows.
 void Backend::Pending::check_age(Backend& backend) {
   constexpr int kQuietIntervals = 9, kIntervalsMax = 100;
   timer = 0;

@@ -1,14 +1,14 @@
 // The backend stores the data of mvcc, leases, alarms, auth and membership in ordered buckets. Writes are collected
 // in memory and committed to disk in batches, in the background.
-// A client's request waits for the raft log only, not for the backend. After a crash, the entries above the stored
-// consistent index are applied again from the log (PUT-20, BKT-09, TRP-54; etcd server/storage/backend).
+// A client's request waits for the Raft log only, not for the backend. After a crash, the entries above the stored
+// consistent index are applied again from the Raft log (PUT-20, BKT-09, TRP-54; etcd server/storage/backend).
 //
 // Threads:
 //  - The owner (the apply executor) writes: put, erase, append, entry_boundary, commit_at_boundary, force_commit.
 //    Writes go to the pending batch. The batch is sealed only at an entry boundary, so each committed batch holds whole
 //    entries and their consistent index (the commit hook adds it). No owner call waits for the disk.
 //  - The committer (another executor) writes the sealed batches to the engine, in order, each in one durable
-//    transaction. While the disk is full, it tries again; damage restarts the process, and any other failure ends it.
+//    transaction. It retries while the disk is full. The process restarts on corruption, and exits on any other error.
 //  - Any thread may read through a ReadView or a CommittedView, and queue side batches and defragmentations for the
 //    committer.
 //
@@ -72,7 +72,7 @@ struct ReaderSlot;
 
 // A consistent read of all buckets that includes the writes not yet committed. It contains every write made before it
 // was opened; later writes may or may not appear.
-// Opening costs tens of nanoseconds: the engine's snapshot is taken only when the batches in memory can't answer a
+// Opening costs tens of nanoseconds: the engine's snapshot is taken only when the batches in memory can't serve a
 // read. Not thread-safe, but may move between threads. Returned bytes are valid until the view is destroyed.
 // Keep views short: an open view holds committed batches in memory and keeps old pages in the file. Only snapshot
 // streams may hold one for long; their number is limited.
@@ -86,10 +86,10 @@ class ReadView {
   const absl::Status& status() const { return status_; }
   // Makes get() fail instead of waiting for the disk. Call it before the first read.
   void forbid_blocking() { may_block_ = false; }
-  // Makes scan_revisions() pass a damaged value as an empty one. Call it before the first read.
+  // Makes scan_revisions() pass a corrupt value as an empty one. Call it before the first read.
   void skip_corrupt_values() { skips_corrupt_values_ = true; }
   bool has_skipped_values() const;
-  // Reports damage that only the caller can see, such as a missing record. Returns the new status().
+  // Reports corruption that only the caller can see, such as a missing record. Returns the new status().
   const absl::Status& report_corruption(std::string_view what);
 
   // Reads Bucket::key. Returns nullopt for a tombstone, for an unknown revision, and after a failure.
@@ -189,14 +189,14 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Seals the batch now. Must be called at an entry boundary. `done` (may be empty) runs on the committer once all
   // writes so far are durable.
   void force_commit(Task done);
-  // The same, and afterwards the writes survive even the loss of the newer meta page (Engine::settle()).
+  // Like force_commit(), but the writes then survive even the loss of the newer meta page (Engine::settle()).
   void force_commit_twice(Task done);
   // Number of operations in the pending batch.
   size_t pending_operations() const;
 
   // Returns true while Thresholds::sealed_batches wait for the disk and the pending one is full. The owner should then
-  // stop applying entries and continue from when_uncongested(). If it goes on anyway, nothing breaks: the pending batch
-  // just grows.
+  // stop applying entries and continue from when_uncongested(). If it continues anyway, nothing breaks: the pending
+  // batch just grows.
   bool congested() const;
   // Runs `resume` on the owner's executor once congested() is false. Keeps one callback: a new one replaces the old.
   void when_uncongested(Task resume);
@@ -220,9 +220,9 @@ class Backend : public std::enable_shared_from_this<Backend> {
   void defragment(std::function<void(absl::Status)> done);
 
   // Replace the whole state, for example with a received snapshot; see Engine. resume_successor() returns the engine
-  // for the new state. replace_engine() puts `successor` in the engine's place, after the batches sealed so far. `done` runs
-  // on the committer, with Unavailable if this backend was closed before. Readers of this backend can continue, but its
-  // later writes are lost when the process ends.
+  // for the new state. replace_engine() puts `successor` in the engine's place, after the batches sealed so far. `done`
+  // runs on the committer, with Unavailable if this backend was closed before. Readers of this backend can continue,
+  // but its later writes are lost when the process ends.
   absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id);
   void replace_engine(Engine& successor, UniqueFunction<void(absl::Status)> done);
 
@@ -241,10 +241,10 @@ class Backend : public std::enable_shared_from_this<Backend> {
   int64_t quota_size() const;  // what BackendOptions::quota_size selects
   // True if the disk has only a small reserve left, for deletes and compactions.
   bool disk_full() const;
-  // True while even the reserve isn't enough and a commit is tried again and again.
+  // True while even the reserve isn't enough and a commit is being retried.
   bool waits_for_space() const;
   uint64_t commits() const;  // since start
-  // Returns the memory of a scan over much of Bucket::key.
+  // Unmaps the pages that a large scan of Bucket::key has touched.
   void release_pages();
 
  private:

@@ -221,7 +221,7 @@ void BackendCore::run_one() {
   if (!execute(work)) wait_for_space(std::move(work));
 }
 
-// Returns false if the disk is full and the job must be tried again.
+// Returns false if the disk is full and the job must be retried.
 bool BackendCore::execute(Work& work) {
   if (work.batch) {
     if (!write([&](Engine::Writer& writer) { work.batch->write_to(writer); })) return false;
@@ -259,7 +259,7 @@ void BackendCore::refuse(Work& work) {
   for (Task& done : work.done) done();
 }
 
-// Tries the job again after a second. The entries are in the raft log, and readers find the changes in memory. If the
+// Retries the job after a second. The entries are in the Raft log, and readers find the changes in memory. If the
 // backend is being closed, the changes are dropped, as in a crash.
 void BackendCore::wait_for_space(Work work) {
   constexpr env::Duration kInterval = std::chrono::seconds(1);
@@ -321,7 +321,7 @@ void BackendCore::require(const absl::Status& committed) {
     environment_.process.die(fmt::format("failed to commit to the backend: {}", committed.ToString()));
 }
 
-// These commits are only precautions, so a full disk or damage doesn't matter here.
+// These commits are only precautions, so a full disk or corruption doesn't matter here.
 void BackendCore::settle(Backend::LastChanges last_changes) {
   SideBatch side;
   if (last_changes != nullptr && !disk_full.load(std::memory_order_relaxed))
@@ -381,7 +381,8 @@ void BackendCore::publish_sizes() {
 // Checks once a second whether the disk has space again, because there may be no commits meanwhile.
 void BackendCore::check_disk_later() {
   const std::weak_ptr<BackendCore> weak = weak_from_this();
-  if (weak.expired() || std::exchange(checks_disk_, true)) return;  // expired in the constructor
+  if (weak.expired() || checks_disk_) return;  // expired in the constructor
+  checks_disk_ = true;
   environment_.committer.post_after(std::chrono::seconds(1), [weak] {
     const std::shared_ptr<BackendCore> self = weak.lock();  // shared with the backend
     if (!self || self->closed_) return;
@@ -452,7 +453,8 @@ ReaderSlot* BackendCore::take_slot() {
   auto try_all = [&]() -> ReaderSlot* {
     for (size_t i = 0; i < slots_.size(); ++i) {
       ReaderSlot& slot = slots_[(start + i) % slots_.size()];
-      if (slot.busy.load(std::memory_order_relaxed) || slot.busy.exchange(true, std::memory_order_seq_cst)) continue;
+      if (slot.busy.load(std::memory_order_relaxed)) continue;
+      if (slot.busy.exchange(true, std::memory_order_seq_cst)) continue;
       if (!std::exchange(slot.seen, true)) {
         const size_t place = static_cast<size_t>(&slot - slots_.data());
         slots_used_[place / 64].fetch_or(uint64_t{1} << place % 64, std::memory_order_seq_cst);
@@ -501,7 +503,7 @@ CommittedView BackendCore::committed_view() {
   Engine::Reader& reader = reader_of(slot);
   reader.may_block = true;
   reader.skips_corrupt_values = false;
-  CommittedView view(this, slot);  // first, because damage makes begin() throw in the simulator
+  CommittedView view(this, slot);  // first, because corruption makes begin() throw in the simulator
   reader.begin();
   return view;
 }

@@ -90,7 +90,7 @@ struct BatchSet {
   std::vector<std::shared_ptr<const Batch>> batches;  // other sets and the committer share these batches
 };
 
-// The place of one open view. `batches` is a hazard pointer: the set that it points to is not freed.
+// The slot of one open view. `batches` is a hazard pointer: the set that it points to is not freed.
 struct alignas(64) ReaderSlot {
   std::atomic<bool> busy = false;
   std::atomic<const BatchSet*> batches = nullptr;
@@ -144,7 +144,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   std::atomic<int64_t> size_in_use = 0;
   std::atomic<int64_t> quota_size = 0;
   std::atomic<bool> disk_full = false;
-  std::atomic<bool> waits_for_space = false;  // written with mutex_ held: the first job in queue_ is tried again later
+  std::atomic<bool> waits_for_space = false;  // written with mutex_ held: the first job in queue_ is retried later
   std::atomic<uint64_t> commits = 0;
 
  private:

@@ -73,7 +73,7 @@ void BackendMaintenance::continue_defragmentation() {
   if (!absl::IsResourceExhausted(done.status()) || defragmenting_ == Holes::forbidden)
     return end_defragmentation(done.status());
   if (defragmenting_ == Holes::allowed) {
-    // Another program may have taken the last bytes, and would take these too.
+    // Another process may have taken the last bytes, and would take these too.
     if (const std::optional<env::DiskSpace> space = engine_.disk_space();
         space && space->available_bytes < space->low_bytes() / 4 &&
         static_cast<uint64_t>(engine_.sizes().file_bytes) < space->total_bytes / 2)
@@ -116,8 +116,9 @@ void BackendMaintenance::defragment_if_due(env::Instant now) {
     spare_since_.reset();
   else if (!spare_since_)
     spare_since_ = now;
-  // If another program is filling the disk, it takes the freed space too. So the free pages stay in the file, unless
-  // the free space is steady, and they would end the alarm NOSPACE or the database is what has filled the disk.
+  // If another process is filling the disk, it would take the freed space too. So the free pages stay in the file,
+  // unless the free space is steady, and either releasing them would clear the NOSPACE alarm or the database is what
+  // has filled the disk.
   const env::DiskSpace space = engine_.disk_space().value_or(env::DiskSpace{});
   const uint64_t trickle = space.low_bytes() / 1024;  // such as a log file
   if (std::exchange(available_bytes_, space.available_bytes) > space.available_bytes + trickle) shrunk_at_ = now;

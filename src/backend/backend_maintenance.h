@@ -1,6 +1,6 @@
-// BackendMaintenance does a backend's background work in small steps between the commits: it scrubs the database, and it
-// defragments it on request, when most of it is free, or when it lacks checksums (docs/decisions/0096, 0097). Only the
-// committer may use it. Private to backend/.
+// BackendMaintenance scrubs (verifies) and defragments a backend's database, in small steps between commits. It
+// defragments on request, when most of the file is free, or when the file lacks checksums (docs/decisions/0096, 0097).
+// Only the committer may use it. Private to backend/.
 #pragma once
 
 #include <functional>
@@ -23,11 +23,11 @@ class BackendMaintenance {
   void defragment(std::function<void(absl::Status)> done);
   // Does the next piece of work. Returns when the next one is due; nothing if there is none.
   std::optional<env::Duration> step();
-  // Ends all work for good. A running defragmentation ends with `outcome`.
+  // Stops all work permanently. A running defragmentation completes with `outcome`.
   void stop(const absl::Status& outcome);
 
  private:
-  // Holes are the last resort, because a commit on a full disk can't reuse them.
+  // Hole punching is the last resort, because a commit on a full disk can't reuse punched pages.
   enum class Holes : uint8_t { forbidden, allowed, being_punched, punched };
   void begin_defragmentation(Holes holes);
   void continue_defragmentation();
@@ -50,7 +50,7 @@ class BackendMaintenance {
   std::vector<std::function<void(absl::Status)>> waiting_, waiting_for_next_;
   env::Instant next_attempt_;                // of a defragmentation that nobody has requested
   std::optional<env::Instant> spare_since_;  // most of the file is free
-  uint64_t available_bytes_ = UINT64_MAX;    // on the disk, at the last look
+  uint64_t available_bytes_ = UINT64_MAX;    // free disk space at the last check
   env::Instant shrunk_at_;
   env::Instant next_tick_, next_scrub_;
   std::optional<env::Instant> scrub_began_;

@@ -4,7 +4,7 @@
 //
 // The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
 //
-// Errors: DataLoss for a damaged file, with the file's name and mostly the page and its offset; FailedPrecondition for
+// Errors: DataLoss for a corrupt file, with the file's name and mostly the page and its offset; FailedPrecondition for
 // a bucket that etcd doesn't have; otherwise the file system's errors.
 #pragma once
 

@@ -21,7 +21,7 @@ namespace holdfast::backend {
 class BboltWriter {
  public:
   // `state` must be between begin() and end() for the writer's whole life. The constructor scans all of it to count the
-  // pages. If that finds damage, status() says so, and size() means nothing.
+  // pages. If the scan finds corruption, status() reports it and size() is meaningless.
   explicit BboltWriter(Engine::Reader& state);
   // Writes the same state as `other`, from the beginning, without counting the pages again.
   BboltWriter(Engine::Reader& state, const BboltWriter& other);
@@ -33,7 +33,7 @@ class BboltWriter {
   uint64_t size() const { return pages_ * bbolt::kPageBytes; }
   // Fills `buffer` from its start and returns the number of bytes; 0 at the end of the file. Buffers one run of pages:
   // 32 KiB, or the largest record.
-  // After an error, which is damage in the state, the file is incomplete.
+  // An error means that the state is corrupt; the file is then incomplete.
   absl::StatusOr<size_t> read(std::span<char> buffer);
   const absl::Status& status() const { return status_; }
 

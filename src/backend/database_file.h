@@ -2,7 +2,7 @@
 // (lmdb_file.h). It trusts nothing in the file and writes nothing, not even a lock file. import_database() copies the
 // buckets into an engine.
 //
-// Errors: DataLoss for a damaged file, with the file's name and mostly the page; otherwise the file system's.
+// Errors: DataLoss for a corrupt file, with the file's name and mostly the page; otherwise the file system's.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,7 @@ class DatabaseFile {
   virtual std::unique_ptr<Cursor> cursor(Bucket bucket) = 0;
   // Returns a cursor that may skip records before `key`, without reading them. `key` must outlive it.
   virtual std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) { return cursor(bucket); }
-  // Returns the space of the pages to the file system that such a cursor had left before its previous record.
+  // Punches holes for the pages that a cursor from cursor_near() had passed before its previous record.
   virtual absl::Status punch_passed_pages(Cursor& cursor) { return absl::OkStatus(); }
   // Verifies what cursors don't read: Holdfast's own buckets, and the use of the pages.
   virtual absl::Status check_pages() { return absl::OkStatus(); }

@@ -54,7 +54,7 @@ absl::Status Engine::defragment() {
   absl::StatusOr<bool> done = false;
   while (!done.value_or(true)) done = defragment_step(Thresholds().import_commit_bytes);
   take_replaced_file();
-  sizes();  // reserves space, before another program takes what the old file has freed
+  sizes();  // reserves space, before another process takes what the old file has freed
   return done.status();
 }
 

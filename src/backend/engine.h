@@ -132,7 +132,7 @@ class RecordCursor {
   std::string_view value() const { return value_; }
   // Returns DataLoss with the position of the current record.
   virtual absl::Status corrupted(std::string_view what) const { return corruption_error(what); }
-  // True if the last error of next() was a damaged value of key(), which another member's copy can replace.
+  // True if the last error of next() was a corrupt value of key(), which another member's copy can replace.
   virtual bool is_at_corrupt_value() const { return false; }
 
  protected:
@@ -152,9 +152,9 @@ class Engine {
   // begin(). Only one thread at a time may use a reader, but it may move between threads. Returned views are valid
   // until end().
   //
-  // A reader never returns damaged bytes, and notes damage in the engine's CorruptionReport. In Bucket::key and
-  // Bucket::index, get() then returns false, a scan stops, and take_error() says why. A member can't go on without its
-  // other buckets, so damage there makes them call stop_for_repair().
+  // A reader never returns corrupt bytes, and records corruption in the engine's CorruptionReport. In Bucket::key and
+  // Bucket::index, get() then returns false, a scan stops, and take_error() says why. A member can't continue without
+  // its other buckets, so corruption there makes them call stop_for_repair().
   class Reader {
    public:
     virtual ~Reader() = default;
@@ -166,7 +166,8 @@ class Engine {
     // Visits the keys below `before`, descending. An empty `before` means: start at the last key.
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
     // Returns a cursor over a whole bucket, which also notices missing records. Its keys and values are valid until
-    // end(), and it reports all damage by its result. With Values::sizes_only, the bytes of values must not be used.
+    // end(), and it reports all corruption by its result. With Values::sizes_only, the bytes of values must not be
+    // used.
     enum class Values : uint8_t { verified, sizes_only };
     virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
     // Returns the number of records that were written to the bucket and not erased.
@@ -181,7 +182,7 @@ class Engine {
 
     // If false, get() in Bucket::key fails instead of waiting for the disk.
     bool may_block = true;
-    // If true, a scan of Bucket::key passes a damaged value as an empty one, counts it and goes on. Scans of
+    // If true, a scan of Bucket::key passes a corrupt value as an empty one, counts it and continues. Scans of
     // Bucket::index always do.
     bool skips_corrupt_values = false;
     uint64_t skipped_values = 0;
@@ -201,7 +202,7 @@ class Engine {
     virtual void repair(Bucket bucket, std::string_view key, std::string_view value) {}
   };
   // Runs one write transaction: calls `fill` once, then makes its changes durable. After an error none of the changes
-  // exist. After ResourceExhausted it may be repeated; after other errors the caller must write nothing more. Committer
+  // exist. After ResourceExhausted it may be retried; after other errors the caller must write nothing more. Committer
   // only.
   virtual absl::Status commit(absl::FunctionRef<void(Writer&)> fill) = 0;
 
@@ -212,39 +213,38 @@ class Engine {
   // After a commit has failed for lack of space: frees what the engine can spare. Returns false if that is nothing.
   // Committer only.
   virtual bool make_space() { return false; }
-  // Makes sure that the last commit survives the loss of one meta page, by committing nothing once more. Committer
-  // only.
+  // Commits an empty transaction, so that the last commit survives the loss of one meta page. Committer only.
   virtual absl::Status settle() { return absl::OkStatus(); }
 
   // Copies about `bytes` more of the records into a new, densely packed file, which finally replaces the old one.
   // Returns true when that is done. Commits may come between the steps. Crash-safe. After an error the old file is
-  // still in use, and the next step begins anew. ResourceExhausted if the disk has no room for the copy. Committer
+  // still in use, and the next step begins anew. ResourceExhausted if the disk has no space for the copy. Committer
   // only.
   virtual absl::StatusOr<bool> defragment_step(size_t bytes) { return true; }
   // Punches holes into the file where some pages are free. Returns true after the last of them. It is meant for a disk
-  // without room for a copy: a commit that reuses such a page needs disk space again. Committer only.
+  // without space for a copy: a commit that reuses such a page needs disk space again. Committer only.
   virtual absl::StatusOr<bool> punch_step() { return true; }
   // The old file stays open after a defragmentation, and idle readers keep it in use. take_replaced_file() returns one
   // that isn't used any more, or null. Destroying that can take seconds, on any thread. Committer only.
   virtual bool has_replaced_files() const { return false; }
   virtual std::shared_ptr<void> take_replaced_file() { return nullptr; }
-  // Takes all steps of a defragmentation.
+  // Runs a defragmentation to completion.
   absl::Status defragment();
   // The space of the engine's disk, if it has a limit.
   virtual std::optional<env::DiskSpace> disk_space() { return std::nullopt; }
 
-  // Verifies about `bytes` more of the records, and notes what is wrong in damage(). Returns true at the end of a pass
-  // over all of them. Committer only.
+  // Verifies about `bytes` more of the records, and records what is wrong in corruption(). Returns true at the end of a
+  // pass over all of them. Committer only.
   virtual bool scrub_step(size_t bytes) { return true; }
   // Call it about once a second. Committer only.
   virtual void tick() {}
   CorruptionReport& corruption() { return corruption_; }
-  // Restarts the process after damage that it can't go on with. The next open verifies the whole file, or refuses it
-  // at once, so that another member's database replaces it.
+  // Restarts the process after fatal corruption. The next open either verifies the whole file or rejects it
+  // immediately, so that another member's database replaces it.
   enum class NextOpen : uint8_t { verifies, refuses };
   [[noreturn]] virtual void stop_for_repair(const absl::Status& corruption, NextOpen next = NextOpen::verifies);
 
-  // Returns the memory that maps the file to the kernel, after a scan over much of it. Thread-safe.
+  // Unmaps the file's pages from this process, after a large scan. Thread-safe.
   virtual void release_pages() = 0;
 
   // Creates an empty engine for a new state that will replace this engine's (a snapshot, an imported file). Commits of

@@ -46,7 +46,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> create_env(LmdbOptions options, const c
 }
 
 // Gives the file of `env` the name options.path. After an error, the former file of that name is still there. The
-// caller must then sync the directory.
+// caller must then fsync the directory.
 absl::Status move_env(LmdbEnv& env, const std::string& from, const LmdbOptions& options, env::FileSystem& files) {
   RETURN_IF_ERROR(env.settle());
   if (options.sync == Sync::yes) RETURN_IF_ERROR(env.sync());
@@ -56,7 +56,7 @@ absl::Status move_env(LmdbEnv& env, const std::string& from, const LmdbOptions& 
   return absl::OkStatus();
 }
 
-// Checks an existing file before LMDB sees it, and gives it two valid meta pages. Returns the keys of damaged values.
+// Checks an existing file before LMDB sees it, and gives it two valid meta pages. Returns the keys of corrupt values.
 absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options, env::FileSystem& files, Logger& log) {
   constexpr uint64_t kReasonBytesMax = 64 << 10;
   const auto file = files.open(options.path, env::OpenMode::read_write);
@@ -167,7 +167,7 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   std::shared_ptr<LmdbEnv> env_ ABSL_GUARDED_BY(mutex_);
 };
 
-// A restart must not forget damage. It may be in a key, and a compaction would then have erased the wrong record.
+// A restart must not forget corruption. It may be in a key, and a compaction would then have erased the wrong record.
 void LmdbEngine::remember_corruption() {
   if (is_suspect_ || is_replaced_ || corruption().empty()) return;
   is_suspect_ = files_.open(suspect_path(options_.path), env::OpenMode::create_or_open).ok();
@@ -190,7 +190,7 @@ std::optional<env::DiskSpace> LmdbEngine::disk_space() {
   return space.ok() ? std::optional(*space) : std::nullopt;
 }
 
-// The copy must not bring about the alarm NOSPACE.
+// The copy must not trigger the NOSPACE alarm.
 absl::Status LmdbEngine::check_space_for_copy(uint64_t bytes) {
   const std::optional<env::DiskSpace> space = disk_space();
   if (!space || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
@@ -219,7 +219,7 @@ absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
   }
   absl::StatusOr<bool> done = copy_->step(state, bytes);
   if (!done.ok()) return done;
-  // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+  // A single fsync at the end would occupy the disk for seconds, and delay WAL fsyncs.
   if (!*done && options_.sync == Sync::yes) RETURN_IF_ERROR(copy_->target()->sync());
   if (!*done) return false;
   RETURN_IF_ERROR(move_env(*copy_->target(), options_.path + kDefragmentSuffix, options_, files_));
@@ -286,10 +286,12 @@ bool LmdbEngine::scrub_step(size_t bytes) {
   const absl::StatusOr<bool> done = scrub_.step(own_env().state_in_file(), bytes, findings);
   if (is_corruption(done.status())) corruption().add_to_structure(lmdb::in_file(done.status(), options_.path));
   for (const std::string& key : findings.records) corruption().add_record(key);
-  if (done.value_or(false) && corruption().empty() && std::exchange(is_suspect_, false))
+  if (done.value_or(false) && corruption().empty() && is_suspect_) {
+    is_suspect_ = false;
     files_.remove(suspect_path(options_.path)).IgnoreError();
+  }
   if (findings.chunks.empty()) return done.value_or(true);
-  // A start reads the records in place of an empty chunk (mvcc/index_snapshot.h).
+  // Startup reads the records in place of an empty chunk (mvcc/index_snapshot.h).
   log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
   note(commit([&](Writer& writer) {
     for (const std::string& key : findings.chunks) writer.repair(Bucket::index, key, {});

@@ -5,10 +5,10 @@
 //   -lock        LMDB's table of readers
 //   .guard       is locked while the file is open, because LMDB itself would let a second process open it
 //   .suspect     makes the next open verify everything
-//   .refused     makes it fail, so that the database is replaced; it names the damage
-//   .defrag      the copy of a defragmentation, and
-//   .successor   a new state that is being built; the next open removes both
-//   .import-ID   the same, but it is continued after a restart
+//   .refused     makes the next open fail, so that the database is replaced; describes the corruption
+//   .defrag      the copy that a defragmentation is writing; the next open removes it
+//   .successor   a new state that is being built; the next open removes it
+//   .import-ID   like .successor, but resumed after a restart
 #pragma once
 
 #include <memory>
@@ -30,18 +30,19 @@ struct LmdbOptions {
   // Size of the address space that is reserved for the file, in bytes; it uses neither memory nor disk. The file can't
   // grow beyond it, so it is far above any quota. If the kernel refuses the size, it is halved, down to 1 GiB.
   uint64_t map_bytes = uint64_t{256} << 30;
-  // Disk space that is reserved behind the last page. A large file has up to eight times as much, and one with many
-  // records has room for their tombstones too. A nearly empty one on a roomy disk has 3/8 of it.
+  // Disk space that is preallocated after the last page. A large file reserves up to eight times as much, and a file
+  // with many records also reserves space for their tombstones. A nearly empty file on a disk with ample space reserves
+  // 3/8 of it.
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;
 };
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
-// `files`. If the newest state is damaged in its meta page or its small buckets, the file returns to the commit before.
+// `files`. If the newest state is corrupt in its meta page or its small buckets, the file returns to the commit before.
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
-// etcd's bbolt file), is_corruption(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed open
-// doesn't change an existing file.
+// etcd's bbolt file), is_corruption(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed
+// open doesn't change an existing file.
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
 // Returns true if another process has the file `path` open.

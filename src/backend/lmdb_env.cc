@@ -81,7 +81,7 @@ uint64_t oldest_reader(MDB_env* env) {
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
-  // These two follow from a failed write or sync, which a repair doesn't help.
+  // These two follow from a failed write or fsync, which a repair doesn't help.
   return absl::IsDataLoss(status) && rc != EIO && rc != MDB_PANIC ? as_corruption(std::move(status)) : status;
 }
 
@@ -237,7 +237,7 @@ lmdb::FileState LmdbEnv::state_in_file() const {
   return in_file;
 }
 
-// LMDB returns EIO for an incomplete write, as for a failed sync. Space is the reason only if there is none.
+// LMDB returns EIO for an incomplete write, as for a failed fsync. Space is the reason only if there is none.
 absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
   constexpr uint64_t kSpaceBytesMin = 1 << 20;
   if (rc == EIO && errno != EIO) {
@@ -264,7 +264,7 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   errno = 0;
   RETURN_IF_ERROR(write_error(mdb_txn_commit(txn.release()), "commit"));
   is_settled_ = false;
-  // The transaction can't be repeated any more, so no error may look as if it could.
+  // The transaction can no longer be retried, so no error may look retryable.
   const absl::Status published = publish();
   return published.ok() || is_corruption(published) ? published
                                                     : make_status(absl::StatusCode::kInternal, message(published));
@@ -308,8 +308,8 @@ bool LmdbEnv::reserve_space() {
   return true;
 }
 
-// Extends the file to `wanted` as far as that leaves some room, and at least to `needed`. On a disk without any, the caretaker suspects
-// another program, and keeps the free pages.
+// Extends the file at least to `needed`, and towards `wanted` as long as some disk space stays free. If none did,
+// BackendMaintenance would assume that another process is filling the disk, and keep the free pages.
 bool LmdbEnv::extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted) {
   uint64_t bytes = wanted - length;
   const absl::StatusOr<env::DiskSpace> space = files_.disk_space(env::parent_of(options_.path));
@@ -334,7 +334,7 @@ void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   if (!space.ok()) return;
   length = file_->size().value_or(length);
   wanted = std::min(wanted, space->total_bytes / kDiskPart);
-  // New records pay for their tombstones. Those that the file came with must not fill the disk.
+  // Tombstone space is reserved for new records. Reserving it for pre-existing records must not fill the disk.
   if (is_first) unreserved_bytes_ = from + wanted - std::min(from + wanted, length);
   const uint64_t margin = options_.reserve_bytes + 2 * space->low_bytes() + kLogSegmentBytes;
   unreserved_bytes_ -= std::min(unreserved_bytes_, std::max(space->available_bytes, margin) - margin);

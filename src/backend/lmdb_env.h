@@ -1,8 +1,8 @@
 // LmdbEnv runs the write transactions on an open LMDB file, publishes the committed FileState to readers, and manages
 // the file's disk space (docs/decisions/0096, 0097). Private to backend/.
 //
-// LMDB writes the file and keeps the pages that readers need. It trusts what it reads, so the env compares the pages
-// that every transaction starts from with what the last one has written.
+// LMDB writes the file and retains the pages that readers need, but doesn't validate what it reads. Before each
+// transaction, LmdbEnv therefore checks that the root pages still match what the previous transaction wrote.
 #pragma once
 
 #include <lmdb.h>
@@ -34,7 +34,7 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
 inline MDB_val to_val(std::string_view bytes) { return {bytes.size(), const_cast<char*>(bytes.data())}; }
 inline std::string_view to_view(const MDB_val& val) { return {static_cast<const char*>(val.mv_data), val.mv_size}; }
 
-// Unless they say otherwise, only the thread that writes may call the methods.
+// Unless they say otherwise, only the writer thread may call the methods.
 class LmdbEnv {
  public:
   // Opens or creates the file. Shared by the engine and the readers that began on it. Doesn't lock the file against
@@ -67,14 +67,14 @@ class LmdbEnv {
   absl::Status commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change = {});
   absl::Status settle();
   absl::Status sync();
-  // Makes the later commits of a file durable that was opened without that, and gives it its new name in messages.
+  // Enables fsync for a file that was opened without it, and updates the path used in messages.
   absl::Status become(const LmdbOptions& options);
-  // Writes the meta pages and the main page again if they have changed on their own. Returns an error for a changed
-  // free list.
+  // Rewrites the meta pages and the main page if they have been corrupted since the last commit. Returns an error if
+  // the free list has.
   absl::Status restore_roots();
 
   // --- space ---
-  // Also keeps disk space reserved behind the last page, so that deletes and compactions can be committed on a full
+  // Also keeps disk space reserved after the last page, so that deletes and compactions can be committed on a full
   // disk.
   EngineSizes sizes();
   // Size in bytes of all pages up to the last one that LMDB has allocated.

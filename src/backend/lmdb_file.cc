@@ -41,7 +41,7 @@ class LmdbFile final : public DatabaseFile {
 absl::Status LmdbFile::open(lmdb::Needed needed) {
   // On a file system without locks, only a file that doesn't change can be read.
   has_lock_ = file_->try_lock_shared(kPinRequestOffset).ok();
-  // What looks like damage may come from a member that commits meanwhile, before it has seen the lock.
+  // What looks like corruption may come from a member that commits meanwhile, before it has seen the lock.
   for (int attempts_left = 2;; --attempts_left) {
     auto found = lmdb::find_state(*file_, path_, needed);
     if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_corruption(found.status()))) continue;

@@ -1,4 +1,5 @@
-// open_lmdb_file() reads an LMDB file without LMDB, which trusts its pages and needs to write a lock file.
+// open_lmdb_file() reads an LMDB file with Holdfast's own parser. The LMDB library is unsuitable for inspecting a file,
+// because it doesn't validate pages and needs to write a lock file.
 #pragma once
 
 #include <memory>
@@ -15,7 +16,7 @@ namespace holdfast::backend {
 // file, it keeps that state's pages until the result is destroyed (page_pin.h); DatabaseFile::confirm() says whether it
 // did. FailedPrecondition for another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
-// The same, but only Bucket::meta must be sound. Its cursors can go on after an error.
+// Like open_lmdb_file(), but only Bucket::meta must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -93,7 +93,7 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
     return lmdb::corrupt_page(cursor_.page(), "leads to more data than the file has");
   if (!verifies_) tree_value_.remove_suffix(std::min(tree_value_.size(), lmdb::kChecksumBytes));
   if (!verifies_ || lmdb::verify_record(tree_, cursor_.key(), tree_value_)) return true;
-  // The damage may be in the key, whose place can't be repaired.
+  // The key itself may be corrupt, which can't be repaired in place.
   RevisionKey id;
   is_at_corrupt_value_ = lmdb::has_repairable_values(tree_) && parse_revision_key(cursor_.key(), id);
   key_ = cursor_.key();
@@ -160,7 +160,7 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
   const lmdb::Found found = lmdb::find_record(state_.pages, state_.trees[lmdb::kKeyTree], key,
                                               may_block ? nullptr : &env_->residency(), value);
   if (found == lmdb::Found::yes && lmdb::verify_record(lmdb::kKeyTree, key, value)) return true;
-  // The slow way checks more, and describes the damage.
+  // The slow path checks more, and describes the corruption.
   if (found != lmdb::Found::not_in_memory) return get_by_scan(bucket, key, value);
   error_.Update(would_block_error());
   return false;
@@ -173,7 +173,7 @@ bool LmdbReader::get_by_scan(Bucket bucket, std::string_view key, std::string_vi
   if (!more.ok() && (!cursor.is_at_corrupt_value() || cursor.key() == key)) fail(bucket, more.status());
   value = cursor.value();
   if (more.value_or(false) && cursor.key() == key) return true;
-  // Damage may have moved the key before its place. The cursor has verified the record behind it.
+  // Corruption may have made the key sort earlier. The cursor has already verified the following record.
   if (!lmdb::has_repairable_values(static_cast<size_t>(bucket))) verify_before(bucket, key);
   return false;
 }
@@ -189,7 +189,7 @@ void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to,
   BucketCursor cursor(state_, bucket, from, source_.path(), &engine_.corruption());
   for (;;) {
     const absl::StatusOr<bool> more = cursor.next();
-    // The key of a damaged record may be wrong, so it can't end the scan.
+    // The key of a corrupt record may be wrong, so it can't end the scan.
     if (!more.ok() && !(cursor.is_at_corrupt_value() && (skips_corrupt_values || bucket == Bucket::index)))
       return fail(bucket, more.status());
     if (!more.ok()) ++skipped_values;
@@ -203,7 +203,9 @@ void LmdbReader::scan_back(Bucket bucket, std::string_view before, Visitor visit
   std::optional<lmdb::TreeCursor> cursor(std::in_place, state_.pages, tree);
   absl::StatusOr<bool> more = before.empty() ? false : cursor->seek(before);
   if (more.ok() && !*more) cursor.emplace(state_.pages, tree);
-  while (more.ok() && (more = cursor->previous()).value_or(false)) {
+  while (more.ok()) {
+    more = cursor->previous();
+    if (!more.value_or(false)) break;
     bool going = false;
     scan(bucket, cursor->key(), {}, [&](std::string_view key, std::string_view value) {
       going = visit(key, value);

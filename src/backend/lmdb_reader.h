@@ -13,10 +13,10 @@
 namespace holdfast::backend {
 
 // Merges the records of a bucket's tree with those whose keys are too long for it. If it begins at the first record, it
-// compares the bucket with its digest at the end. After an error, next() continues behind the damage.
+// compares the bucket with its digest at the end. After an error, next() continues after the corruption.
 class BucketCursor final : public RecordCursor {
  public:
-  // `state` and `path` must outlive the cursor. Damage is also noted in `report`, unless that is null.
+  // `state` and `path` must outlive the cursor. Corruption is also recorded in `report`, unless that is null.
   BucketCursor(const lmdb::FileState& state, Bucket bucket, std::string_view from, const std::string& path,
                CorruptionReport* report, Engine::Reader::Values values = Engine::Reader::Values::verified);
 

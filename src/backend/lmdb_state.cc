@@ -75,9 +75,10 @@ absl::Status visit_free_entries(const FileState& state, TreeCursor& cursor,
     const absl::StatusOr<std::string_view> list = cursor.value();
     if (!list.ok()) return list.status();
     const uint64_t transaction = cursor.key().size() == 8 ? load<uint64_t>(cursor.key()) : 0;
-    if (transaction <= std::exchange(before, transaction) || transaction > state.meta.transaction || list->size() < 8 ||
+    if (transaction <= before || transaction > state.meta.transaction || list->size() < 8 ||
         load<uint64_t>(*list) >= list->size() / 8)
       return corrupt_page(cursor.page(), "has a malformed entry of the free list");
+    before = transaction;
     if (!visit(transaction, list->substr(8, 8 * load<uint64_t>(*list)))) return absl::OkStatus();
   }
   if (!more.ok() || entries == state.meta.free.entries) return more.status();
@@ -137,9 +138,10 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
         failure = corrupt_page(1 - slot, "is no valid meta page");
       return FoundState{*std::move(state), failure};
     }
-    // A damaged meta page may lead to any leaf. So both must agree that the file is another program's.
+    // A corrupt meta page may lead to any leaf. So both must agree that the file is another program's.
     if (absl::IsFailedPrecondition(status)) {
-      if (++foreign == 2 || (other && other->main.root == kNoPage)) return status;
+      ++foreign;
+      if (foreign == 2 || (other && other->main.root == kNoPage)) return status;
       status = corrupt_page(slot, "leads to no list of buckets");
     }
     if (!is_corruption(status) || mutant("backend.no_older_meta_page")) return status;

@@ -5,7 +5,7 @@
 // main tree, which names the others, also holds a summary: the number of the transaction, and a Digest of each tree.
 // The checksums reveal a changed record. The summary reveals lost records, and pages of an earlier state.
 //
-// Files of early versions have neither, until they are defragmented.
+// Files written by early versions have neither checksums nor a summary until they are defragmented.
 #pragma once
 
 #include <array>
@@ -36,10 +36,10 @@ uint32_t record_checksum(size_t tree, std::string_view key, std::string_view val
 bool verify_record(size_t tree, std::string_view key, std::string_view& stored);
 // Returns the error for such a record.
 absl::Status corrupt_record(size_t tree, std::string_view key, uint64_t page);
-// A damaged value can be replaced in these trees, whose values never change.
+// A corrupt value can be replaced in these trees, whose values never change.
 inline bool has_repairable_values(size_t tree) { return tree == kKeyTree || tree == kIndexTree; }
 
-// The sum of the records of a tree.
+// An order-independent checksum over the records of a tree.
 struct Digest {
   // `stored` is the value with its checksum. With has_repairable_values(), only its size is used.
   static Digest of(size_t tree, std::string_view key, std::string_view stored);
@@ -86,15 +86,16 @@ struct FileState {
 absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta);
 
 // Visits the entries of the free list: the transaction that has freed some pages, and their numbers as an array of
-// uint64_t, descending. Stops when `visit` returns false. `on_pages` gets the pages of the list itself, as in TreeCursor.
+// uint64_t, descending. Stops when `visit` returns false. `on_pages` gets the pages of the list itself, as in
+// TreeCursor.
 absl::Status visit_free_pages(const FileState& state,
                               absl::FunctionRef<bool(uint64_t transaction, std::string_view pages)> visit,
                               std::function<void(uint64_t first, uint64_t count)> on_pages = {});
-// Checks that the free pages and the used ones are as many as the file has.
+// Checks that the free and the used pages add up to the file's page count.
 absl::Status check_page_count(const FileState& state);
 
-// Reads all pages and records, and checks that each page has exactly one use. Passes the keys of damaged values in
-// Bucket::key to `on_corrupt_value`, and stops if that returns an error. Damaged chunks of the index don't count.
+// Reads all pages and records, and checks that each page has exactly one use. Passes the keys of corrupt values in
+// Bucket::key to `on_corrupt_value`, and stops if that returns an error. Corrupt chunks of the index don't count.
 absl::Status check_everything(const FileState& state,
                               absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value);
 
@@ -105,14 +106,14 @@ struct FoundState {
   uint64_t newest_transaction = 0;  // as newest_transaction() would have returned it
 };
 // Returns the newest state that passes a check of everything but the leaves of Bucket::key and Bucket::index.
-// With Needed::meta_bucket, if there is none, it returns the newest one whose Bucket::meta is sound. FailedPrecondition
-// for another program's file.
+// With Needed::meta_bucket, if there is none, it returns the newest one whose Bucket::meta is intact.
+// FailedPrecondition for another program's file.
 enum class Needed : uint8_t { small_parts, meta_bucket };
 absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed = Needed::small_parts);
 // Returns the higher of the two transaction numbers in the meta pages.
 absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes);
 
-// Puts the file's name in front of the text of damage. Returns other errors as they are.
+// Prefixes the message of a corruption error with the file's name. Returns other errors unchanged.
 absl::Status in_file(const absl::Status& status, std::string_view path);
 
 }  // namespace holdfast::backend::lmdb

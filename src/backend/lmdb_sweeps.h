@@ -1,7 +1,7 @@
-// Scrub verifies all records of an LMDB file, and PackedCopy copies them into a new file. Both work in small steps
-// between commits, and keep no old pages: they remember a position, and are told of the changes before it. Both read
-// through the file, because pages that pass through the map would count as the process's memory. Only the thread that
-// writes may use them. Private to backend/.
+// Scrub verifies all records of an LMDB file, and PackedCopy copies them into a new, densely packed file. Both are
+// sweeps: incremental scans that run in small steps between commits. Instead of holding a snapshot, a sweep remembers
+// its position and is notified of changes to the records that it has passed. It uses file reads, because mapped pages
+// would count towards the process's resident memory. Only the writer thread may use them. Private to backend/.
 #pragma once
 
 #include <memory>
@@ -15,7 +15,7 @@
 
 namespace holdfast::backend {
 
-// How far a sweep has come.
+// The progress of a sweep.
 struct SweepPosition {
   bool has_passed(size_t other_tree, std::string_view other_key) const {
     return other_tree < tree || (other_tree == tree && other_key <= key);
@@ -35,10 +35,10 @@ class Scrub {
   void end_transaction(bool committed);
 
   struct Findings {
-    std::vector<std::string> records;  // damaged values of Bucket::key
+    std::vector<std::string> records;  // corrupt values of Bucket::key
     std::vector<std::string> chunks;   // and of Bucket::index
   };
-  // Returns true at the end of a pass. Damage other than that in `findings` is an error, which also ends the pass.
+  // Returns true at the end of a pass. Corruption other than that in `findings` is an error, which also ends the pass.
   absl::StatusOr<bool> step(const lmdb::FileState& state, size_t bytes, Findings& findings);
 
  private:
@@ -49,7 +49,7 @@ class Scrub {
   lmdb::Digest pending_;
 };
 
-// A damaged value is copied with its checksum, so that it stays recognisable. A file without checksums gets them.
+// A corrupt value is copied with its checksum, so that it stays recognisable. A file without checksums gets them.
 class PackedCopy {
  public:
   explicit PackedCopy(std::shared_ptr<LmdbEnv> target) : target_(std::move(target)) {}

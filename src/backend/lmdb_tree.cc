@@ -70,7 +70,7 @@ bool is_before(std::string_view a, std::string_view b) {
 }
 
 // In a branch, returns the child that may have `key`. In a leaf, returns the first node that isn't before it. Returns
-// -1 for a damaged node.
+// -1 for a corrupt node.
 ptrdiff_t search(std::string_view page, ptrdiff_t count, bool is_leaf, std::string_view key) {
   ptrdiff_t low = is_leaf ? 0 : 1, high = count;  // the first node of a branch has no key
   while (low < high) {
@@ -249,7 +249,7 @@ absl::StatusOr<bool> TreeCursor::seek(std::string_view key) {
   const bool is_first_of_leaf = !frames_.empty() && frames_.back().at == 0 && !frames_.back().low.empty();
   absl::StatusOr<bool> found = settle(1);
   if (!is_first_of_leaf || !found.value_or(false) || key_ == key) return found;
-  // A damaged key in a branch may have led past the right leaf. The one before would then be out of its bounds.
+  // A corrupt key in a branch may have led past the right leaf. The one before would then be out of its bounds.
   found = previous();
   return found.ok() ? next() : found;
 }

@@ -1,7 +1,7 @@
-// TreeCursor and find_record() read the B+trees of an LMDB file without LMDB, which trusts its pages. They check each
-// size and position before they use it, so a damaged page gives an error (corruption.h) and never a crash. Pages gives them
-// the file's bytes. The format is that of LMDB 0.9 on a little-endian 64-bit machine (mdb.c: MDB_page, MDB_node,
-// MDB_db). Private to backend/.
+// TreeCursor and find_record() read the B+trees of an LMDB file without the LMDB library, which doesn't validate pages.
+// They check each size and offset before using it, so a corrupt page causes an error (corruption.h), never a crash. The
+// Pages struct supplies the file's bytes. The format is that of LMDB 0.9 on a little-endian 64-bit machine (mdb.c:
+// MDB_page, MDB_node, MDB_db). Private to backend/.
 #pragma once
 
 #include <array>
@@ -50,7 +50,7 @@ struct Tree {
   bool operator==(const Tree&) const = default;
 };
 
-// Remembers which pages of a memory map were in the page cache, because asking the kernel takes longer than a read.
+// Remembers which pages of a memory map were in the page cache, because querying the kernel takes longer than a read.
 // Thread-safe.
 class Residency {
  public:
@@ -103,7 +103,7 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
 // must be ascending and lie between those of its parent. So it notices lost records and pointers to a wrong page, but
 // not an earlier version of the right one.
 //
-// The functions that move return false at the end of the tree. After an error, next() continues behind the damaged
+// The functions that move return false at the end of the tree. After an error, next() continues after the corrupt
 // page.
 class TreeCursor {
  public:
@@ -121,7 +121,7 @@ class TreeCursor {
 
   std::string_view key() const { return key_; }  // valid until the cursor leaves the page
   uint64_t value_bytes() const { return value_bytes_; }
-  // From a map, the value is valid as long as that. From a file, until the cursor moves.
+  // A mapped value is valid as long as the map; a value read from the file, until the cursor moves.
   absl::StatusOr<std::string_view> value();
   // The value's place in the map, which may not be loaded. Empty if it lies outside.
   std::string_view value_in_map() const;

@@ -26,7 +26,7 @@ std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
   return place.append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 
-// A flipped bit may make a record point to the pages of another large value. That looks like a damaged value, but LMDB
+// A flipped bit may make a record point to the pages of another large value. That looks like a corrupt value, but LMDB
 // would free those pages, and later use them twice. The record's own value is then found nearby.
 absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, std::string_view key) {
   const auto is_sound = [&](std::string_view stored) { return lmdb::verify_record(tree, key, stored); };
@@ -36,12 +36,13 @@ absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, st
   return lmdb::corrupt_page(cursor.page(), "points to the pages of another value");
 }
 
-// No checksum covers a large value's count of pages, and LMDB would free that many. A count is rightly too high if one
-// transaction has replaced a value by a shorter one, and the tree's total then shows that. Revisions are written once.
+// No checksum covers a large value's count of pages, and LMDB would free that many. A count is legitimately too high if
+// one transaction has replaced a value by a shorter one, and the tree's total then shows that. Revisions are written
+// once.
 absl::Status check_count_of_pages(const lmdb::TreeCursor& cursor, const lmdb::FileState& state, size_t tree,
                                   std::string_view key) {
   if (!cursor.has_spare_pages() || cursor.key() != key) return absl::OkStatus();
-  // If the value is damaged, it is its size that is wrong, and not the count.
+  // If the value is corrupt, it is its size that is wrong, and not the count.
   if (std::string_view stored = cursor.value_in_map(); !lmdb::verify_record(tree, key, stored)) return absl::OkStatus();
   uint64_t pages = 0;
   lmdb::TreeCursor all(state.pages, state.trees[tree]);
@@ -91,8 +92,9 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
   if (opened == nullptr) return;
   const bool appends = key > opened->last_key;
   lmdb::Digest change;
-  // Only the first append meets pages that this transaction hasn't written.
-  if (!appends || !std::exchange(opened->has_appended, true)) {
+  // Only the first append touches pages that this transaction hasn't written.
+  if (!appends || !opened->has_appended) {
+    if (appends) opened->has_appended = true;
     if (const auto old = find(tree, key)) change -= lmdb::Digest::of(tree, key, *old);
     if (failed()) return;
   }

@@ -1,6 +1,6 @@
-// LmdbWriter makes the changes of one LMDB write transaction. It adds the checksums and keeps the digests
-// (lmdb_state.h). Before LMDB touches the pages of a key, it checks them, because a damaged one could make LMDB
-// overwrite memory. Private to backend/.
+// LmdbWriter applies the changes of one LMDB write transaction. It adds the checksums and maintains the digests
+// (lmdb_state.h). It validates a key's pages before LMDB touches them, because a corrupt page could make LMDB overwrite
+// memory. Private to backend/.
 #pragma once
 
 #include <lmdb.h>

@@ -51,7 +51,7 @@ void PagePin::give_up() {
   fcntl(file_, F_OFD_SETLK, &promise);
 }
 
-// This comes well before the alarm NOSPACE.
+// This comes well before the NOSPACE alarm.
 bool PagePin::is_disk_nearly_full() const {
   struct statvfs disk{};
   if (fstatvfs(file_, &disk) != 0) return false;

@@ -1,15 +1,15 @@
 // PagePin keeps LMDB from reusing pages while another process reads the file with open_lmdb_file(). That process may
-// see the file on a read-only mount, where it can't enter LMDB's table of readers. So the two talk through locks on
-// bytes far behind the file's end (docs/decisions/0090):
+// see the file on a read-only mount, where it can't register in LMDB's reader table. The two processes therefore
+// coordinate through byte-range locks far beyond the end of the file (docs/decisions/0090):
 //
 //  - A reader takes a shared lock at kPinRequestOffset, and then reads the newest state, T.
 //  - Before each commit, the writer looks for such a lock, and keeps a read transaction open while there is one. It may
 //    have begun commit T + 1 before. That commit doesn't touch T's pages, and a transaction at T + 1 keeps LMDB from
 //    reusing them.
-//  - The writer has a lock at kPinPromiseOffset + P, which says that it has done so for all states since P. It drops the
+//  - The writer has a lock at kPinPromiseOffset + P, which shows it has done so for all states since P. It drops the
 //    lock if it gives up on a reader. The reader checks P <= T after its last read.
 //
-// Private to backend/. Only the thread that writes may use it.
+// Private to backend/. Only the writer thread may use it.
 #pragma once
 
 #include <lmdb.h>

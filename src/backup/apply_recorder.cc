@@ -11,7 +11,7 @@ namespace {
 
 constexpr int64_t kSpacingMin = 1'000'000;
 
-// Times are printed in microseconds, and a printed time must select its moment.
+// Times are printed in microseconds, and a printed time must select its restore point.
 int64_t wall_time(const env::Executor& executor) {
   return std::max<int64_t>(executor.clock().unix_nanoseconds(), 0) / 1000 * 1000;
 }
@@ -33,7 +33,7 @@ void ApplyRecorder::before_request(const raft::Entry& entry) {
         {entry.index - 1, {wall_time(source_.executor), source_.machine.store()->current_revision()}, rules, true});
   const bool is_late = entry.index <= source_.last_index_at_start;
   if (rules != open_.rules || is_late != open_.is_late) close_time_index_entry();
-  // The time is taken before any client has its answer.
+  // The time is taken before any client has its response.
   if (!open_.index) open_ = {.restore_point = {wall_time(source_.executor)}, .rules = rules, .is_late = is_late};
   open_.index = entry.index;
   term_ = entry.term;

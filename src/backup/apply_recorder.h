@@ -1,4 +1,7 @@
-// ApplyRecorder notes when a member applies its entries, which the log doesn't say, and captures how far it has got.
+// ApplyRecorder builds the time index for point-in-time recovery, and reports the member's apply progress to the
+// Uploader. Raft log entries have no timestamps, so it records a TimeIndexEntry for each run of applied entries: the
+// run's last log index, the wall-clock time and the resulting revision.
+//
 // It must be created before the member starts, and live until the member's executors have stopped.
 #pragma once
 
@@ -13,19 +16,20 @@ namespace holdfast::backup {
 
 class ApplyRecorder final : private consensus::EntryListener {
  public:
-  // Marks are a millisecond apart. While more than `time_index_entries_max` wait for their upload, they are thinned out.
+  // The time index has a resolution of one millisecond, which is coarsened while more than `time_index_entries_max`
+  // entries await upload.
   ApplyRecorder(const consensus::BackupSource& source, size_t time_index_entries_max);
 
   struct Capture {
-    Index index;  // of the last applied request, which is in the log's files; 0: unknown
+    Index index;  // of the last applied request, which is in the WAL; 0: unknown
     Term term;
     RestorePoint restore_point;
     std::vector<TimeIndexEntry> time_index;  // the last one is at `index`
     bool keeps_up = false;                   // the member has a leader, and has applied `committed`
   };
   using SnapshotDone = UniqueFunction<void(absl::StatusOr<consensus::BackendSnapshots::Opened>)>;
-  // Any thread. Forgets the marks up to `uploaded`. Unless `snapshot` is empty, it gets the captured state. Both
-  // callbacks may run on any thread, and not at all if the member stops.
+  // Any thread. Discards the time index up to `uploaded`. Unless `snapshot` is empty, it receives the captured state.
+  // Both callbacks may run on any thread, and not at all if the member stops.
   void capture(Index uploaded, Index committed, UniqueFunction<void(Capture)> done, SnapshotDone snapshot);
   // Any thread. Returns what Capture::index would be.
   Index last_index() const { return last_index_.load(std::memory_order_relaxed); }
@@ -44,7 +48,7 @@ class ApplyRecorder final : private consensus::EntryListener {
   // Used on the apply executor.
   std::deque<TimeIndexEntry> time_index_;
   int64_t spacing_;      // nanoseconds
-  TimeIndexEntry open_;  // the index is 0 if no request was applied since the last mark
+  TimeIndexEntry open_;  // its index is 0 if no request was applied since the last entry was closed
   Term term_;
 };
 

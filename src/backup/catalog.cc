@@ -20,7 +20,7 @@ std::optional<uint64_t> parse_sequence(std::string_view name) {
   return sequence;
 }
 
-// If the last object is damaged, the replay finds out whether it is needed.
+// If the last object is corrupt, the replay finds out whether it is needed.
 bool has_target(const StoredTimeline& timeline, const RestoreTarget& target) {
   return timeline.head && !timeline.snapshots.empty() && !target.is_before(timeline.snapshots.front().reached) &&
          (target.is_latest() || target.is_reached_at(timeline.head->reached) ||
@@ -60,7 +60,7 @@ absl::Status delete_before(ObjectStore& store, const TimelineId& id, uint64_t se
 bool continues(const StoredTimeline& later, const StoredTimeline& earlier) {
   if (!later.head || !earlier.head) return false;
   const ObjectHeader &a = *earlier.head, &b = *later.head;
-  // While the members get a new key one by one, they write two histories.
+  // While the members get a new key one by one, they write two timelines.
   const bool has_new_key = a.timeline.cluster == b.timeline.cluster && a.key_id != b.key_id &&
                            b.began.revision > Revision(1) && b.began.revision >= a.began.revision;
   const RestorePoint& limit = has_new_key ? b.reached : b.began;
@@ -138,7 +138,7 @@ absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, co
   for (const StoredTimeline& timeline : catalog)
     if (name.empty() || timeline.id.text() == name) found.push_back(&timeline);
   if (found.empty()) return refuse_choice(fmt::format("there is no history {}. The backup has:", name), catalog);
-  // A newer history that can't be restored must not make an older one pass for the latest.
+  // A newer timeline that can't be restored must not make an older one pass for the latest.
   std::erase_if(found, [&, newest = found.back()](const StoredTimeline* each) {
     return target.is_latest() ? each != newest && continues(*newest, *each) : !has_target(*each, target);
   });

@@ -1,5 +1,6 @@
-// These functions find out which histories a store has, choose the one for a restore, and delete what has expired. They
-// read only names and headers, so they need no key. They block on the store, and return its errors.
+// These functions list the timelines in a backup (see object_format.h), choose the timeline for a restore, and delete
+// expired objects. They read only names and headers, so they need no encryption key. They block on the object store,
+// and return its errors.
 #pragma once
 
 #include <optional>
@@ -12,7 +13,7 @@
 
 namespace holdfast::backup {
 
-// The members' clocks are taken to differ by at most this many nanoseconds.
+// The maximum clock skew assumed between members, in nanoseconds.
 inline constexpr int64_t kClockSkewMax = env::Duration(std::chrono::seconds(2)).count();
 
 struct StoredTimeline {
@@ -35,11 +36,11 @@ absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store);
 absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind);
 
 absl::StatusOr<StoredTimeline> read_timeline(ObjectStore& store, const TimelineId& id);
-// Returns all histories that have objects, in the order of their beginnings.
+// Returns all timelines that have objects, in the order of their beginnings.
 using Catalog = std::vector<StoredTimeline>;
 absl::StatusOr<Catalog> read_catalog(ObjectStore& store);
 
-// The moment to restore. At most one field may be set; none means the latest.
+// The point to restore to. At most one field may be set; none means the latest.
 struct RestoreTarget {
   std::optional<int64_t> time = {};  // Unix nanoseconds
   std::optional<Revision> revision = {};
@@ -53,20 +54,20 @@ struct RestoreTarget {
   }
 };
 
-// Returns the history that has `target`. `name` may be empty, unless several have it. For the latest moment, it may be
-// empty if the newest history continues all others in time and revision. Errors: NotFound for an empty catalog,
-// otherwise FailedPrecondition with the moments that are there.
+// Returns the timeline that contains `target`. `name` may be empty, unless several contain it. For the latest restore
+// point, it may be empty if the newest timeline continues all others in time and revision. Errors: NotFound for an
+// empty catalog, otherwise FailedPrecondition, listing the available restore points.
 absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
                                                       const RestoreTarget& target);
 
-// Returns the name of a history that keeps choose_timeline() from taking `history` as the latest, or an empty text.
+// Returns the name of a timeline that keeps choose_timeline() from taking `timeline` as the latest, or an empty string.
 absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline);
 
-// Returns a revision above all that clients of these histories may have seen.
+// Returns a revision above all that clients of these timelines may have seen.
 Revision revision_after(const Catalog& catalog);
 
-// Deletes the objects that no restore to `cutoff` (Unix nanoseconds) or later needs, and what crashes have left of
-// uploads. Other histories stay, because nothing proves that they are of the same cluster.
+// Deletes the objects that no restore to `cutoff` (Unix nanoseconds) or later needs, and partial uploads left by
+// crashes. Other timelines stay, because nothing proves that they belong to the same cluster.
 absl::Status delete_expired(ObjectStore& store, const StoredTimeline& timeline, int64_t cutoff);
 
 }  // namespace holdfast::backup

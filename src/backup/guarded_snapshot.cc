@@ -7,7 +7,7 @@ namespace holdfast::backup {
 namespace {
 
 constexpr env::Duration kCheckInterval = std::chrono::milliseconds(100);
-// An upload that stands still for this long may cost this much, however large the disk is.
+// An upload that stalls for this long may use this much space, however large the disk is.
 constexpr env::Duration kStallMax = std::chrono::minutes(1);
 constexpr int64_t kStallBytesMax = 512 << 20;
 
@@ -33,7 +33,7 @@ void GuardedSnapshot::watch() {
   });
 }
 
-// Free pages may take half of the room. Those that earlier attempts have left count too.
+// Free pages may take half of the available space. Those left by earlier attempts count too.
 bool GuardedSnapshot::is_harmful() const {
   const int64_t file_bytes = source_.member.db_size();
   if (file_bytes <= file_bytes_at_start_) return false;

@@ -1,6 +1,6 @@
-// GuardedSnapshot reads a snapshot for an upload, and ends it before a slow store makes the database fill its disk or
-// its quota. The database can't reuse pages while a snapshot is open. The check runs on the member's timers, because the
-// uploader's threads may be blocked.
+// GuardedSnapshot reads a database snapshot for an upload, and aborts it before a slow object store makes the database
+// outgrow its disk or its quota. (The database can't reuse pages while a snapshot is open.) The check runs on the
+// member's timers, because the uploader's threads may be blocked.
 #pragma once
 
 #include <atomic>
@@ -21,7 +21,7 @@ class GuardedSnapshot : public std::enable_shared_from_this<GuardedSnapshot> {
   void watch();
 
   uint64_t bytes() const { return bytes_; }
-  // As SnapshotBody::read(), on one thread. ResourceExhausted if the snapshot was ended.
+  // As SnapshotBody::read(), on one thread. ResourceExhausted if the snapshot was aborted.
   absl::StatusOr<size_t> read(std::span<char> buffer);
 
  private:

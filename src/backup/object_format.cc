@@ -28,7 +28,7 @@ constexpr size_t kFrameBytesMax = 1 << 20;
 constexpr size_t kRangeBytes = 8 << 20;
 // A batch may end with a request of the largest size that Protobuf allows.
 constexpr size_t kBatchBytesMax = size_t{2200} << 20;
-// More entries or marks than an uploader puts into a batch.
+// More log entries or time index entries than an uploader puts into a batch.
 constexpr size_t kBatchItemsMax = 4'000'000;
 constexpr int kCompressionLevel = 1;
 

@@ -1,14 +1,27 @@
-// ObjectWriter and ObjectReader write and read the objects of a backup (docs/decisions/0107).
+// The storage format of continuous backups (docs/decisions/0107). ObjectWriter and ObjectReader write and read one
+// object; the other types describe its header (ObjectHeader) and the payload of a log object (LogBatch).
 //
-// A history is an unbroken part of one cluster's log. Its objects are HISTORY/log/SEQUENCE and
-// HISTORY/snapshots/SEQUENCE. A snapshot has the state at the end of the log object with the same number.
+// A timeline is a gapless range of one cluster's Raft log. Its log objects, TIMELINE/log/SEQUENCE, hold consecutive
+// batches of entries. TIMELINE/snapshots/SEQUENCE holds the database as of the end of the log object with that number.
 //
-// An object is a header of kHeaderBytes, which can be read without the key, and frames. A frame is its length, a
-// CRC-32C of the object so far, and one frame of zstd. With a key, AES-256-GCM encrypts each frame and authenticates its
-// place. The object's own key is an HMAC of its header. The last frame is empty.
+// An object is a plaintext header of kHeaderBytes, followed by frames. Each header field has 8 bytes, little-endian:
 //
-// Errors: DataLoss for damage, NotFound for a missing object, Unauthenticated for the wrong key, Unimplemented for a
-// later format; each names the object. Otherwise those of the store.
+//     0  "HFBACKUP"         format * 256 + kind
+//    16  timeline.cluster   timeline.number
+//    32  sequence           key_id
+//    48  salt[0]            salt[1]
+//    64  began.time         began.revision
+//    80  previous.index     previous.digest
+//    96  end.index          end.digest
+//   112  reached.time       reached.revision
+//   128  log_bytes          CRC-32C of bytes 0..135
+//
+// A frame is its payload's length (4 bytes), a running CRC-32C of the header and the payloads so far (4 bytes), and the
+// payload, which is one zstd frame. The last frame decompresses to nothing. With an EncryptionKey, each payload is
+// encrypted with AES-256-GCM; the nonce is the frame number, and the per-object key is an HMAC of the header.
+//
+// Errors: DataLoss for corruption, NotFound for a missing object, Unauthenticated for the wrong key, Unimplemented for
+// a later format; each names the object. Otherwise those of the store.
 #pragma once
 
 #include <array>
@@ -56,7 +69,8 @@ enum class ObjectKind : uint8_t { log, snapshot };
 std::string object_directory(const TimelineId& timeline, ObjectKind kind);
 std::string name_of(const TimelineId& timeline, ObjectKind kind, uint64_t sequence);
 
-// A place in a log. It is always at a request, because the ID in it tells this log from that of any other cluster.
+// A position in a Raft log. It always refers to a request entry, because the request ID distinguishes this log from
+// that of any other cluster.
 struct LogPosition {
   Index index;
   uint64_t digest = 0;  // of that entry; keyed, so that nobody can guess a value from it
@@ -81,10 +95,10 @@ struct ObjectHeader {
   uint64_t sequence = 0;
   uint64_t key_id = 0;
   std::array<uint64_t, 2> salt = {};  // must be random for each object
-  RestorePoint began;                 // the history's first moment
+  RestorePoint began;                 // the timeline's first restore point
   LogPosition previous, end;          // the log object has the entries after `previous`, up to `end`
-  RestorePoint reached;               // the latest moment that needs no later object
-  uint64_t log_bytes = 0;             // of the history's entries up to `end`
+  RestorePoint reached;               // the latest restore point that needs no later object
+  uint64_t log_bytes = 0;             // of the timeline's entries up to `end`
 
   bool operator==(const ObjectHeader&) const = default;
   std::string name() const { return name_of(timeline, kind, sequence); }
@@ -93,7 +107,7 @@ struct ObjectHeader {
 // Only reading a frame shows that the header is authentic.
 absl::StatusOr<ObjectHeader> read_header(ObjectStore& store, const std::string& name);
 absl::Status check_key(const ObjectHeader& header, const EncryptionKey& key);
-// True if an error is the object's fault, and not the store's.
+// True if the object is corrupt or missing, as opposed to a failure of the store.
 inline bool is_lost(const absl::Status& status) { return absl::IsDataLoss(status) || absl::IsNotFound(status); }
 
 class ObjectWriter {
@@ -128,15 +142,15 @@ class ObjectReader {
   uint64_t frames_ = 0, offset_ = 0;
 };
 
-// What apply depends on besides the log, while older releases of etcd are members (apply::PeerReleases).
+// The inputs to apply other than the Raft log, while the cluster has older etcd members (apply::PeerReleases).
 struct ApplyRules {
   api::Release release = api::kOwnRelease;
   uint8_t last_alarm = 0;  // apply::AlarmType + 1; 0: unknown
   bool operator==(const ApplyRules&) const = default;
 };
 
-// Describes the entries after the previous mark, up to `index`: they were committed by that time, were applied by these
-// rules, and led to that revision.
+// Maps log indexes to times. It covers the log entries after the previous TimeIndexEntry, up to `index`: they were
+// committed by restore_point.time, were applied under `rules`, and led to restore_point.revision.
 struct TimeIndexEntry {
   Index index;
   RestorePoint restore_point;
@@ -145,12 +159,12 @@ struct TimeIndexEntry {
   bool operator==(const TimeIndexEntry&) const = default;
 };
 
-// The content of a log object. There is a mark at or after the last entry.
+// The payload of a log object. The time index extends at least to the last entry.
 struct LogBatch {
   std::vector<TimeIndexEntry> time_index;
   std::vector<raft::Entry> entries;
 };
-// A batch is encoded as its marks, and then each of its entries.
+// A batch is encoded as its time index, followed by its entries.
 void encode_time_index(std::span<const TimeIndexEntry> time_index, std::string& out);
 void encode_entry(const raft::Entry& entry, std::string& out);
 // `previous` is the index before the first entry. Returns nothing if the bytes are malformed.

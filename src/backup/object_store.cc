@@ -45,7 +45,7 @@ class DirectoryStore final : public ObjectStore {
   absl::Status remove(const std::string& name) override {
     RETURN_IF_ERROR(check_running());
     if (const absl::Status status = files_.remove(root_ + name); !absl::IsNotFound(status)) RETURN_IF_ERROR(status);
-    // As in a bucket, folders disappear with their last object.
+    // As in a bucket, directories disappear with their last object.
     std::string directory = env::parent_of(name);
     while (directory != "." && files_.remove(root_ + directory).ok()) directory = env::parent_of(directory);
     return absl::OkStatus();

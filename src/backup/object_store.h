@@ -1,7 +1,7 @@
-// An ObjectStore keeps the objects of a backup under names with slashes. open_directory_store() implements it with
-// files, and s3::open_store() with a bucket.
+// ObjectStore is the interface to a backup's storage: objects with slash-separated names. open_directory_store()
+// implements it with local files, and s3::open_store() with a bucket.
 //
-// All calls block. Only one thread at a time may use a store. A write that has failed may still take effect, also later.
+// All calls block. Only one thread at a time may use a store. A failed write may still take effect, even much later.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +23,7 @@ class ObjectStore {
    public:
     virtual ~Upload() = default;
     virtual absl::Status write(std::string_view bytes) = 0;
-    // Makes the object durable. AlreadyExists if the name is taken, which a repetition of this request may have done.
+    // Makes the object durable. AlreadyExists if the name is taken, possibly by an earlier attempt of this request.
     virtual absl::Status finish() = 0;
   };
 
@@ -32,8 +32,8 @@ class ObjectStore {
   virtual absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) = 0;
   // Returns fewer than `size` bytes only at the object's end. NotFound only if the object doesn't exist.
   virtual absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) = 0;
-  // Returns the objects and folders directly in `folder`, sorted and without slashes. `folder` is empty or ends with a
-  // slash. One that doesn't exist is empty.
+  // Returns the objects and directories directly in `directory`, sorted and without slashes. `directory` is empty or
+  // ends with a slash. One that doesn't exist is empty.
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& directory) = 0;
   // OK if the object doesn't exist.
   virtual absl::Status remove(const std::string& name) = 0;
@@ -41,7 +41,7 @@ class ObjectStore {
   virtual void cancel() = 0;
 };
 
-// A store may list what a crash has left of an upload, as the object's name with this text and a number after it.
+// A store may list a partial upload left by a crash, as the object's name followed by this suffix and a number.
 inline constexpr std::string_view kPartialSuffix = ".partial-";
 
 // The store refuses to fill its disk, because that may also be the member's.

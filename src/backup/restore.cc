@@ -55,7 +55,7 @@ class Replayer {
     }
     if (!has_arrived() && !target_.is_latest())
       return failed_precondition("the backup ends with " + last_.reached.text());
-    follow_rules({});  // the new cluster has no member of etcd
+    follow_rules({});  // the new cluster has no etcd member
     RETURN_IF_ERROR(result_.machine->close());
     return std::move(result_);
   }
@@ -145,7 +145,7 @@ class Replayer {
       RETURN_IF_ERROR(machine.apply(entry));
       ++result_.entries;
       result_.restore_point.revision = machine.store().current_revision();
-      // A mark's entries may continue in the next object.
+      // The log entries that a TimeIndexEntry covers may continue in the next object.
       if (!target_.time || (mark->index == entry.index && !target_.is_before(mark->restore_point)))
         result_.restore_point.time = mark->restore_point.time;
       if (mark->index == entry.index) RETURN_IF_ERROR(check_revision(header, mark->restore_point.revision));

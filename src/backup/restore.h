@@ -1,5 +1,5 @@
-// restore() builds the database of a past moment from a backup, and verify() checks a backup's objects. They block on
-// the store and the disk.
+// restore() performs point-in-time recovery: it builds a database from a backup's snapshot and replays the Raft log up
+// to the target. verify() checks a backup's objects. Both block on the object store and the disk.
 #pragma once
 
 #include <functional>
@@ -13,7 +13,7 @@
 
 namespace holdfast::backup {
 
-// Gets a line about the current step, many times a second. An error ends the work, and is returned.
+// Gets a line about the current step, many times a second. An error aborts the work, and is returned.
 using ShowProgress = std::function<absl::Status(const std::string&)>;
 
 struct BackupReader {
@@ -26,7 +26,7 @@ struct RestoreWorkspace {
   wal::WalEnvironment environment;
   env::Process& process;
   cluster::OpenEngine open_engine;
-  // Must exist and be empty. It needs room for two copies of the database. The caller must remove it afterwards.
+  // Must exist and be empty. It needs space for two copies of the database. The caller must remove it afterwards.
   std::string directory;
 
   std::string database() const { return directory + "/db"; }
@@ -38,13 +38,13 @@ struct Restored {
   uint64_t entries = 0;  // that were replayed
 };
 
-// A revision is restored as it was right after the entry that made it. If a snapshot is damaged, an older one is used.
-// The error for a missing or damaged object names it, and the latest moment before it.
+// A revision is restored as it was right after the entry that made it. If a snapshot is corrupt, an older one is used.
+// The error for a missing or corrupt object names it, and the latest restore point before it.
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
                                  const StoredTimeline& timeline, const RestoreTarget& target);
 
 struct Verification {
-  uint64_t objects = 0;  // that are sound
+  uint64_t objects = 0;  // that are intact
   std::vector<absl::Status> faults;
   std::vector<std::pair<RestorePoint, RestorePoint>> ranges;  // that can be restored
 };

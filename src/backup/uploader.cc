@@ -14,7 +14,7 @@ namespace {
 
 // A follower leaves the work to the leader for this many rounds.
 constexpr uint64_t kFollowerGraceRounds = 2;
-// A member whose log doesn't reach back to the head waits this much longer, because another one's may.
+// A member whose Raft log doesn't reach back to the head waits this much longer, because another one's may.
 constexpr uint64_t kGapGraceRounds = 4;
 // An idle cluster writes an empty object after this many rounds. It shows that nothing has changed until then.
 constexpr int kHeartbeatRounds = 6;
@@ -47,7 +47,7 @@ Uploader::Uploader(Parts parts, Options options)
       next_warning_(parts_.log.executor.now()) {
   parts_.environment.metrics.gauge("holdfast_backup_interval_seconds", "The value of --backup-interval.")
       .set(env::in_seconds(options_.interval));
-  // Until the store has answered, any segment may be needed.
+  // Until the store has responded, any segment may be needed.
   NullLogger quiet;
   const auto segments = wal::list_segments(parts_.environment.files, quiet, parts_.source.wal_dir);
   if (segments.ok() && !segments->empty())
@@ -99,7 +99,8 @@ bool Uploader::needs_heartbeat() const {
 
 // --- a round ---
 
-// The store is read before the member. So a head beyond the log of a member that is up to date is another cluster's.
+// The store is read before the member. So a head beyond the Raft log of a member that is up to date is another
+// cluster's.
 void Uploader::begin_round() {
   timer_ = 0;
   round_began_ = parts_.log.executor.now();
@@ -122,7 +123,7 @@ absl::Status Uploader::read_store() {
     auto ids = list_timelines(parts_.log.store);
     RETURN_IF_ERROR(ids.status());
     std::erase_if(*ids, [this](const TimelineId& id) { return id.cluster != parts_.source.member.cluster_id(); });
-    // A directory has the folder of a history before its first object, and also if that has failed.
+    // In a directory store, a timeline's directory exists before its first object, even if that upload failed.
     for (; !ids->empty() && ids->back().number != newest_number_; ids->pop_back()) {
       const auto timeline = read_timeline(parts_.log.store, ids->back());
       RETURN_IF_ERROR(timeline.status());
@@ -284,7 +285,7 @@ absl::Status Uploader::find_timeline(const Capture& captured, bool is_current) {
       set_head(candidate);
       return find_base();
     }
-    // While its head moves, another member may be uploading a backlog, which ends within this member's log.
+    // While its head moves, another member may be uploading a backlog, which ends within this member's Raft log.
     const bool is_moving = rounds_ < candidates_moved_round_ + kFollowerGraceRounds + kGapGraceRounds;
     if (match == Match::unknown)
       grace_rounds = default_grace_rounds + kGapGraceRounds + (is_moving ? options_.audit_rounds : 0);
@@ -453,7 +454,7 @@ absl::Status Uploader::write_snapshot(ObjectHeader header, GuardedSnapshot& snap
   return absl::OkStatus();
 }
 
-// An open snapshot makes the database grow, so failed ones are repeated less and less often.
+// An open snapshot makes the database grow, so failed snapshots are retried with backoff.
 void Uploader::on_snapshot_ended(const absl::Status& status) {
   CHECK(is_bulk_busy_);
   is_bulk_busy_ = false;
@@ -483,7 +484,9 @@ absl::Status Uploader::check_for_diverged_timeline(const StoredTimeline& timelin
   const absl::StatusOr<std::string> diverged_timeline = find_diverged_timeline(parts_.bulk.store, timeline);
   RETURN_IF_ERROR(diverged_timeline.status());
   const MutexLock lock(mutex_);
-  if (std::exchange(state_.diverged_timeline, *diverged_timeline) != *diverged_timeline && !diverged_timeline->empty())
+  const bool has_changed = state_.diverged_timeline != *diverged_timeline;
+  state_.diverged_timeline = *diverged_timeline;
+  if (has_changed && !diverged_timeline->empty())
     log_.warn("the backup has another history that may be the latest, so a restore must name this cluster's",
               {{"history", timeline.id.text()}, {"other-history", *diverged_timeline}});
   return absl::OkStatus();

@@ -1,8 +1,9 @@
 // The Uploader copies a member's committed entries and snapshots to an object store (docs/decisions/0107).
 //
-// Each member runs one, and they meet only in the store. In each round, an uploader reads the head of its history. It
-// appends to it if it leads, has written that head, or has seen nobody else do so. Before that, it checks that its own
-// log has the head's last entry. If no history can be continued, it begins a new one.
+// Each member runs an Uploader, and they coordinate only through the store. In each periodic round, an uploader reads
+// the head (the newest object) of its timeline; see object_format.h. It appends to the timeline if its member is the
+// leader, if it wrote that head, or if no other member has appended within a grace period. It first checks that its own
+// Raft log contains the head's last entry. If no timeline can be continued, it starts a new one.
 #pragma once
 
 #include <atomic>
@@ -31,18 +32,18 @@ class Uploader {
     consensus::BackupSource source;
     cluster::Environment environment;
     Lane log;
-    Lane bulk;  // for snapshots and deletions, which must not delay the log
+    Lane bulk;  // for snapshots and deletions, which must not delay log uploads
   };
   struct Options {
     env::Duration interval = std::chrono::seconds(10);
-    env::Duration retention{};  // 0: for ever
+    env::Duration retention{};  // 0: forever
     EncryptionKey key = {};
     // Tests make these smaller. A log object is built in memory, and ends at this size.
     size_t object_bytes = 8 << 20;
-    // So much log is replayed in a moment, and needs no snapshot even if the database is smaller.
+    // This much Raft log replays quickly, so it needs no snapshot even if the database is smaller.
     uint64_t snapshot_log_bytes = 64 << 20;
     size_t time_index_entries_max = 100'000;  // 3 MB
-    // Listing a store costs time and money, so a sound history is listed only once in so many rounds.
+    // Listing a store costs time and money, so an intact timeline is listed only once in this many rounds.
     uint64_t audit_rounds = 60;
   };
   // Must be created before the member starts, and live until the executors of the member and the lanes have stopped.
@@ -50,14 +51,14 @@ class Uploader {
 
   // Any thread.
   void start();
-  // Uploads what this member has applied, whatever its role, and starts no further round. `done` runs on a lane, also
+  // Uploads what this member has applied, whatever its role, and starts no further round. `done` runs on a lane, even
   // after an error.
   void finish(Task done);
 
   struct State {
     std::string timeline;           // empty: none yet
-    bool is_restorable = false;     // this member has seen a complete history, and not its loss
-    env::Duration age{};            // of the newest restorable moment, or else the time since the start
+    bool is_restorable = false;     // this member has seen a complete timeline, and not its loss
+    env::Duration age{};            // of the newest restore point, or else the time since startup
     std::string error;              // of the last attempts; empty after success
     std::string diverged_timeline;  // see find_diverged_timeline(); only the member that uploads knows it
   };
@@ -69,13 +70,13 @@ class Uploader {
   using OpenedSnapshot = std::shared_ptr<GuardedSnapshot>;
   enum class Work : uint8_t { log, snapshot, audit };
   enum class Match : uint8_t { same, other, unknown };
-  // A snapshot that waits for both of its parts. It belongs to the history once the log object at its state does.
+  // A snapshot that waits for both of its parts. It belongs to the timeline once the log object at its state does.
   struct PendingSnapshot {
     std::optional<absl::StatusOr<OpenedSnapshot>> opened;
     std::optional<absl::StatusOr<ObjectHeader>> header;
   };
 
-  // On the log's lane.
+  // On the log lane.
   void begin_round();
   absl::Status read_store();
   absl::Status follow_head();
@@ -112,16 +113,16 @@ class Uploader {
   env::Gauge &age_, &restorable_;
   env::Counter &uploaded_bytes_, &failures_;
 
-  // Used on the log's lane.
+  // Used on the log lane.
   env::TimerId timer_ = 0;  // 0 during a round
   env::Instant round_began_;
-  Index committed_;  // then
+  Index committed_;  // the commit index when the round began
   uint64_t rounds_ = 0;
   bool has_failed_ = false;  // the last round
   bool is_last_round_ = false;
   Task finished_;
 
-  uint64_t newest_number_ = 0;            // of this cluster's histories
+  uint64_t newest_number_ = 0;            // of this cluster's timelines
   std::vector<ObjectHeader> candidates_;  // their heads, while this member has none
   uint64_t candidates_moved_round_ = 0;
   bool has_head_ = false;

@@ -1,4 +1,4 @@
-// clear_buffer() empties a string that is reused, without letting it keep the memory of its largest content.
+// clear_buffer() clears a reusable string and frees its memory if its capacity has grown too large.
 #pragma once
 
 #include <cstddef>

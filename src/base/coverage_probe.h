@@ -1,5 +1,5 @@
-// A CoverageProbe records that the program has reached a rare path, so that the simulator can tell which paths it never tests
-// (docs/decisions/0083).
+// A CoverageProbe records that execution has reached a rare path, so that the simulator can tell which paths it never
+// tests (docs/decisions/0083).
 //
 //   if (queue_is_full()) coverage_probe<"backend.queue_full">();
 //

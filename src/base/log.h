@@ -60,7 +60,7 @@ class Logger {
   void info(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::info, m, f, l); }
   void warn(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::warn, m, f, l); }
   void error(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::error, m, f, l); }
-  // Only writes the line. The caller must end the process itself (env/process.h).
+  // Only writes the line. The caller must terminate the process itself (env/process.h).
   void fatal(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::fatal, m, f, l); }
 
  private:

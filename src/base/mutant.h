@@ -1,4 +1,5 @@
-// Switches on deliberate bugs, which show that the simulator finds bugs of their kind (tools/mutants).
+// mutant() enables deliberate bugs for mutation testing, which verifies that the simulator detects them
+// (tools/mutants).
 //
 //   if (mutant("wal.ack_before_sync")) return absl::OkStatus();
 //

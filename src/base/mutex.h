@@ -1,6 +1,7 @@
 // Mutex, MutexLock and CondVar wrap the standard library's classes, so that clang can check that each field with
 // ABSL_GUARDED_BY is only used under its lock. tools/lint runs that check. absl::Mutex isn't used, because
-// ThreadSanitizer doesn't understand Debian's build of it. WriterPriorityMutex, ReadLock and WriteLock are for many readers.
+// ThreadSanitizer doesn't understand Debian's build of it. WriterPriorityMutex, ReadLock and WriteLock implement a
+// reader-writer lock.
 #pragma once
 
 #include <pthread.h>
@@ -42,7 +43,7 @@ class ABSL_SCOPED_LOCKABLE MutexLock {
   std::unique_lock<std::mutex> lock_;
 };
 
-// As std::condition_variable. Waits may end without a reason, so check the condition in a loop.
+// Like std::condition_variable. Spurious wakeups are possible, so check the condition in a loop.
 class CondVar {
  public:
   void notify_one() { condition_.notify_one(); }
@@ -59,8 +60,8 @@ class CondVar {
   std::condition_variable condition_;
 };
 
-// A reader-writer lock that prefers writers: a waiting writer goes before new readers. std::shared_mutex doesn't
-// guarantee this.
+// A reader-writer lock that prefers writers: a waiting writer takes priority over new readers. std::shared_mutex
+// doesn't guarantee this.
 class ABSL_LOCKABLE WriterPriorityMutex {
  public:
   WriterPriorityMutex() {
@@ -107,7 +108,7 @@ class ABSL_SCOPED_LOCKABLE WriteLock {
   pthread_rwlock_t* const lock_;
 };
 
-// Takes the lock for writing only if that needs no wait. The compiler doesn't check its use.
+// Takes the lock for writing only if it can do so without blocking. The compiler doesn't check its use.
 class TryWriteLock {
  public:
   explicit TryWriteLock(WriterPriorityMutex& mutex)

@@ -1,8 +1,8 @@
-// Pieces is a byte string that is produced piece by piece while it is read, so that it is never in memory as a whole.
-// Large answers have this form on their way from the store to a connection (docs/decisions/0060). JoinedPieces
-// concatenates strings and other Pieces.
+// Pieces is a byte stream of known length that is generated lazily in chunks ("pieces"), so that it is never in memory
+// as a whole. Large responses have this form on their way from the store to a connection (docs/decisions/0060).
+// JoinedPieces concatenates strings and other Pieces.
 //
-// Any thread, but one at a time.
+// May be used from any thread, but not concurrently.
 #pragma once
 
 #include <cstddef>
@@ -18,7 +18,7 @@ namespace holdfast {
 
 // The usual size of a piece. One that ends with a large value is larger.
 inline constexpr size_t kDefaultPieceBytes = Thresholds().piece_bytes;
-// What a reader should count for its current piece: more than a piece with the largest default value.
+// The memory that a reader should charge for its current piece: more than a piece with the largest default value.
 inline constexpr size_t kPieceBytesCounted = 2 * 1024 * 1024;
 
 class Pieces {
@@ -38,7 +38,7 @@ class Pieces {
   virtual absl::Status produce(std::string& out) = 0;
 };
 
-// Returns the error for an answer that differs from what was measured: INTERNAL, because that is a bug.
+// Returns the error for a response that differs from what was measured: INTERNAL, because that is a bug.
 absl::Status response_has_changed();
 
 // Reads all that is left.

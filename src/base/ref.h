@@ -1,4 +1,4 @@
-// Ref holds a counted reference to an object that counts its references itself, with retain() and release(). Unlike
+// Ref is an intrusive smart pointer: the object maintains its own reference count with retain() and release(). Unlike
 // std::shared_ptr, it needs no allocation and lets the object decide what happens after the last reference.
 #pragma once
 

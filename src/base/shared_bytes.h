@@ -1,4 +1,4 @@
-// An immutable, reference-counted byte string. The raft log, the log writer, the peers' send queues and apply hold a
+// An immutable, reference-counted byte string. The raft log, the WAL writer, the peers' send queues and apply hold a
 // raft entry's payload at the same time; sharing the buffer avoids copies.
 //
 // A default-constructed value is nil. Nil and empty differ, because an absent field and an empty one have different

@@ -76,7 +76,7 @@ class UniqueFunction<R(Args...), kInlineBytes> {
   alignas(void*) std::byte storage_[kInlineBytes];
 };
 
-// A task for an env::Executor. It has room for a completion callback and its result.
+// A task for an env::Executor. Its inline storage fits a completion callback and its result.
 using Task = UniqueFunction<void(), 112>;
 
 }  // namespace holdfast

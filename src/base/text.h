@@ -32,10 +32,10 @@ std::string ascii_lower(std::string_view text);
 // Quotes the text if a shell would change it.
 std::string shell_word(const std::string& text);
 
-// Returns the Levenshtein distance. Takes time for the product of the sizes.
+// Returns the Levenshtein distance. Runs in O(a.size() * b.size()).
 size_t edit_distance(std::string_view a, std::string_view b);
 
-// Cuts a text that is longer than `bytes_max` between two characters, and appends "...".
+// Truncates text that is longer than `bytes_max` at a character boundary, and appends "...".
 std::string abbreviate(std::string_view text, size_t bytes_max);
 
 // Returns the value of a hexadecimal digit in either case, or -1 for any other character.

@@ -11,7 +11,7 @@ struct SmallValue {
   size_t value;
 };
 
-// Some dozen keys with values of some hundred bytes exceed these values.
+// A few dozen keys with values of a few hundred bytes exceed these values.
 constexpr SmallValue kSmallValues[] = {
     {&Thresholds::response_copied_bytes, 512},
     {&Thresholds::piece_bytes, 256},

@@ -1,6 +1,7 @@
-// Thresholds holds the sizes and counts at which a member takes another code path: it splits an answer, moves work to
-// another thread or turn, or stops waiting. They affect speed and memory, and never the content of an answer. Servers
-// use the defaults. Tests use small values, so that little data reaches the paths for much data (docs/decisions/0083).
+// Thresholds holds the sizes and counts at which a member takes another code path: it splits a response, moves work to
+// another thread or event loop iteration, or stops waiting. They affect speed and memory, and never the content of a
+// response. Servers use the defaults. Tests use small values, so that small data sets exercise the paths meant for
+// large ones (docs/decisions/0083).
 //
 // Each value must be at least 1.
 #pragma once
@@ -17,15 +18,15 @@ struct Thresholds {
   // Returns the default for some thresholds, and random small values for the others.
   static Thresholds draw(Random& random);
 
-  // --- answers ---
+  // --- responses ---
 
-  // Pairs are copied into an answer up to this size. Below it, reading them twice isn't worth the time.
+  // Pairs are copied into a response up to this size. Below it, reading them twice isn't worth the time.
   size_t response_copied_bytes = 512 << 10;
-  // The usual size of a piece of a larger answer. One that ends with a large value is larger.
+  // The usual size of a piece of a larger response. One that ends with a large value is larger.
   size_t piece_bytes = 64 << 10;
   // Records that a piece of a watch response looks at. With their previous pairs, they take about a millisecond.
   size_t piece_records = 1000;
-  // A compaction waits this long for clients to read large answers, before it saves them to memory.
+  // A compaction waits this long for clients to read large responses, before it saves them to memory.
   size_t compaction_grace_ms = 200;
   // A sorted range keeps twice its limit and this many more pairs, so that it sorts rarely.
   size_t sort_surplus_pairs = 1000;
@@ -46,7 +47,7 @@ struct Thresholds {
   size_t index_step_keys = 512;
   // An index with fewer keys isn't prefetched, because it is in the cache anyway.
   size_t index_prefetch_keys = 20'000;
-  // The index snapshot is extended after this many bytes of puts. A start reads about as much of the database.
+  // The index snapshot is extended after this many bytes of puts. Startup reads about as much of the database.
   size_t index_snapshot_bytes = 64 << 20;
   // A scan opens a new view after this many records, because an open one prevents the reuse of free pages.
   size_t view_records = 1024;
@@ -56,8 +57,9 @@ struct Thresholds {
   // Size of one hub's queue: some 50,000 puts of a few hundred bytes, the changes of at least a second. Beyond that,
   // reading them from the store is cheaper.
   size_t watch_inbox_bytes = 16 << 20;
-  // While this much waits for a stream's client, no response is started. It is enough for a few round trips on a fast
-  // network, and 10,000 stuck clients need less memory than with etcd's limit of 128 responses for each stream.
+  // While this many bytes are queued for a stream's client, no response is started. It is enough for a few round trips
+  // on a fast network, and 10,000 stuck clients need less memory than with etcd's limit of 128 responses for each
+  // stream.
   size_t watch_outbox_bytes = 512 << 10;
   // Bytes to send in one turn of the event loop, before the connections can write them out. This is less than an outbox
   // may hold, so that a client that keeps up is never treated as slow.
@@ -96,21 +98,21 @@ struct Thresholds {
   size_t scrub_pause_ms = 15'000;
   // A database defragments itself when more than half of it, and at least this much, has been free for a while.
   size_t spare_bytes = 32 << 20;
-  // That while. Pages that are used again soon needn't be returned to the file system.
+  // How long spare_bytes must have been free. Pages that are used again soon needn't be returned to the file system.
   size_t spare_ms = 60'000;
-  // A piece of a database for a member that repairs itself.
+  // Chunk size for sending the database to a member that is repairing itself.
   size_t repair_piece_bytes = 2 << 20;
 
-  // --- log and apply ---
+  // --- WAL and apply ---
 
   // A change of the commit index alone waits in a buffer of this size, as in etcd.
   size_t wal_buffered_bytes = 128 << 10;
-  // A snapshot is taken after this many bytes of entries, because a start reads the log since the last one into memory.
+  // A snapshot is taken after this many bytes of entries, because startup reads the WAL since the last one into memory.
   size_t snapshot_log_bytes = 256 << 20;
   // Memory for each of the entries that are kept for followers, on average. etcd limits only their number, but 5,000
   // requests of the largest size are 7.5 GB, even if all are refused.
   size_t catchup_entry_bytes = 32 << 10;
-  // Entries from the log's files that may be on their way to one follower.
+  // Bytes of entries read from the WAL that may be in flight to one follower.
   size_t catchup_window_bytes = 8 << 20;
   // Committed entries that may wait to be applied. Above that, consensus::ApplyLag may reject new requests.
   size_t apply_gap_entries = 5000;

@@ -134,7 +134,7 @@ void open_standard_descriptors() {
     if (fcntl(descriptor, F_GETFD) < 0) open("/dev/null", O_RDWR | O_SYNC);  // gets the lowest free number
 }
 
-// O_SYNC means nothing for /dev/null, and serves as a mark.
+// O_SYNC means nothing for /dev/null, and serves as a marker.
 bool was_closed(int descriptor) {
   struct stat info{};
   return fstat(descriptor, &info) == 0 && S_ISCHR(info.st_mode) && (fcntl(descriptor, F_GETFL) & O_SYNC) == O_SYNC;

@@ -1,7 +1,7 @@
 // Runs a command-line program with subcommands by the rules of Go's package cobra, which etcdctl and etcdutl use: names
-// may be shortened while they are clear, `help` and --help describe a command, and unknown commands and flags are
-// errors. Help, errors and exit codes have cobra's form. A command throws Exit to end the program. Shell completion is
-// provided too. Not thread-safe.
+// may be abbreviated to any unambiguous prefix, `help` and --help describe a command, and unknown commands and flags
+// are errors. Help, errors and exit codes have cobra's form. A command throws Exit to terminate the program. Shell
+// completion is provided too. Not thread-safe.
 #pragma once
 
 #include <functional>
@@ -25,7 +25,8 @@ enum ExitCode : int {
   kExitBadArguments = 128,
 };
 
-// Thrown by a command to end the program. run() prints "Error: " and the error, if there is one, and then the advice.
+// Thrown by a command to terminate the program. run() prints "Error: " and the error, if there is one, and then the
+// advice.
 struct Exit {
   int code = kExitSuccess;
   std::string error;
@@ -78,7 +79,7 @@ struct Program {
 void open_standard_descriptors();
 bool was_closed(int descriptor);
 
-// Asks the user to type "yes" before a step that can't be undone. Throws Exit after any other answer.
+// Prompts the user to type "yes" before a step that can't be undone. Throws Exit after any other input.
 void confirm(std::string_view question);
 
 // Runs the program and returns its exit code. Adds the commands `help` and `__complete`.
@@ -89,8 +90,8 @@ std::string help_text(const Program& program, const Path& path);
 // Returns the part of the help that follows an error about flags.
 std::string usage_text(const Program& program, const Path& path);
 
-// Completion in a shell: the shell runs a script, which runs the program with `__complete`, the words before the
-// cursor, and the word at the cursor. The answer has cobra's format, so that scripts of etcdctl work too.
+// Shell completion: the shell runs a script, which runs the program with `__complete`, the words before the
+// cursor, and the word at the cursor. The output has cobra's format, so that etcdctl's scripts work too.
 
 // Runs `__complete`, and `__completeNoDesc`, which leaves out the descriptions. Prints one candidate per line, as
 // "word<tab>description", then ":0" if the shell may also complete file names, or ":4". Returns the exit code.

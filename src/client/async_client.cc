@@ -78,7 +78,8 @@ class AsyncClient::RepeatedCall final : public TransportCall,
 
   // Called after each login.
   void on_login(const absl::Status& status) {
-    if (!client_ || !std::exchange(waits_for_login_, false)) return;
+    if (!client_ || !waits_for_login_) return;
+    waits_for_login_ = false;
     if (status.ok())
       proceed();
     else
@@ -173,7 +174,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     if (std::exchange(outdated_, false)) {
       const absl::Status behind = failed_precondition(
           "etcdclient: no cluster members have a revision higher than the previously received revision");
-      // With high probability, all endpoints have been asked by then (etcd client/v3/ordering).
+      // With high probability, all endpoints have been tried by then (etcd client/v3/ordering).
       return attempts_ <= 5 * balancer_->size() ? repeat(behind) : end(behind);
     }
     if (status.ok() || received_ || request_.body == Request::Body::open) return end(status);
@@ -213,7 +214,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     end(status);
   }
 
-  // Ends everything that could call this object. Returns the owner's events.
+  // Cancels everything that could call this object. Returns the owner's events.
   std::shared_ptr<CallEvents> leave() {
     AsyncClient& client = *std::exchange(client_, nullptr);
     client.executor().cancel(timer_);
@@ -359,7 +360,7 @@ class UnaryEvents final : public CallEvents {
   void on_message(std::string_view message) override {
     if (++responses_ == 1) response_ = message;
   }
-  // An empty response would pass for a key that doesn't exist.
+  // An empty response would be mistaken for a key that doesn't exist.
   void on_end(const absl::Status& status, Sent) override {
     if (!status.ok()) return done_(status, {});
     if (responses_ == 1) return done_(status, response_);
@@ -388,7 +389,7 @@ env::Duration AsyncClient::pause_after(size_t attempt, size_t endpoints) {
 bool AsyncClient::renew_token(const absl::Status& error, const std::string& token) {
   const bool old_revision = is(error, EtcdError::auth_old_revision);
   if (!old_revision && !is(error, EtcdError::invalid_auth_token) && !is(error, EtcdError::user_empty)) return false;
-  // A client that is known by its certificate only has to repeat the call.
+  // A client authenticated by its certificate only has to retry the call.
   if (!has_password()) return old_revision && options_.token.empty();
   if (token == token_) has_token_ = false;
   return true;

@@ -1,5 +1,5 @@
-// Makes calls on one of several endpoints without blocking. It repeats those that may be repeated, and logs in when a
-// token is needed (CLI-03..06). Client is its blocking counterpart.
+// AsyncClient is a non-blocking gRPC client for a cluster with several endpoints. It retries calls when that is safe,
+// and authenticates when a token is needed (CLI-03..06). Client is its blocking counterpart.
 //
 // A client belongs to its transport's executor: it must be created, used and destroyed there.
 #pragma once
@@ -39,7 +39,7 @@ class AsyncClient {
     const char* path;
     Retry retry = Retry::if_not_sent;
     std::string message;
-    // With `open`, the caller sends more messages, and repeats the call itself once it has reached a server.
+    // With `open`, the caller sends more messages, and retries the call itself once it has reached a server.
     enum class Body : uint8_t { complete, open };
     Body body = Body::complete;
     env::Duration connect_timeout{};  // as in Options

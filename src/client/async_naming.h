@@ -1,8 +1,8 @@
-// Keeps an endpoint of a service registered, and follows the registered ones, without blocking (CNC-11). Naming is the
-// blocking counterpart. Used on the transport's executor. The client must outlive these objects, and their callbacks
-// mustn't destroy them.
+// Non-blocking service registration and discovery (CNC-11); Naming is the blocking counterpart. Used on the transport's
+// executor. The client must outlive these objects, and their callbacks mustn't destroy them.
 //
-// Registration does the registering and Resolver the following. Free functions encode and decode stored endpoints.
+// Registration keeps one endpoint of a service registered, and Resolver tracks all its registered endpoints. Free
+// functions encode and decode stored endpoints.
 #pragma once
 
 #include <cstdint>

@@ -8,7 +8,7 @@ namespace holdfast::client {
 namespace {
 
 constexpr env::Duration kGrantPause = std::chrono::seconds(1);
-constexpr env::Duration kGrantTimeout = std::chrono::seconds(10);  // then another endpoint is asked
+constexpr env::Duration kGrantTimeout = std::chrono::seconds(10);  // then another endpoint is tried
 constexpr env::Duration kRevokeTimeout = std::chrono::seconds(2);  // the lease expires anyway
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Holds a lease for as long as it exists: it grants one, renews it, and grants another when that one is lost (CNC-01).
-// Used on the transport's executor.
+// AsyncSession maintains a lease throughout its lifetime: it grants one, renews it, and grants another when that one is
+// lost (CNC-01). Used on the transport's executor.
 #pragma once
 
 #include <cstdint>

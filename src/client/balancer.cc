@@ -10,9 +10,9 @@
 namespace holdfast::client {
 namespace {
 
-// If an endpoint hasn't answered after this time, the next one is tried as well.
+// If an endpoint hasn't responded after this time, the next one is tried as well.
 constexpr env::Duration kNextAttemptAfter = std::chrono::milliseconds(250);
-// Pause after the first failure of an endpoint. It doubles with each further one.
+// Backoff after the first failure of an endpoint. It doubles with each further one.
 constexpr env::Duration kFirstPause = std::chrono::milliseconds(100);
 constexpr env::Duration kLongestPause = std::chrono::seconds(3);
 
@@ -65,7 +65,7 @@ Balancer::~Balancer() {
 void Balancer::check_health() {
   for (Endpoint& endpoint : endpoints_) {
     if (endpoint.health_check) {
-      endpoint.healthy = false;  // until it answers
+      endpoint.healthy = false;  // until it responds
     } else if (endpoint.channel->connected()) {
       endpoint.health_check =
           endpoint.channel->start({.path = "/grpc.health.v1.Health/Check"}, std::make_shared<HealthEvents>(endpoint));

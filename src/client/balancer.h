@@ -1,5 +1,6 @@
-// Distributes calls over the connections to several endpoints, in turn. It connects to further endpoints when there are
-// more calls, and avoids those that can't be reached or aren't healthy. Used on the transport's executor.
+// Balancer distributes calls round-robin over the connections to several endpoints. It connects to further endpoints
+// when there are more calls, and avoids those that can't be reached or aren't healthy. Used on the transport's
+// executor.
 #pragma once
 
 #include <cstddef>
@@ -46,7 +47,7 @@ class Balancer {
     int failures = 0;         // since the last success
     env::Instant retry_at{};  // no attempt before
     bool healthy = true;
-    std::shared_ptr<TransportCall> health_check;  // not answered yet; shared with the channel
+    std::shared_ptr<TransportCall> health_check;  // in flight; shared with the channel
   };
   class HealthEvents;
 

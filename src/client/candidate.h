@@ -1,6 +1,5 @@
-// Acquires locks, wins elections and observes their leaders without blocking (CNC-02..04). Mutex, Election and the
-// server's Lock and Election services are built on these classes. Used on the transport's executor. The client and the
-// watcher must outlive them.
+// Non-blocking distributed locks and leader election (CNC-02..04). Mutex, Election and the server's Lock and Election
+// services are built on these classes. Used on the transport's executor. The client and the watcher must outlive them.
 //
 // Candidate waits for a lock or for leadership, and AsyncObserver reports the leaders. Free functions build the
 // transactions that proclaim and resign, and wait until older keys are gone.
@@ -17,8 +16,8 @@
 
 namespace holdfast::client {
 
-// For deleting the key of a failed attempt: long enough for the election of another Raft leader. If it passes, the key
-// remains until its lease ends.
+// Timeout for deleting the key of a failed attempt: long enough for the election of another Raft leader. If it expires,
+// the key remains until its lease ends.
 inline constexpr env::Duration kWithdrawTimeout = std::chrono::seconds(10);
 
 std::string candidate_key(const std::string& name, int64_t lease);
@@ -42,8 +41,8 @@ class Candidate {
   // `done` runs in a later task, unless the candidate is destroyed before.
   Candidate(AsyncClient& client, Watcher& watcher, Request request, const CallOptions& options, Steps::Done done);
 
-  // Stops waiting and deletes the key; then `done` gets the reason. A key whose transaction hasn't been answered yet
-  // remains until the lease ends, as with etcd's client.
+  // Stops waiting and deletes the key; then `done` gets the reason. A key whose transaction has no response yet remains
+  // until the lease ends, as with etcd's client.
   void withdraw(const absl::Status& reason);
 
   const std::string& key() const { return key_; }

@@ -14,7 +14,7 @@
 namespace holdfast::client {
 namespace {
 
-// Responses that a stream holds for a slow reader. A watch is cancelled on the server then, and goes on later.
+// Responses that a stream holds for a slow reader. A watch is cancelled on the server then, and continues later.
 constexpr size_t kMostBytesOfWatch = 16 * 1024 * 1024;
 constexpr size_t kMostBytesOfStream = 4 * 1024 * 1024;
 constexpr size_t kMostRenewals = 16;  // CLI-16

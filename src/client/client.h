@@ -1,5 +1,5 @@
-// Client sends requests to a cluster of etcd or Holdfast. It repeats calls that are safe to repeat on other endpoints,
-// logs in again when its token has expired, and resumes watches after a lost connection.
+// Client is the blocking client for an etcd or Holdfast cluster. It retries calls on other endpoints when that is safe,
+// reauthenticates when its token has expired, and resumes watches after a lost connection.
 //
 //   holdfast::client::Client client({.endpoints = {"10.0.0.1:2379", "10.0.0.2:2379"}});
 //   auto put = client.put("greeting", "hello");           // absl::StatusOr<etcdserverpb::PutResponse>
@@ -78,11 +78,11 @@ class Client {
   [[nodiscard]] absl::StatusOr<pb::DeleteRangeResponse> erase(const std::string& key, const CallOptions& options = {});
 
   // Watches keys, and returns when the server has created the watch. The stream continues after lost connections,
-  // without gaps and repetitions. It ends if the server cancels the watch: the last message then has `canceled` set,
-  // and `compact_revision` if events were lost to a compaction. The timeout is for the creation alone.
+  // without gaps or duplicates. It ends if the server cancels the watch: the last message then has `canceled` set, and
+  // `compact_revision` if events were lost to a compaction. The timeout is for the creation alone.
   Stream<pb::WatchResponse> watch(const pb::WatchCreateRequest& request, const CallOptions& options = {});
   Stream<pb::WatchResponse> watch(const std::string& key, const CallOptions& options = {});
-  // Asks for a progress notification, which all watches receive. Returns FAILED_PRECONDITION if there is no watch.
+  // Requests a progress notification, which all watches receive. Returns FAILED_PRECONDITION if there is no watch.
   [[nodiscard]] absl::Status request_progress();
 
   // Renews a lease until the stream is destroyed. The messages needn't be read; the oldest ones are dropped. The stream
@@ -102,8 +102,8 @@ class Client {
   std::chrono::nanoseconds now() const;
   // Replaces the endpoints by the client URLs of all started voting members (CLI-07).
   [[nodiscard]] absl::Status sync(const CallOptions& options = {});
-  // Asks all endpoints for their etcd version, so that a program can reject an old cluster (CLI-08). The timeout is for
-  // each of them.
+  // Queries all endpoints for their etcd version, so that a program can reject an old cluster (CLI-08). The timeout is
+  // for each of them.
   [[nodiscard]] absl::StatusOr<Version> oldest_version(const CallOptions& options = {});
 
   // For the library's own classes.

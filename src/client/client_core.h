@@ -52,7 +52,8 @@ struct Client::Core {
 
   // Runs `work` on the executor and waits for its end. The caller may be a callback on the executor.
   void run(Task work);
-  // Destroys an object that lives on the executor. For a callback, that happens later, because the object may have called it.
+  // Destroys an object that lives on the executor. For a callback, that happens later, because the object may have
+  // called it.
   void destroy(std::shared_ptr<void> object);
   void check_may_block() const;
   // Runs `start` on the executor and waits until its argument is called.

@@ -11,10 +11,10 @@
 // can wait for.
 //
 // A coroutine resumes on the client's thread, which must never be blocked:
-// - A method that waits for a server ends the process there: call(), get(), watch(), the recipes, ~Client().
-// - Stream::next() and Coroutine::wait() would wait for ever.
+// - A method that waits for a server aborts the process there: call(), get(), watch(), the recipes, ~Client().
+// - Stream::next() and Coroutine::wait() would wait forever.
 // - All else of that client is allowed, such as keep_alive(), endpoints() and the destructors of its recipes.
-// - Of another client, use only async(), start() and next(). The rest waits for its thread, which may wait for this one.
+// - On another client, use only async(), start() and next(). Other methods wait for its thread, and can deadlock.
 // - Destroy the client only after its coroutines and callbacks have ended, unless they stop using it at CANCELLED.
 #pragma once
 
@@ -88,7 +88,7 @@ MessageAwaiter<Response> next(Stream<Response>& stream, Response& response) {
 }
 
 // A coroutine with a result. It begins at once, on the thread that calls it, and can be awaited by another coroutine or
-// by a thread. It must have been awaited before its destructor runs, which otherwise may end the process.
+// by a thread. It must have been awaited before its destructor runs, which otherwise may terminate the process.
 template <class Result>
 class [[nodiscard]] Coroutine {
  public:

@@ -1,5 +1,5 @@
-// Puts a prefix before the keys in a client's requests, and removes it from the responses (CNC-07; etcd
-// client/v3/namespace). Also computes the range end of a prefix, and checks whether a range covers a key.
+// Key namespacing: prepends a prefix to the keys in a client's requests, and removes it from the responses (CNC-07;
+// etcd client/v3/namespace). Also computes the range end of a prefix, and checks whether a range covers a key.
 #pragma once
 
 #include <string>

@@ -10,7 +10,7 @@
 namespace holdfast::client {
 namespace {
 
-// How often due leases are looked for, which is also the pause after a broken stream.
+// How often to check for due renewals; also the backoff after a broken stream.
 constexpr env::Duration kRenewalTick = std::chrono::milliseconds(500);
 
 }  // namespace
@@ -65,7 +65,7 @@ env::Instant LeaseKeeper::valid_until(int64_t lease) const {
   return found == leases_.end() ? env::Instant{} : found->second.valid_until;
 }
 
-// Sends what is due, and comes back while there are leases.
+// Sends the renewals that are due, and reschedules itself while there are leases.
 void LeaseKeeper::renew_due() {
   const env::Instant now = client_.executor().now();
   std::vector<int64_t> expired;

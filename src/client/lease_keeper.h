@@ -45,7 +45,7 @@ class LeaseKeeper {
     env::Instant expires_at{};
     env::Instant valid_until{};  // counted from the request, not from its response
     env::Instant renew_at{};
-    bool awaited = false;  // a request was sent at renew_at or later, and isn't answered yet
+    bool awaited = false;  // a request was sent at renew_at or later, and has no response yet
   };
 
   void renew_due();

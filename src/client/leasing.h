@@ -1,8 +1,10 @@
-// Answers linearizable reads of single keys from memory, with the protocol of clientv3's package leasing (CNC-10).
+// Leasing is a client-side cache that serves linearizable reads of single keys from memory. It implements the protocol
+// of clientv3's leasing package (CNC-10).
 //
-// To cache a key, a client claims it: it puts the prefix followed by the key, with its lease. A writer sets the claims
-// of others to "REVOKE" and waits until they are deleted. So reads are only up to date if ALL writers use leasing with
-// the same prefix. Cached keys are returned without a check of permissions.
+// To cache a key, a client claims it: it writes an ownership key (the claim), named by the leasing prefix followed by
+// the key, and attaches its lease. A writer sets the claims of others to "REVOKE" and waits until they are deleted. So
+// reads are only up to date if ALL writers use leasing with the same prefix. Cached keys are returned without a
+// permission check.
 //
 // Client does this if Options::leasing_prefix is set. Used on the transport's executor.
 #pragma once
@@ -42,7 +44,7 @@ class Leasing {
   // is shared with the caller, who can cancel it.
   std::shared_ptr<TransportCall> unary(AsyncClient::Request request, const CallOptions& options,
                                        AsyncClient::Done done);
-  // Gives up all claims, so that no writer has to wait for the TTL. `done` runs in a later task, within two seconds.
+  // Releases all claims, so that no writer has to wait for the TTL. `done` runs in a later task, within two seconds.
   void close(Task done);
 
  private:

@@ -9,8 +9,8 @@
 namespace holdfast::client {
 
 enum class Retry : uint8_t {
-  always,      // the call is repeated after UNAVAILABLE
-  if_not_sent  // the call is repeated only if the request can't have reached a server
+  always,      // the call is retried after UNAVAILABLE
+  if_not_sent  // the call is retried only if the request can't have reached a server
 };
 
 template <class ResponseMessage>

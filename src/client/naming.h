@@ -1,5 +1,5 @@
-// Registers the endpoints of a service and finds them, in the format of clientv3's package naming (CNC-11). Go programs
-// can dial them as "etcd:///TARGET".
+// Naming provides service registration and discovery, in the format of clientv3's naming package (CNC-11). Go programs
+// can dial a service as "etcd:///TARGET".
 //
 //   Naming billing(client, "services/billing");
 //   const auto added = billing.add("services/billing/host-1", {.address = "10.0.0.1:8080"}, session.lease());

@@ -34,17 +34,17 @@ struct Options {
   std::string user, password;
   std::string token;
 
-  std::string key_prefix;  // stands before all keys on the server and isn't visible to the caller (CNC-07)
+  std::string key_prefix;  // is prepended to all keys on the server and isn't visible to the caller (CNC-07)
 
   // No read returns an older state than an earlier response to this client. That matters for serializable reads, which
-  // a member answers without asking the others (CNC-08).
+  // a member serves without contacting the others (CNC-08).
   bool monotonic_reads = false;
 
   std::chrono::nanoseconds dial_timeout = std::chrono::seconds(5);  // for one endpoint; then the next one is tried
-  // A call without a timeout fails with UNAVAILABLE and the reason if it can reach no endpoint for this long. 0: it waits.
-  // Watches that were created, renewals of leases, and waits for locks always wait.
+  // A call without a timeout fails with UNAVAILABLE and the reason if it can reach no endpoint for this long. 0: it
+  // waits. Watches that were created, renewals of leases, and waits for locks always wait.
   std::chrono::nanoseconds connect_timeout = std::chrono::seconds(10);
-  // While calls are open: a ping after this time without input, and another connection if no answer comes. 0: never.
+  // While calls are open, pings after this time without input, and reconnects if there is no response. 0: never.
   // Servers disconnect clients that ping more often than every 5 s.
   std::chrono::nanoseconds keep_alive_time = std::chrono::seconds(10);
   std::chrono::nanoseconds keep_alive_timeout = std::chrono::seconds(20);
@@ -53,17 +53,17 @@ struct Options {
 
   size_t max_request_bytes = 2 * 1024 * 1024;  // CLI-03
   size_t max_response_bytes = INT32_MAX;
-  size_t max_attempts = 100;  // of a call that may be repeated
+  size_t max_attempts = 100;  // of a call that may be retried
 
-  // Asks each endpoint's gRPC health service this often. One that isn't serving, or doesn't answer within this time,
-  // gets no new calls while another is healthy. 0: never.
+  // Queries each endpoint's gRPC health service this often. One that isn't serving, or doesn't respond within this
+  // time, gets no new calls while another is healthy. 0: never.
   std::chrono::nanoseconds health_check_interval{};
   // Replaces the endpoints by the members' client URLs this often (CLI-07). 0: never.
   std::chrono::nanoseconds auto_sync_interval{};
 
-  // Makes a Client answer repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL
-  // writers of these keys have the same prefix here, or in clientv3's package leasing. No other keys may have the
-  // prefix. Such an answer has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
+  // Makes a Client serve repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL writers
+  // of these keys have the same prefix here, or in clientv3's leasing package. No other keys may have the prefix. Such
+  // a response has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
   std::string leasing_prefix;
   int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 };

@@ -1,4 +1,4 @@
-// Stream reads the messages that the server sends in one call: events of a watch, renewals of a lease, pieces of a
+// Stream reads the messages that the server sends in one call: events of a watch, renewals of a lease, chunks of a
 // snapshot or of a range. It takes them from a MessageSource.
 #pragma once
 
@@ -48,12 +48,13 @@ class [[nodiscard]] Stream {
   [[nodiscard]] bool next(Response& response, std::optional<std::chrono::nanoseconds> timeout = {}) {
     return source_->next(response, timeout);
   }
-  // Whether the last next() has timed out. The stream goes on then, and loses nothing.
+  // Whether the last next() has timed out. The stream continues then, and loses nothing.
   [[nodiscard]] bool timed_out() const { return source_->timed_out(); }
   // Returns false if next() has a message or the end already. Otherwise `ready` runs on the client's thread, once, when
   // that is so. It mustn't block.
   [[nodiscard]] bool call_when_ready(std::function<void()> ready) { return source_->call_when_ready(std::move(ready)); }
-  // Why next() has returned false: OK if the server has sent everything, CANCELLED after cancel(), DEADLINE_EXCEEDED if it has timed out.
+  // Why next() has returned false: OK if the server has sent everything, CANCELLED after cancel(), DEADLINE_EXCEEDED if
+  // it has timed out.
   [[nodiscard]] absl::Status status() const { return source_->status(); }
   void cancel() { source_->cancel(); }
 

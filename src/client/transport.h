@@ -1,6 +1,6 @@
-// The connections that a client uses: over the network (client_grpc), inside the process, or in the simulator. All of
-// it runs on the transport's executor. A Transport opens a Channel to an endpoint. TransportCall is a call in progress
-// on a channel, and CallEvents receives its events.
+// The client's transport interface, implemented over the network (client_grpc), inside the process, or in the
+// simulator. All of it runs on the transport's executor. A Transport opens a Channel to an endpoint. TransportCall is a
+// call in progress on a channel, and CallEvents receives its events.
 #pragma once
 
 #include <cstdint>

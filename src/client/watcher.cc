@@ -109,7 +109,8 @@ void Watcher::pause(uint64_t number) {
 
 void Watcher::resume(uint64_t number) {
   const auto found = watches_.find(number);
-  if (found == watches_.end() || !std::exchange(found->second.paused, false)) return;
+  if (found == watches_.end() || !found->second.paused) return;
+  found->second.paused = false;
   // If its creation is under way, the response is still to come.
   if (creating_ != number) to_create_.push_back(number);
   create_next();
@@ -140,7 +141,7 @@ void Watcher::create_next() {
 }
 
 void Watcher::open_stream(std::string first_message) {
-  // etcd 3.4 answers a watch with an expired token as if the user had no permission.
+  // etcd 3.4 rejects a watch with an expired token as if the user had no permission.
   client_.forget_token();
   stream_ = client_.start(
       {"/etcdserverpb.Watch/Watch", Retry::if_not_sent, std::move(first_message), AsyncClient::Request::Body::open},
@@ -229,8 +230,8 @@ void Watcher::on_response(uint64_t number, pb::WatchResponse response) {
   listener->on_response(std::move(response));
 }
 
-// The answer to request_progress(). Old versions of etcd may send it before events of its revision, so it doesn't
-// change where the watches go on.
+// The response to request_progress(). Old versions of etcd may send it before events of its revision, so it doesn't
+// change where the watches resume.
 void Watcher::on_progress(const pb::WatchResponse& response) {
   std::vector<std::shared_ptr<Listener>> listeners;
   for (const auto& [number, watch] : watches_)

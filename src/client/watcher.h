@@ -1,5 +1,6 @@
-// Runs a client's watches on one stream, and creates them again after a lost connection (CLI-14, CLI-15). Each watch
-// goes on after its last event. cancel_status() returns why the server ended a watch. Used on the transport's executor.
+// Watcher multiplexes a client's watches on one stream, and recreates them after a lost connection (CLI-14, CLI-15).
+// Each watch resumes after its last event. cancel_status() returns why the server ended a watch. Used on the
+// transport's executor.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +24,7 @@ class Watcher {
     virtual ~Listener() = default;
     // The first response has `created` set. Fragments have been joined.
     virtual void on_response(pb::WatchResponse response) = 0;
-    // The watch was created again after a break or a pause. Its next events follow.
+    // The watch was recreated after a disconnect or a pause. Its next events follow.
     virtual void on_resumed() {}
     // The last event. It follows a response with `canceled` if the server ended the watch.
     virtual void on_end(const absl::Status& status) = 0;
@@ -44,7 +45,7 @@ class Watcher {
   // Between pause() and resume() the server sends nothing for this watch. A compaction in the meantime ends it.
   void pause(uint64_t number);
   void resume(uint64_t number);
-  // Asks the server for a response without events, which all watches get.
+  // Requests a progress notification, which all watches receive.
   void request_progress();
 
   bool empty() const { return watches_.empty(); }
@@ -52,7 +53,7 @@ class Watcher {
  private:
   class StreamEvents;
   struct Watch {
-    pb::WatchCreateRequest request;      // start_revision is where the watch goes on after a break
+    pb::WatchCreateRequest request;      // start_revision is where the watch resumes after a disconnect
     std::shared_ptr<Listener> listener;  // shared with the caller
     pb::WatchResponse fragments;         // joined so far
     int64_t server_id = -1;              // -1: not created on the current stream

@@ -20,7 +20,7 @@ configure_file(holdfast-client.pc.in holdfast-client.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/holdfast-client.pc DESTINATION ${library_folder}/pkgconfig COMPONENT client)
 install(FILES holdfast-client-config.cmake DESTINATION ${library_folder}/cmake/holdfast-client COMPONENT client)
 
-# All headers are in one folder, so they include each other without the name of their library.
+# All headers are in one directory, so they include each other without the name of their library.
 set(headers ${CMAKE_CURRENT_BINARY_DIR}/include)
 foreach(path client/client client/coroutine client/key_prefix client/methods client/naming client/options client/stream
              client/txn recipes/cache recipes/deadline recipes/election recipes/kubernetes recipes/lock recipes/mirror

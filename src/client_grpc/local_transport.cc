@@ -8,7 +8,7 @@
 namespace holdfast::client {
 namespace {
 
-// Passes the events of net's call to the client's. It is in its channel's list until it ends.
+// Adapts a grpc::LocalCall to TransportCall. It is in its channel's list until it ends.
 class InProcessCall final : public TransportCall, private grpc::LocalClient {
  public:
   using List = std::list<std::shared_ptr<TransportCall>>;

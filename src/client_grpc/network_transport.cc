@@ -33,7 +33,7 @@ tls::TlsClientOptions tls_options(const TlsOptions& options) {
   return tls;
 }
 
-// Passes the events of net's call to the client's.
+// Adapts a grpc::ClientCall to TransportCall.
 class NetworkCall final : public TransportCall {
  public:
   static std::shared_ptr<TransportCall> start(grpc::GrpcClient& client, CallHead head,

@@ -1,4 +1,5 @@
-// Connects a client over the network, with net's gRPC client. parse_endpoint() parses an endpoint as etcd's clients do.
+// NetworkTransport implements Transport over sockets, using the grpc library's client. parse_endpoint() parses an
+// endpoint as etcd's clients do.
 #pragma once
 
 #include <memory>

@@ -14,10 +14,11 @@ struct ClusterOrigin {
   Kind kind = Kind::bootstrapped;
   MemberId self;
   ClusterId cluster;
-  // Sorted by id. Founded: the first members of the cluster. Joined: the members from the flags, with the ids that the
-  // cluster gave them.
+  // Sorted by id. When bootstrapping: the initial members. When joining: the members from the flags, with the ids that
+  // the cluster gave them.
   std::vector<membership::MemberRecord> members;
-  // Joined: the members as the cluster reports them. This member may have to contact them before its log lists them.
+  // When joining: the members as the cluster reports them. This member may have to contact them before its Raft log
+  // lists them.
   std::vector<membership::MemberRecord> remotes;
 };
 

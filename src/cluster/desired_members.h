@@ -16,7 +16,7 @@ namespace holdfast::cluster {
 // pair is malformed, a URL occurs twice, or there is no pair.
 absl::StatusOr<membership::InitialCluster> parse_members_file(std::string_view text);
 
-// Returns true if the two have a URL in common.
+// Returns true if the two lists have a URL in common.
 bool overlap(const std::vector<std::string>& a, const std::vector<std::string>& b);
 // Returns true if the list has one of the URLs.
 bool lists_any(const membership::InitialCluster& list, const std::vector<std::string>& urls);
@@ -26,8 +26,8 @@ class DesiredMembers {
   // Both must outlive the object.
   DesiredMembers(const MemberConfig& config, Logger& log);
 
-  // Reads the file, and may block. A list counts when two calls in a row have read it, because a program may be writing
-  // the file. While the file is unreadable or invalid, the last list stays.
+  // Reads the file, and may block. A list takes effect once two consecutive calls have read it, because another process
+  // may be writing the file. While the file is unreadable or invalid, the last valid list stays in effect.
   void reload();
 
   membership::InitialCluster list() const;  // empty until the file has been read

@@ -56,10 +56,10 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
-  // The same for --prefix-quotas-file, and a valid text that it had before the start.
+  // The same for --prefix-quotas-file, and that file's validated contents at startup.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;
-  std::string restore_from_backup;  // that flag
+  std::string restore_from_backup;  // --restore-from-backup
   uint64_t leader_priority = 1;
   std::vector<std::string> advertise_peer_urls;
   std::vector<std::string> advertise_client_urls;
@@ -79,8 +79,8 @@ struct MemberConfig {
 
   uint64_t snapshot_count = 10'000;
   uint64_t snapshot_catchup_entries = 5'000;
-  // True if a follower that has missed more than those entries gets them from the log's files. Otherwise, only one that
-  // has just received a snapshot does (docs/decisions/0098).
+  // True if a follower that has missed more than the in-memory catch-up entries gets them from the WAL segments.
+  // Otherwise, only one that has just received a snapshot does (docs/decisions/0098).
   bool catches_up_from_files = false;
   int max_snapshots = 5;
   int max_wals = 5;
@@ -90,12 +90,12 @@ struct MemberConfig {
   bool time_proposals = false;  // for distributed tracing
 
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
-  bool quota_like_etcd = false;     // count free pages; never clear the alarm NOSPACE
+  bool quota_like_etcd = false;     // count free pages; never clear the NOSPACE alarm
   limits::Limits limits;
   limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::response_memory
   api::Auditor* auditor = nullptr;                // must outlive the member; null: none
   env::Duration space_check_interval{};           // of jobs::SpaceMonitor; 0: never
-  bool maintains_database = false;                // scrub, defragment and repair it without being asked
+  bool maintains_database = false;                // scrub, defragment and repair it automatically
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   size_t backend_small_batch_bytes = 0;  // see backend::BackendOptions
   size_t backend_batch_limit = 10'000;
@@ -130,13 +130,14 @@ struct MemberConfig {
   std::string tokens_path() const { return member_dir() + "/tokens"; }
   // The database, in Holdfast's format or in etcd's.
   std::string backend_path() const { return snap_dir() + "/db"; }
-  // The last damaged database that another member's has replaced.
+  // The last corrupt database that was replaced with another member's copy.
   std::string corrupt_backend_path() const { return backend_path() + ".damaged"; }
   // Holdfast's database during a conversion from or to etcd's format. Early versions always kept it there.
   std::string interim_backend_path() const { return snap_dir() + "/holdfast.lmdb"; }
 };
 
-// Returns the settings of a server without flags. A plain MemberConfig has the background work off, for tests and tools.
+// Returns the settings of a server without flags. A plain MemberConfig has the background work off, for tests and
+// tools.
 inline MemberConfig default_server_config() {
   MemberConfig config;
   config.catches_up_from_files = config.maintains_database = config.paces_compaction = true;
@@ -145,8 +146,8 @@ inline MemberConfig default_server_config() {
   return config;
 }
 
-// Environment holds the interfaces through which a member reaches the world outside: clock, files, randomness, metrics
-// and log. apps/ and sim/ fill it. Everything in it must outlive the member.
+// Environment holds the interfaces through which a member reaches the outside world: clock, files, randomness, metrics
+// and the server log. apps/ and sim/ fill it. Everything in it must outlive the member.
 struct Environment {
   const env::Clock& clock;
   env::RandomSource& random;

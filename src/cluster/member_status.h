@@ -1,4 +1,4 @@
-// MemberStatus is what a member of Holdfast says about itself on its peer port (GET /holdfast/status), also before it
+// MemberStatus is the status that a Holdfast member reports on its peer port (GET /holdfast/status), even before it
 // belongs to a cluster. Automatic membership, leader priorities and `holdfastctl doctor` rely on it
 // (docs/decisions/0100).
 #pragma once
@@ -16,20 +16,20 @@
 
 namespace holdfast::cluster {
 
-inline constexpr uint64_t kDefaultLeaderPriority = 1;  // also that of a member of etcd
+inline constexpr uint64_t kDefaultLeaderPriority = 1;  // also that of an etcd member
 
-// What a member has done in the last ten seconds or so, for the console.
+// A member's load over the last ten seconds or so, for the console.
 struct MemberLoad {
   uint64_t requests_per_minute = 0;
-  uint64_t p99_us = 0;   // of the requests of its worst second
-  uint64_t sync_us = 0;  // the mean of the log's syncs; 0: there was none
+  uint64_t p99_us = 0;   // request latency in the worst second
+  uint64_t sync_us = 0;  // mean WAL fsync latency; 0: there was none
   bool operator==(const MemberLoad&) const = default;
 };
 
 struct MemberStatus {
   enum class State : uint8_t {
     empty,     // it waits for a cluster, and has never had data
-    unusable,  // it waits for a cluster, because its data is damaged or that of a removed member
+    unusable,  // it waits for a cluster, because its data is corrupt or that of a removed member
     starting,  // it has found its cluster
     running
   };
@@ -60,11 +60,12 @@ struct MemberStatus {
   std::string server_version = {};   // of the etcd API, regardless of --max-cluster-version
   std::string cluster_version = {};  // empty: not decided
   bool is_downgrading = false;
-  uint64_t leader_priority = kDefaultLeaderPriority;  // 0 while it stops, isn't wanted, or can't rely on its disk
-  bool lacks_entries = false;                         // see consensus::GuardedNode
-  bool has_slow_disk = false;                         // see jobs::StallMonitor
-  bool has_full_disk = false;                         // or nearly full; see jobs::SpaceMonitor
-  bool has_corruption = false;                        // in its database, not repaired yet
+  // 0 while it is stopping, isn't a desired member, or can't rely on its disk.
+  uint64_t leader_priority = kDefaultLeaderPriority;
+  bool lacks_entries = false;   // see consensus::GuardedNode
+  bool has_slow_disk = false;   // see jobs::StallMonitor
+  bool has_full_disk = false;   // or nearly full; see jobs::SpaceMonitor
+  bool has_corruption = false;  // in its database, not repaired yet
   bool is_stopping = false;
   MemberLoad load = {};
 };
@@ -72,7 +73,7 @@ struct MemberStatus {
 // True if the response to a status request shows an etcd member, which doesn't have that endpoint.
 inline bool runs_etcd(const absl::StatusOr<MemberStatus>& status) { return absl::IsUnimplemented(status.status()); }
 
-// Stands for --initial-cluster-token, which some operators keep secret.
+// Returns a digest that is sent in place of --initial-cluster-token, which some operators keep secret.
 std::string token_digest(std::string_view token);
 
 std::string to_json(const MemberStatus& status);

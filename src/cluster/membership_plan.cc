@@ -38,8 +38,8 @@ class Planner {
  private:
   using Step = std::optional<MembershipStep>;
 
-  // What answers at a listed URL counts more than the stored URLs. The list may spell them differently, or the member may
-  // have moved, even to the former URL of another.
+  // The identity reported at a listed URL takes precedence over the stored URLs. The list may spell them differently,
+  // or the member may have moved, even to the former URL of another.
   void match_by_responses() {
     auto& all = input_.participants;
     for (size_t i = 0; i < all.size() && all[i].is_wanted; ++i) {
@@ -50,7 +50,7 @@ class Planner {
         former = std::ranges::find_if(all, [&](const Participant& other) {
           return !other.is_wanted && other.status.ok() && other.status->id == id;
         });
-      // A wanted member that answers under this ID as well is the original, and this one is a copy.
+      // A desired member that responds under this ID as well is the original, and this one is a copy.
       if (former == all.end() || (former->is_wanted && (runs_as_member(*former) || former->name == self_.name)))
         continue;
       const bool has_left = id == self_.id
@@ -73,7 +73,7 @@ class Planner {
   }
   bool is_healthy(const Participant& each) const {
     if (each.member == self_.id) return true;
-    // One that has moved follows its leader over the connections that it opens itself.
+    // A member that has moved follows its leader over the connections that it opens itself.
     if (!self_.connected.contains(each.member) && !moved_.contains(each.member)) return false;
     if (runs_etcd(each.status)) return true;
     return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
@@ -83,7 +83,7 @@ class Planner {
     return std::nullopt;
   }
 
-  // Returns why the machine can't be added, or an empty text.
+  // Returns why the machine can't be added, or an empty string.
   std::string rejection_reason(const Participant& each) const {
     if (runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
     if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
@@ -106,7 +106,7 @@ class Planner {
     return "";
   }
 
-  // The member answers at its listed URLs, which are those of its own list, and no longer at the stored ones.
+  // The member responds at its listed URLs, which are those of its own list, and no longer at the stored ones.
   Step relocation(const Participant& each) {
     if (!moved_.contains(each.member) || !runs_as_member(each) || each.status->cluster != self_.cluster)
       return std::nullopt;
@@ -132,7 +132,7 @@ class Planner {
     return MembershipStep{Action::promote, *record(each.member), fmt::format("{} has caught up", each.name)};
   }
 
-  // The process at the member's URL has answered under another ID, so the member can never vote again.
+  // The process at the member's URL has responded under another ID, so the member can never vote again.
   Step replacement(const Participant& each) {
     if (!each.member || each.member == self_.id || !each.status.ok() || each.status->id == each.member)
       return std::nullopt;
@@ -161,9 +161,9 @@ class Planner {
     return blocked(each, "waits until there are fewer learners than --max-learners");
   }
 
-  // Returns a member that still wants `victim`, or null. The files of the members don't change at the same time.
+  // Returns a member that still lists `victim`, or null. The files of the members don't change at the same time.
   const Participant* advocate_of(const Participant& victim) const {
-    // An entry that this member has too stands for another machine.
+    // An entry that is also in this member's list refers to another machine.
     const auto names_victim = [&](const auto& entry) {
       return overlap(entry.second, victim.urls) && std::ranges::count(self_.wanted, entry) == 0;
     };
@@ -205,7 +205,7 @@ class Planner {
       if (!each.is_wanted) victims.push_back(&each);
       is_complete = is_complete && (!each.is_wanted || votes(each));
     }
-    // Those that are down go first, and this member last.
+    // Members that are down are removed first, and this member last.
     std::ranges::stable_sort(
         victims, {}, [&](const Participant* each) { return std::pair(each->member == self_.id, is_healthy(*each)); });
     for (const Participant* each : victims) {

@@ -1,8 +1,9 @@
-// plan_next_step() chooses the one change that brings a cluster closer to its list of wanted members
+// plan_next_step() chooses the one change that brings a cluster closer to its list of desired members
 // (docs/decisions/0100). It is pure; AutoMembership collects its input and proposes the change.
 //
-// The order is: update the URLs of a member that has moved, promote a learner, remove a member whose machine has lost its data, add a waiting machine as a learner,
-// and last remove what isn't wanted. No step lowers the running voters below a majority.
+// The order is: update the URLs of a member that has moved, promote a learner, remove a member whose machine has lost
+// its data, add a waiting machine as a learner, and finally remove unlisted members. No step leaves fewer running
+// voters than a quorum.
 #pragma once
 
 #include <optional>
@@ -16,7 +17,7 @@
 
 namespace holdfast::cluster {
 
-// A wanted member, a member of the cluster, or both.
+// A desired member, a member of the cluster, or both.
 struct Participant {
   std::string name;
   std::vector<std::string> urls;
@@ -29,13 +30,13 @@ std::vector<Participant> list_participants(const membership::InitialCluster& wan
                                            const std::vector<membership::MemberRecord>& members);
 
 struct PlanInput {
-  MemberStatus self;                      // from before the others were asked
-  std::vector<Participant> participants;  // with their answers
+  MemberStatus self;                      // from before the others were queried
+  std::vector<Participant> participants;  // with their responses
   bool removes_unwanted = false;          // the list comes from --members-file
   int max_learners = 1;
   std::vector<std::string> advertised = {};  // this member's peer URLs
   std::set<MemberId> caught_up = {};         // learners
-  std::set<MemberId> abandoned = {};         // learners that have been silent for long
+  std::set<MemberId> abandoned = {};         // learners that have been unresponsive for a long time
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
   std::optional<std::set<MemberId>> probe_acks = {};
 };
@@ -45,7 +46,7 @@ struct MembershipStep {
   enum class Action : uint8_t { none, add_learner, promote, remove, transfer_leadership, update, probe };
   Action action = Action::none;
   membership::MemberRecord member = {};
-  // For none: what is missing, or empty if the cluster is as wanted.
+  // For none: what is missing, or empty if the cluster matches the desired list.
   std::string reason = {};
 };
 MembershipStep plan_next_step(PlanInput input);

@@ -1,5 +1,5 @@
 // RemoteCluster is the interface for sending a request other than a raft message to another member's peer port.
-// MemberSurvey sends one request to several members in parallel, and VersionSurvey asks them for their versions.
+// MemberSurvey sends one request to several members in parallel, and VersionSurvey queries their versions.
 #pragma once
 
 #include <functional>
@@ -26,8 +26,8 @@ namespace holdfast::cluster {
 // over HTTP, the simulator over its virtual network.
 //
 // Each call sends one request to one URL: "http://host:port", without a path. Redirects are not followed. Thread-safe.
-// The callback runs exactly once, on `reply_on`, never inside the call. If there is no answer after `timeout`, it gets
-// UNAVAILABLE.
+// The callback runs exactly once, on `reply_on`, never inside the call. If there is no response after `timeout`, it
+// gets UNAVAILABLE.
 class RemoteCluster {
  public:
   virtual ~RemoteCluster() = default;
@@ -40,7 +40,7 @@ class RemoteCluster {
   template <class T>
   using Done = UniqueFunction<void(absl::StatusOr<T>)>;
 
-  // GET /members. The cluster id comes from the header X-Etcd-Cluster-Id. Any other kind of answer is an error.
+  // GET /members. The cluster id comes from the header X-Etcd-Cluster-Id. Any other kind of response is an error.
   struct Membership {
     ClusterId cluster;
     std::vector<membership::MemberRecord> members;
@@ -55,8 +55,8 @@ class RemoteCluster {
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 
-  // GET /holdfast/status. UNIMPLEMENTED if the member runs etcd. A running member gives its `own_urls`, so that a waiting
-  // one learns of the cluster.
+  // GET /holdfast/status. UNIMPLEMENTED if the member runs etcd. A running member sends its `own_urls`, so that a
+  // waiting member learns of the cluster.
   virtual void get_status(const Request& request, const std::vector<std::string>& own_urls,
                           Done<MemberStatus> done) = 0;
 
@@ -71,7 +71,7 @@ class RemoteCluster {
   virtual void request_repair(const Request& request, std::string body, Done<std::string> done) = 0;
 
   // POST /members/promote/{id}, to the leader. `token` is sent in the header Authorization, if it isn't empty. Returns
-  // the members after the promotion. The answer's status code determines the error (etcd promoteMemberHTTP):
+  // the members after the promotion. The response's status code determines the error (etcd promoteMemberHTTP):
   //  - 408: timeout
   //  - 412: learner_not_ready or member_not_learner, whichever text is in the body
   //  - 404: member_not_found
@@ -81,16 +81,16 @@ class RemoteCluster {
 };
 
 // MemberSurvey sends one request to several members in parallel. It tries the peer URLs of each member in turn until
-// one answers.
+// one responds.
 template <class T>
 struct MemberSurvey {
   env::Executor& executor;
   env::Duration timeout;  // for each URL
   std::function<void(const RemoteCluster::Request&, RemoteCluster::Done<T>)> question;
-  // Called for each URL that fails. The same member may still answer at another URL. May be empty.
+  // Called for each URL that fails. The same member may still respond at another URL. May be empty.
   std::function<void(MemberId, const std::string& url, const absl::Status&)> failed;
 
-  // For a member that answers at none of its URLs: the last error.
+  // For a member that responds at none of its URLs: the last error.
   using Responses = std::map<MemberId, absl::StatusOr<T>>;
 
   // Any thread. `question` and `done` run on the executor, never inside the call.
@@ -133,14 +133,14 @@ struct MemberSurvey {
 // The response of each member, or why there is none.
 using MemberStatuses = std::map<MemberId, absl::StatusOr<MemberStatus>>;
 
-// StatusSurvey asks several machines for their status in parallel, whether or not they are members.
+// StatusSurvey queries the status of several machines in parallel, whether or not they are members.
 struct StatusSurvey {
   env::Executor& executor;
   RemoteCluster* remote;                   // null: every request fails
   env::Duration timeout;                   // for each URL
   std::vector<std::string> own_urls = {};  // see RemoteCluster::get_status()
 
-  // Takes the peer URLs of each machine, and gives the answers in the same order. Any thread. `done` runs on the
+  // Takes the peer URLs of each machine, and returns the responses in the same order. Any thread. `done` runs on the
   // executor, never inside the call.
   using Responses = std::vector<absl::StatusOr<MemberStatus>>;
   void query(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Responses)> done) const;
@@ -148,22 +148,22 @@ struct StatusSurvey {
   void query_members(std::vector<membership::MemberRecord> members, UniqueFunction<void(MemberStatuses)> done) const;
 };
 
-// nullopt for a member that didn't answer.
+// nullopt for a member that didn't respond.
 using MemberVersions = std::map<MemberId, std::optional<RemoteCluster::Versions>>;
 
-// Returns FailedPrecondition, with the ways forward, if a member is too old to be in a cluster with this server.
+// Returns FailedPrecondition, with the possible remedies, if a member is too old to be in a cluster with this server.
 absl::Status check_none_too_old(const MemberVersions& versions);
 
 // VersionSurvey asks the other members which server version and cluster version they run (etcd getMembersVersions).
 struct VersionSurvey {
   env::Executor& executor;
-  RemoteCluster* remote;  // null: no member answers
+  RemoteCluster* remote;  // null: no member responds
   Logger& log;
   env::Duration timeout;               // for each URL
-  LogLevel failures = LogLevel::warn;  // level at which members that don't answer are logged
+  LogLevel failures = LogLevel::warn;  // level at which members that don't respond are logged
 
-  // Asks all `members` in parallel; this member must not be among them. Any thread. `done` runs on the executor, never
-  // inside the call.
+  // Queries all `members` in parallel; this member must not be among them. Any thread. `done` runs on the executor,
+  // never inside the call.
   void query(const std::vector<membership::MemberRecord>& members, UniqueFunction<void(MemberVersions)> done) const;
 };
 

@@ -1,4 +1,4 @@
-// RepairRequest and RepairResponse are the messages with which a member of Holdfast gets sound records, or a whole
+// RepairRequest and RepairResponse are the messages with which a Holdfast member fetches intact records, or a whole
 // database, from another one (docs/decisions/0096). They are encoded in protobuf's wire format, followed by a CRC-32C.
 #pragma once
 
@@ -18,11 +18,11 @@ struct RepairRequest {
   static constexpr size_t kKeysMax = 64;
   enum class Kind : uint8_t {
     records,  // of Bucket::key, with these `keys`
-    open,  // a snapshot that has at least the entries up to `index`; the member's earlier one, if nothing is read of it
+    open,  // a snapshot that has at least the entries up to `index`; reuses the member's previous one if still unread
     piece  // of the open snapshot at `index`, from `offset` on. Only the last piece can be requested again
   };
   ClusterId cluster;
-  MemberId member;  // the one that asks
+  MemberId member;  // the requesting member
   Kind kind = Kind::records;
   std::vector<std::string> keys = {};
   Index index = Index(0);
@@ -30,7 +30,7 @@ struct RepairRequest {
 };
 
 struct RepairResponse {
-  // Keys and values. Those that are compacted, damaged or too large together are left out.
+  // Keys and values. Records that are compacted or corrupt, or exceed the total size limit, are omitted.
   std::vector<std::pair<std::string, std::string>> records = {};
   std::string snapshot = {};  // an encoded raft::Snapshot
   uint64_t bytes = 0;         // of its bbolt file

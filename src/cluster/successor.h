@@ -9,7 +9,8 @@
 
 namespace holdfast::cluster {
 
-// A member that has applied this many fewer entries than the leader lags. Writes would pause while it catches up.
+// A member counts as lagging if its applied index is this far behind the leader's. Writes would pause while it catches
+// up.
 inline constexpr uint64_t kSuccessorLagMax = 1000;
 
 enum class StepDownReason : uint8_t {

@@ -14,6 +14,6 @@ holdfast_library(config PROFILE cold
 add_dependencies(holdfast_config holdfast_git_sha)
 add_dependencies(generated_sources holdfast_git_sha)
 target_include_directories(holdfast_config PRIVATE ${CMAKE_CURRENT_BINARY_DIR}/generated)
-# Programs that need only this file shouldn't load yaml-cpp.
+# Binaries that need only this file shouldn't load yaml-cpp.
 set_source_files_properties(go_values.cc PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 set_source_files_properties(build_info.cc PROPERTIES COMPILE_DEFINITIONS HOLDFAST_VERSION="${PROJECT_VERSION}")

@@ -230,7 +230,7 @@ void settle_command_line(ServerConfig& config, std::vector<Notice>& notices) {
   if (discovers && !given("initial-cluster")) config.initial_cluster.clear();
 }
 
-// The file replaces all other settings, which surprises those who add a flag to a unit.
+// The file replaces all other settings, which surprises those who add a flag to a systemd unit.
 void note_ignored_settings(const ProcessEnvironment& process_environment, const ServerConfig& config,
                            std::vector<Notice>& notices) {
   std::vector<std::string> ignored;

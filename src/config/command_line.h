@@ -1,6 +1,6 @@
 // Reads the configuration from the arguments, the ETCD_* environment variables and --config-file, as etcd does
 // (FLG-01..FLG-11). It neither prints nor exits; the outcome contains the texts to print and the exit code. The only
-// I/O is through Surroundings::read_file.
+// I/O is through ProcessEnvironment::read_file.
 //
 // Other functions generate the output of --version and -h, and the contents of docs/flags.md.
 #pragma once
@@ -28,7 +28,7 @@ struct ProcessEnvironment {
   absl::StatusOr<std::string> default_host = absl::NotFoundError("could not find default host");
 };
 
-// A log message that is written once the log is open.
+// A log message that is written once the server log is open.
 struct Notice {
   LogLevel level;
   std::string message;
@@ -54,7 +54,7 @@ struct Outcome {
 // Architecture of this build, by Go's name (runtime.GOARCH).
 std::string_view built_for();
 
-// Reads the configuration. `arguments` doesn't include the program's name.
+// Reads the configuration. `arguments` doesn't include the binary's name.
 Outcome read_configuration(const std::vector<std::string>& arguments, ProcessEnvironment& process_environment);
 
 // Output of --version.

@@ -166,7 +166,7 @@ class Outline final : public YAML::EventHandler {
     constexpr int kDocumentsMax = 10;  // yaml-cpp finds empty ones without end in some malformed texts
     while (documents_ < kDocumentsMax && parser.HandleNextDocument(*this)) ++documents_;
   }
-  // True if the value of `key` is written behind it, and is used elsewhere through an alias.
+  // True if the value of `key` is written directly after it, and is used elsewhere through an alias.
   bool defines_template(const YAML::Node& key, const YAML::Node& value) const {
     return value.Mark().pos > key.Mark().pos && aliased_.contains(value.Mark().pos);
   }
@@ -248,7 +248,7 @@ class FileReader {
   }
 
  private:
-  // Aliases can make a small file endless.
+  // Aliases can make a small file expand without bound.
   static constexpr size_t kKeysMax = 4096;
   static constexpr int kDepthMax = 16;
   static constexpr size_t kKeyBytesMax = 200;  // in messages
@@ -264,7 +264,8 @@ class FileReader {
   // where it stands. Of the maps in one merge, the first counts.
   absl::Status collect(const YAML::Node& map, const std::string& prefix, int depth, Entries& entries) {
     for (const auto& pair : map) {
-      if (++keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
+      ++keys_;
+      if (keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
       if (!pair.first.IsScalar()) return invalid_argument("a key must be a text");
       if (!is_plain(pair.first) || pair.first.Scalar() != "<<") {
         RETURN_IF_ERROR(add({ascii_lower(pair.first.Scalar()), pair.first, pair.second, depth}, prefix, entries));
@@ -294,7 +295,7 @@ class FileReader {
     return absl::OkStatus();
   }
 
-  // Many files have two keys from the sample of etcd 3.2. They do no harm if they ask for nothing, or if the section
+  // Many files have two keys from the sample of etcd 3.2. They do no harm if they enable nothing, or if the section
   // has a trusted CA, which demands certificates anyway (TLS-03).
   static bool is_harmless_leftover(const Entry& entry, const Entries& section) {
     const auto trusted = std::ranges::find(section, "trusted-ca-file", &Entry::key);
@@ -323,7 +324,7 @@ class FileReader {
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = suggest_flag(entry.key);
-    // A misspelling in a TLS section doesn't belong into the other one.
+    // A misspelling in a TLS section doesn't belong in the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
     if (is_misplaced) return misplaced(path, *meant);
@@ -352,7 +353,8 @@ class FileReader {
       return misplaced(path, *meant);
     bool holds_template = false;
     for (const auto& inner : value) {
-      if (++keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
+      ++keys_;
+      if (keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
       const auto found = value.IsMap()
                              ? search_unknown(inner.first, inner.second,
                                               path + "/" + abbreviate(inner.first.Scalar(), kKeyBytesMax), depth + 1)

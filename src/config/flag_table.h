@@ -102,7 +102,7 @@ absl::Status set_from_text(const ServerFlag& flag, std::string_view text, Server
 // Returns the value in the format of etcd's flag package.
 std::string value_text(const ServerFlag& flag, const ServerConfig& config);
 bool is_bool(const ServerFlag& flag);
-// Returns a value of the flag for logs: without a password, also in "user:password" and in URLs.
+// Returns a value of the flag for logs: without a password, including one in "user:password" and in URLs.
 std::string without_password(std::string_view flag_name, std::string_view value);
 
 // Returns "ETCD_" and the name in upper case, with '_' for '-' (FLG-02).

@@ -14,9 +14,9 @@ namespace holdfast::config {
 
 using membership::kEtcdVersion;
 
-// Settings that are only known during the start.
+// Settings that are only known at startup.
 struct StartupInfo {
-  bool member_initialized = false;  // it has a log from an earlier run; the next two are empty then
+  bool member_initialized = false;  // it has a WAL from an earlier run; the next two are empty then
   std::string initial_cluster;
   std::string initial_cluster_token;
   std::string local_address;

@@ -1,5 +1,5 @@
-// These functions explain a setting that Holdfast doesn't read where it was written: which flag was probably meant, and
-// where that belongs in the configuration file (FLG-03). Pure functions.
+// These functions produce hints for unknown or misplaced settings: which flag was probably meant, and
+// where it belongs in the configuration file (FLG-03). Pure functions.
 #pragma once
 
 #include <string>

@@ -323,7 +323,7 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (!config.listen_client_urls.empty() && config.advertise_client_urls.empty())
     return refuse("--advertise-client-urls is required when --listen-client-urls is set explicitly");
   if (const absl::Status status = limits::check_flags(config.limits); !status.ok()) return status;
-  // Each thread has a stack and two more threads beside it, so a typo could exhaust the machine.
+  // Each thread has a stack and two companion threads, so a typo could exhaust the machine.
   constexpr uint32_t kIoThreadsMax = 64;
   if (config.io_threads > kIoThreadsMax)
     return refuse(fmt::format("--io-threads must be at most {} (set to {})", kIoThreadsMax, config.io_threads));

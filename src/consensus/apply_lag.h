@@ -1,6 +1,6 @@
 // ApplyLag decides whether apply is so far behind that new requests must be refused (PUT-02). etcd only counts the
-// entries, but at high rates its limit is the work of a few milliseconds. So a lag must also last, unless it is huge.
-// Thread-safe.
+// entries, but at high rates its limit is only a few milliseconds of work. Here the lag must also persist for a grace
+// period, unless it is many times the limit. Thread-safe.
 #pragma once
 
 #include <cstdint>

@@ -61,8 +61,8 @@ void ApplyOwner::run() {
   while (!requests_.empty() && !stopped_) {
     backend::Backend& backend = parts_.machine.backend();
     if (backend.congested()) {
-      // The disk is behind with batches that are already applied. The next requests wait here, and clients wait for them
-      // (PUT-02).
+      // The disk is behind with batches that are already applied. The next requests wait here, and clients wait for
+      // them (PUT-02).
       coverage_probe<"consensus.apply_waits_for_backend">();
       running_ = true;
       backend.when_uncongested([this] { run(); });
@@ -104,7 +104,7 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   run();
 }
 
-// Returns false if it stops early because the backend is congested: small entries can write much.
+// Returns false if it stops early because the backend is congested: small entries can cause large writes.
 bool ApplyOwner::execute(raft::Message& request) {
   bool congested = false;
   const raft::Entry* expected = request.entries.begin();  // the first entry not passed to expect() yet

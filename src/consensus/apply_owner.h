@@ -43,19 +43,19 @@ class ApplyOwner : public ApplySink {
   ApplyOwner(Parts parts, MemberId self, Index applied);
 
   // `raise` is called on the executor when a write exceeds the quota and the NOSPACE alarm isn't active yet (PUT-14).
-  // It must propose the alarm and then run `answer`, even if the proposal fails.
+  // It must propose the alarm and then run `respond`, even if the proposal fails.
   void on_no_space(std::function<void(Task respond)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
   void set_entry_listener(EntryListener& listener) {
     entry_listener_ = &listener;
     add_listener(listener);
   }
-  // On the executor. True from the start of a snapshot's installation until the listeners have heard of it.
+  // On the executor. True from the start of a snapshot's installation until the listeners have been notified.
   bool is_installing() const { return is_installing_; }
   // Thread-safe.
   void apply(raft::Message request) override;
-  // Thread-safe. Snapshots, which are shared with raft's messages, and apply() requests are processed in the order of the
-  // calls.
+  // Thread-safe. Snapshots, which are shared with raft's messages, and apply() requests are processed in the order of
+  // the calls.
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override;
   // Thread-safe. Notifies the listeners that other members have rejected this one, because it was removed.
   void removed_by_peers();
@@ -90,7 +90,7 @@ class ApplyOwner : public ApplySink {
   EntryListener* entry_listener_ = nullptr;
   bool is_installing_ = false;
   std::deque<Order> requests_;
-  // Processing is paused until the backend has room or a snapshot is installed; run() then continues.
+  // Processing is paused until the backend has capacity or a snapshot is installed; run() then continues.
   bool running_ = false;
   Term term_begun_{0};  // the latest term whose first entry is applied
   bool stopped_ = false;
@@ -98,7 +98,7 @@ class ApplyOwner : public ApplySink {
   Term applied_term_;
   std::vector<WaitTable::Completion> responses_;  // results of applied entries, not sent yet
   std::vector<ConfResult> conf_results_;          // of the current request
-  std::vector<uint64_t> unanswered_;              // applied requests whose answers wait for an alarm
+  std::vector<uint64_t> unanswered_;              // applied requests whose responses wait for an alarm
 };
 
 }  // namespace holdfast::consensus

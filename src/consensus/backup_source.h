@@ -1,4 +1,5 @@
-// BackupSource gives a backup access to the parts of a member that it needs. The member must outlive all its users.
+// BackupSource gives the continuous backup access to a member's state machine, WAL and executors. The member must
+// outlive all users of this struct.
 #pragma once
 
 #include <atomic>
@@ -22,10 +23,10 @@ struct BackupSource {
   const MemberInfo& member;
   LinearizableReader& reader;
   Proposer& proposer;
-  std::atomic<Index>& needed_index;  // the log's files are kept from here on, as for an absent follower; 0: none
+  std::atomic<Index>& needed_index;  // the WAL segments are kept from this index on, as for an absent follower; 0: none
   std::string wal_dir, snap_dir;
   int64_t file_bytes_max;     // the quota, if the database's free pages count towards it; otherwise negative
-  Index last_index_at_start;  // of the log
+  Index last_index_at_start;  // of the Raft log
 };
 
 }  // namespace holdfast::consensus

@@ -79,7 +79,7 @@ absl::Status Consensus::open() {
 absl::Status Consensus::open_raft() {
   const auto& [config, environment, executors, peers, log] = dependencies_;
   const auto cluster = state_.machine->cluster();
-  // Founders are voters before their entries are applied, so that the first election needn't wait for that.
+  // Initial members are voters before their entries are applied, so that the first election needn't wait for that.
   const raft::ConfState conf_state =
       cluster->is_established() ? cluster->conf_state() : raft::ConfState{.voters = log.initial_members};
   const Index applied_before = state_.machine->consistent_index();
@@ -130,7 +130,7 @@ void Consensus::open_apply() {
   writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.bulk, *log.wal, snapshotter_, *raft,
                                                          *apply, peers, environment.process, environment.log},
                                         log.member);
-  // Entries may be applied before they are in the log, but the backend on disk must never be ahead of it.
+  // Entries may be applied before they are in the WAL, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))
     state_.set_commit_barrier([this](Task commit) { writer_->after_appends(std::move(commit)); });
   snapshots_ = std::make_unique<SnapshotSaver>(

@@ -59,7 +59,7 @@ class Consensus {
         state_(state),
         snapshotter_(dependencies.wal_environment(), dependencies.config.snap_dir()) {}
 
-  // Must be called before start(). Removes the leftovers of a crash, and restores raft from the log and the applied
+  // Must be called before start(). Removes the leftovers of a crash, and restores raft from the WAL and the applied
   // state.
   absl::Status open();
   // Thread-safe.

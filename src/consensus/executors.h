@@ -13,7 +13,7 @@ struct Executors {
   env::Executor& log;      // log writer
   env::Executor& apply;    // apply owner and the state it changes, leases
   env::Executor& backend;  // commits
-  env::Executor& bulk;     // jobs that read or write much: compaction, hashes, import of snapshots, purge
+  env::Executor& bulk;     // I/O-heavy jobs: compaction, hashes, import of snapshots, purge
   env::Executor& timers;   // short jobs that must run on time; they neither read the database nor write files
   // For long reads of clients (LongReads). Stop these executors before you call stop(), the others only after it has
   // finished.

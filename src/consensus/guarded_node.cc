@@ -14,9 +14,9 @@ namespace {
 // Membership changes are rare, and each member submits one at a time.
 constexpr size_t kDelayedChangesMax = 64;
 
-// No cluster reaches this term or index, and counting on from it can't overflow.
+// No cluster reaches this term or index, and incrementing it can't overflow.
 constexpr uint64_t kCounterMax = uint64_t{1} << 62;
-// In election timeouts. A leader tries to hand leadership over after two (jobs::StallMonitor).
+// In election timeouts. A leader tries to transfer leadership after two (jobs::StallMonitor).
 constexpr int kUnsavedTimeoutsMax = 3;
 constexpr int kTicksBetweenErrors = 50;
 constexpr std::string_view kEntriesLost =
@@ -37,7 +37,7 @@ bool has_conf_change(const raft::Message& message) {
 }
 
 // Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
-// request to the log writer. etcd's members also send messages only after saving, unless they lead. With asynchronous
+// request to the log writer. etcd members also send messages only after saving, unless they lead. With asynchronous
 // storage writes, raft itself would send the requests at once and delay only its own vote. Then a candidate could be
 // elected, forget the term in a crash, and be elected in the same term again, with other entries.
 void request_votes_when_saved(std::vector<raft::Message>& messages) {
@@ -50,7 +50,7 @@ void request_votes_when_saved(std::vector<raft::Message>& messages) {
   std::erase_if(messages, is_request);
 }
 
-// Drops an empty append if the next one for its follower begins at the same place, and so says the same and more.
+// Drops an empty append if the next one for its follower begins at the same index, and so supersedes it.
 void drop_superseded_commits(std::vector<raft::Message>& messages) {
   for (auto m = messages.begin(); m != messages.end(); ++m) {
     if (m->type != raft::MessageType::app || !m->entries.empty()) continue;
@@ -82,7 +82,7 @@ void GuardedNode::tick() {
   if (raft().election_elapsed() > silent_ticks_max_ && is_learner() && has_leader()) (void)forget_leader();
 }
 
-// Returns why raft must not process the message, or an empty text.
+// Returns why raft must not process the message, or an empty string.
 std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   using enum raft::MessageType;
   if (m.to != id()) return "it is meant for another member";
@@ -105,7 +105,7 @@ void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
   if (heartbeat.commit > raft().log().last_index()) {
     coverage_probe<"consensus.acknowledged_entries_lost">();
     missed_entries_ = true;
-    // Entries get lost only between two processes. Later, it is the heartbeat that is wrong.
+    // Entries can only be lost across a restart. Later, it is the heartbeat that is wrong.
     if (log_state_ != LogState::confirmed) log_state_ = LogState::incomplete;
   } else if (log_state_ == LogState::unknown || raft().log().term_or_zero(heartbeat.commit) == heartbeat.term) {
     // A log with an entry of the leader's term has all that was committed in earlier terms (Raft paper 5.4).
@@ -137,7 +137,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
   const bool too_early = only_voter && !knows_commit_index() && !mutant("server.only_voter_tells_learners_too_early");
   if (message.type == raft::MessageType::read_index && (too_early || is_only_voter_another())) return;
-  // An only voter that runs etcd does answer them, with the commit index that it had saved before a crash.
+  // A sole voter that runs etcd does respond to them, with the commit index that it had saved before a crash.
   if (message.type == raft::MessageType::read_index_resp && only_voter &&
       !mutant("server.only_voter_tells_learners_too_early")) {
     if (raft().log().term_or_zero(committed()) != message.term) return;
@@ -145,7 +145,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
   }
   // A proposal with a term is meant for that term's leader alone (docs/decisions/0101).
   if (message.type == raft::MessageType::prop && message.term != Term(0) && state() != raft::StateType::leader) return;
-  // The sender may have applied the previous change, and answered its client, before this member has.
+  // The sender may have applied the previous change, and responded to its client, before this member has.
   if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
     coverage_probe<"consensus.forwarded_conf_change_delayed">();
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
@@ -159,7 +159,7 @@ void GuardedNode::step_from_peer(raft::Message message) {
 }
 
 void GuardedNode::step_from_storage(raft::Message response) {
-  // All requests that were given during one sync report the same last entry. Raft would log a line for each.
+  // All requests that were submitted during one fsync report the same last entry. Raft would log a line for each.
   if (response.type == raft::MessageType::storage_append_resp && response.index < raft().log().unstable().offset())
     response.index = Index(0);
   (void)step(std::move(response));
@@ -181,7 +181,7 @@ raft::Ready GuardedNode::ready() {
   return ready;
 }
 
-// If the first acknowledgement was lost, the leader asks again after each heartbeat, until its append commits nothing new.
+// If the first acknowledgement was lost, the leader retries after each heartbeat, until its append commits nothing new.
 void GuardedNode::drop_repeated_acknowledgements(std::vector<raft::Message>& responses) {
   const bool is_owed = std::exchange(owes_acknowledgement_, false);
   std::erase_if(responses, [&](const raft::Message& m) {

@@ -1,14 +1,15 @@
-// GuardedNode is a raft node with the rules that a server needs in addition to those of etcd's raft library:
-//  - It drops messages that no correct member sends. Raft would end the process because of them.
+// GuardedNode wraps raft::RawNode and adds the safety checks and optimizations that a server needs beyond etcd's raft
+// library:
+//  - It drops messages that no correct member sends. Raft would abort the process on them.
 //  - If the first heartbeat shows that this member has lost entries, it takes no part in elections until a new leader
 //    has sent them again (docs/decisions/0081).
 //  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
-//  - Nor does a removed leader that leaves one voter behind. Raft would take itself for that voter.
-//  - A candidate asks for votes only when its own vote is on disk.
+//  - Nor does a removed leader that leaves one voter behind. Raft would mistake itself for that voter.
+//  - A candidate requests votes only when its own vote is on disk.
 //  - A forwarded conf change waits until the previous one is applied.
 //  - A learner forgets a leader that has been silent for an election timeout.
-//  - A new commit index rides on the next append if that is ready too, and gets no answer of its own.
+//  - A new commit index is piggybacked on the next append if that is ready too, and gets no response of its own.
 // LogRetention decides how many applied entries stay in memory. Both classes are pure and not thread-safe.
 #pragma once
 
@@ -37,13 +38,13 @@ class GuardedNode : private raft::RawNode {
   void step_from_peer(raft::Message message);
   // Processes a response of the log writer or of the apply thread.
   void step_from_storage(raft::Message response);
-  // Returns false if it is too early. The caller must then ask again after the first commit of the term.
+  // Returns false if it is too early. The caller must then retry after the first commit of the term.
   bool read_index(SharedBytes context);
   raft::Ready ready();
 
   // False while a conf change isn't applied. Raft would drop another one, and its client would wait in vain.
   bool accepts_conf_change() const;
-  // Proposes the forwarded conf changes that had to wait, as far as they are accepted now.
+  // Proposes the forwarded conf changes that had to wait, as many as raft now accepts.
   void propose_delayed_changes();
   void apply_conf_change(const raft::ConfChange& change, Index entry);
   // Must be called when a received snapshot is on disk.
@@ -82,8 +83,8 @@ class GuardedNode : private raft::RawNode {
   int quiet_ticks_ = 0;  // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;
-  std::pair<Term, Index> acknowledged_;  // last, to a leader
-  bool owes_acknowledgement_ = false;    // since the last Ready, an append has done something else than commit
+  std::pair<Term, Index> acknowledged_;  // the last acknowledgement sent to a leader
+  bool owes_acknowledgement_ = false;    // since the last Ready, an append has done more than advance the commit index
 };
 
 // LogRetention compacts raft's log in memory, and keeps the entries that slow followers need; LogCatchUp serves slower
@@ -93,7 +94,7 @@ class LogRetention {
   struct Options {
     Index catchup_entries;                // kept behind the applied index for slow followers
     uint64_t compact_every;               // applied entries between two compactions
-    uint64_t catchup_bytes = UINT64_MAX;  // fewer entries are kept if they are larger together
+    uint64_t catchup_bytes = UINT64_MAX;  // fewer entries are kept if their total size exceeds this
   };
   LogRetention(raft::MemoryStorage& storage, Options options) : storage_(storage), options_(options) {}
 

@@ -34,7 +34,7 @@ class EntryListener : public ApplyListener {
   virtual void before_request(const raft::Entry& entry) = 0;
 };
 
-// Interfaces through which RaftOwner hands over the output of raft: entries to save, entries to apply, and changes of
+// Interfaces through which RaftOwner delivers the output of raft: entries to save, entries to apply, and changes of
 // leadership.
 
 // AppendSink and ApplySink are the two storage threads of raft's asynchronous writes: the log writer and the apply
@@ -43,7 +43,7 @@ class AppendSink {
  public:
   virtual ~AppendSink() = default;
   virtual void append(raft::Message request) = 0;
-  // Called at each tick. Writes a commit index that still waits for the next entries, without a sync.
+  // Called at each tick. Writes a commit index that still waits for the next entries, without an fsync.
   virtual void write_commit_index() {}
 };
 class ApplySink {

@@ -42,7 +42,7 @@ const raft::Progress* LogCatchUp::waiting_progress(MemberId id, const Follower& 
   return found;
 }
 
-// Raft has forgotten where the follower's log ends. An empty append makes the follower say so.
+// Raft has forgotten where the follower's log ends. An empty append makes the follower report it.
 void LogCatchUp::request(raft::Message message) {
   const MemberId id = message.to;
   const raft::SnapshotMetadata at = message.snapshot->metadata;
@@ -89,14 +89,14 @@ bool LogCatchUp::on_append_response(const raft::Message& response) {
   }
   if (response.index > parts_.raft.node().raft().log().last_index()) return true;
   if (follower.in_flight.empty()) return true;
-  // A follower answers entries that begin before its commit index with that index, and ignores them.
+  // A follower responds to entries that begin before its commit index with that index, and ignores them.
   if (!follower.has_matched && response.index > follower.in_flight.front().previous &&
       response.index < follower.position) {
     coverage_probe<"consensus.catch_up_below_commit">();
     read_from(id, follower, response.index);
     return true;
   }
-  // An answer to one of Raft's earlier appends says nothing about the end of the follower's log.
+  // A response to one of Raft's earlier appends says nothing about the end of the follower's log.
   if (response.index < follower.in_flight.front().last) return true;
   follower.has_matched = true;
   follower.idle_ticks = 0;
@@ -132,7 +132,7 @@ void LogCatchUp::read_more(MemberId id) {
   const auto& log = parts_.raft.node().raft().log();
   const Index known = log.first_index() - 1;  // applied, and durable
   if (follower.reader == nullptr || follower.is_reading || !has_capacity) return;
-  // The entries in memory may begin within what is on its way.
+  // The entries in memory may begin within the range that is in flight.
   if (follower.position >= known && !follower.in_flight.empty()) return;
   if (follower.position >= known) return send(id, follower, {known, log.term_or_zero(known), {}});
   follower.is_reading = true;
@@ -182,8 +182,8 @@ void LogCatchUp::on_tick() {
       silent.push_back(id);
     } else if (follower.idle_ticks >= kReminderTicks && (follower.has_matched || follower.reader == nullptr) &&
                !follower.in_flight.empty()) {
-      // A follower drops appends while its backlog is long. An empty append after them makes it say what it lacks.
-      // Nor does it answer the first question if that only raises its commit index (GuardedNode).
+      // A follower drops appends while its backlog is long. An empty append after them makes it report what it lacks.
+      // Nor does it respond to the first probe if that only raises its commit index (GuardedNode).
       parts_.peers.send({empty_append(follower.snapshot, follower.position, follower.position_term)});
     }
   }

@@ -1,9 +1,9 @@
-// LogCatchUp sends a follower the entries that the leader no longer has in memory, from the log's files
+// LogCatchUp sends a follower the entries that the leader no longer has in memory, from the WAL segments
 // (docs/decisions/0098). They travel as ordinary MsgApp, so the follower may be etcd.
 //
-// It takes the place of the snapshot that Raft asks for. Raft sends nothing to that follower meanwhile, and resumes
-// when an acknowledgement reaches the entries in memory (raft/leader.cc). If the files lack an entry, the follower gets
-// the snapshot after all.
+// It replaces the snapshot that Raft requests. Raft sends nothing to that follower meanwhile, and resumes when an
+// acknowledgement reaches the entries in memory (raft/leader.cc). If the files lack an entry, the follower gets the
+// snapshot after all.
 //
 // Call the methods on the raft executor, unless they say otherwise.
 #pragma once
@@ -26,7 +26,7 @@
 
 namespace holdfast::consensus {
 
-// A follower would need the log's files from `index` on.
+// A follower would need the WAL segments from `index` on.
 struct RetentionRequest {
   Index index;
   bool is_catching_up = false;  // otherwise it may be gone for good
@@ -48,7 +48,7 @@ class LogCatchUp final : public SnapshotSink {
     bool replaces_snapshots;  // otherwise it only continues after one
     size_t message_bytes;
     size_t window_bytes;
-    int timeout_ticks;  // without an answer, Raft probes the follower again
+    int timeout_ticks;  // without a response, Raft probes the follower again
   };
   LogCatchUp(Parts parts, Options options);
 
@@ -68,7 +68,7 @@ class LogCatchUp final : public SnapshotSink {
     // Null while it is unknown where the follower's log ends. Shared with the read on the bulk executor.
     std::shared_ptr<wal::CommittedEntries> reader = nullptr;
     bool is_reading = false;
-    bool has_matched = false;   // an acknowledgement has shown that its log continues with ours
+    bool has_matched = false;   // an acknowledgement has shown that its log matches ours
     Index position = Index(0);  // the last entry that was sent
     Term position_term = Term(0);
     std::deque<Sent> in_flight = {};

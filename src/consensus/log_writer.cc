@@ -18,12 +18,13 @@ void LogWriter::append(raft::Message request) {
     has_new_state_ = request.entries.empty() && (has_new_state_ || request.term != Term(0));
     term_ = std::max(term_, request.term);
     requests_.push_back(std::move(request));
-    if (!is_awaited || std::exchange(scheduled_, true)) return;
+    if (!is_awaited || scheduled_) return;
+    scheduled_ = true;
   }
   parts_.executor.post([this] { flush(); });
 }
 
-// --force-new-cluster keeps the entries up to the commit index in the log or in the database, whose commit may be late.
+// --force-new-cluster keeps the entries up to the commit index in the WAL or in the database, whose commit may be late.
 void LogWriter::write_commit_index() {
   if (MutexLock lock(mutex_); !std::exchange(has_new_state_, false)) return;
   parts_.executor.post([this] {
@@ -66,7 +67,8 @@ void LogWriter::flush() {
   if (requests.empty() || stopped_) return;
   size_t begin = 0;
   while (begin < requests.size()) {
-    // A request with a snapshot is written separately, because the snapshot must be on disk before the log refers to it.
+    // A request with a snapshot is written separately, because the snapshot must be on disk before the WAL refers to
+    // it.
     if (requests[begin].has_snapshot()) {
       install(requests[begin++]);
       continue;
@@ -82,8 +84,8 @@ void LogWriter::flush() {
 namespace {
 raft::HardState state_of(const raft::Message& request) { return {request.term, request.vote, request.commit}; }
 
-// Joins the entries of the first requests as long as their indexes are consecutive, and returns the number of requests. If
-// a new leader overwrites the entries of an earlier request, the log needs both, in two writes.
+// Joins the entries of the first requests as long as their indexes are consecutive, and returns the number of requests.
+// If a new leader overwrites the entries of an earlier request, the WAL needs both, in two writes.
 size_t consecutive(std::span<const raft::Message> requests, std::vector<raft::Entry>& entries) {
   size_t taken = 0;
   for (; taken < requests.size(); ++taken) {
@@ -180,7 +182,7 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
       done();
       return;
     }
-    // If the disk is full, the log stays longer, and the next snapshot comes after as many entries as usual.
+    // If the disk is full, the WAL isn't truncated, and the next snapshot comes after as many entries as usual.
     if (saved.code() == absl::StatusCode::kResourceExhausted) return done();
     require(saved);
     require(parts_.wal.save_snapshot({metadata.index, metadata.term, metadata.conf_state}));

@@ -1,7 +1,7 @@
 // Writes raft's entries and state to the write-ahead log. Append requests that are queued together share one write and
-// one sync where possible (group commit). Their responses are sent only after the sync: those for this member to the
-// raft owner, votes and acknowledgements to the other members (Raft 5.1: persist before answering; PUT-22, RAFT-27). If
-// a write or a sync fails, the process exits, because it can't know what is on the disk.
+// one fsync where possible (group commit). Their responses are sent only after the fsync: those for this member to the
+// raft owner, votes and acknowledgements to the other members (Raft 5.1: persist before responding; PUT-22, RAFT-27).
+// If a write or an fsync fails, the process exits, because it can't know what is on the disk.
 #pragma once
 
 #include <atomic>
@@ -24,11 +24,11 @@ class LogWriter : public AppendSink {
  public:
   struct Parts {
     env::Executor& executor;
-    env::Executor& background;  // prepares the next log segment
+    env::Executor& background;  // prepares the next WAL segment
     wal::Wal& wal;
     wal::Snapshotter& snapshotter;
     RaftOwner& raft;
-    ApplySink& apply;  // installs received snapshots, once they are durable and recorded in the log
+    ApplySink& apply;  // installs received snapshots, once they are durable and recorded in the WAL
     Peers& peers;
     env::Process& process;
     Logger& log;
@@ -39,12 +39,12 @@ class LogWriter : public AppendSink {
   // write, or for write_commit_index().
   void append(raft::Message request) override;
   void write_commit_index() override;
-  // Thread-safe. Runs `done` on the executor when the entries of all earlier requests are durable, also after stop().
+  // Thread-safe. Runs `done` on the executor when the entries of all earlier requests are durable, even after stop().
   void after_appends(Task done);
 
   // Thread-safe. Writes the snapshot file on the caller's thread, so that appends don't wait for it. Then records the
-  // snapshot in the log, unless a later one has been received, and unlocks the log files that only hold older entries.
-  // `done` runs on this owner's executor in both cases, but not after stop(). The backend must already contain
+  // snapshot in the WAL, unless a later one has been received, and unlocks the WAL segments that only hold older
+  // entries. `done` runs on this owner's executor in both cases, but not after stop(). The backend must already contain
   // everything up to the snapshot's index (DIR-06).
   void save_snapshot(raft::Snapshot snapshot, Task done);
 
@@ -56,7 +56,7 @@ class LogWriter : public AppendSink {
 
   // Must be called on the executor. Returns Wal::free_space_if_low() after the queued requests.
   std::optional<uint64_t> free_space_if_low();
-  // Must be called on the executor. Writes the queued requests, closes the log and ignores later calls.
+  // Must be called on the executor. Writes the queued requests, closes the WAL and ignores later calls.
   void stop();
 
  private:

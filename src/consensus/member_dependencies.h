@@ -17,7 +17,7 @@
 
 namespace holdfast::consensus {
 
-// RaftLog writes raft's log messages to the member's log.
+// RaftLog writes raft's log messages to the server log.
 class RaftLog : public raft::TextLogger {
  public:
   explicit RaftLog(holdfast::Logger& log) : log_(log) {}

@@ -58,7 +58,7 @@ class MemberInfo {
 
   // Sorted by type, then by member, as Maintenance.Alarm returns them.
   virtual std::vector<apply::Alarm> alarms() const = 0;
-  // True during any alarm NOSPACE, and while this member is about to raise its own again. Much cheaper than alarms().
+  // True during any NOSPACE alarm, and while this member is about to raise its own again. Much cheaper than alarms().
   virtual bool lacks_space() const = 0;
   // Members, versions and downgrade state: an immutable copy, never null.
   virtual std::shared_ptr<const membership::RaftCluster> cluster() const = 0;

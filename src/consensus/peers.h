@@ -27,7 +27,7 @@ namespace holdfast::consensus {
 
 // A stream of bytes that are generated while they are read, so that memory use doesn't depend on the length. Use it on
 // one thread at a time, and not on an I/O thread, because read() may block on the disk. It may be destroyed on any
-// thread, also before its end.
+// thread, even before its end.
 class SnapshotBody {
  public:
   virtual ~SnapshotBody() = default;
@@ -79,22 +79,22 @@ class PeerListener {
   // Passes `messages` to raft in this order. `taken` runs on any thread once raft has processed them. If they are
   // dropped, `taken` is destroyed without being run. A MsgSnap is dropped: use receive_snapshot().
   virtual void receive(std::vector<raft::Message> messages, Task taken) = 0;
-  // Accepts a MsgSnap together with its database, the file `received_path`. The file must be complete and synced, and
+  // Accepts a MsgSnap together with its database, the file `received_path`. The file must be complete and fsynced, and
   // its name must be tmp* in snap_dir(), where the next start deletes leftovers. The member takes ownership of the
   // file, renames it durably to {index:016x}.snap.db, and then passes the message to raft. Blocks on the disk: call it
   // on the thread that wrote the file. After an error, the file is deleted and raft has not seen the message.
   virtual absl::Status receive_snapshot(raft::Message message, const std::string& received_path) = 0;
-  // False for a member that leads, or has no others: it needs no snapshot, whatever the sender says.
+  // False for a member that leads, or has no peers: it needs no snapshot, whatever the sender says.
   virtual bool may_need_snapshot() const { return false; }
   virtual bool is_removed(MemberId id) const = 0;
   virtual void report_unreachable(MemberId id) = 0;
-  // Reports that the other member's process has ended or hasn't started: its address refuses connections. May be called
-  // repeatedly.
+  // Reports that the other member's process has exited or hasn't started: its address refuses connections. May be
+  // called repeatedly.
   virtual void report_gone(MemberId id) = 0;
-  // Reports the server version with which a member has answered a connection, before any message that it sends on it.
-  // `rules` is the rules_version() of a member of Holdfast, and empty for etcd.
+  // Reports the server version that a member sent when it accepted a connection, before any message that it sends on
+  // it. `rules` is the rules_version() of a Holdfast member, and empty for etcd.
   virtual void report_version(MemberId id, std::string_view version, std::string_view rules) {}
-  // The release of etcd by whose rules this member applies entries.
+  // The etcd release whose behaviour this member matches when it applies entries.
   virtual std::string rules_version() const { return {}; }
   virtual void report_snapshot(MemberId id, raft::SnapshotStatus status) = 0;
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be

@@ -16,9 +16,10 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr size_t kEntryCostBytes = 256;  // stands for the work that each entry makes
+constexpr size_t kEntryCostBytes = 256;  // fixed processing cost charged for each entry
 constexpr double kTurnBytes = 4096;      // at weight 1
-// A put with ignore_value counts at least so much in flight, because another member may just be storing a large value.
+// A put with ignore_value counts as at least this many bytes in flight, because another member may just be storing a
+// large value.
 constexpr int64_t kCopyBytesMin = 16 << 10;
 constexpr size_t kAccountBytesMax = 16 << 20;
 
@@ -86,7 +87,7 @@ void visit_txn(std::string_view txn, std::optional<size_t> outer_branch,
   }
 }
 
-// Returns false if the proposal is no Put, DeleteRange or Txn.
+// Returns false if the proposal is not a Put, DeleteRange or Txn.
 bool visit_changes(const Proposal& proposal, auto visit) {
   if (proposal.type != raft::EntryType::normal) return false;
   std::string_view entry = proposal.data.view(), request;
@@ -144,7 +145,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   proposals = std::move(admitted);
 }
 
-// Entries are applied in their order, but a client may give up earlier. So both ends of a batch must be answered.
+// Entries are applied in their order, but a client may give up earlier. So both ends of a batch must have completed.
 void PrefixGate::finish_batches(env::Instant now) {
   for (Batch& batch : batches_) {
     const bool has_response = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
@@ -216,7 +217,7 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return is_estimate;
 }
 
-// Asks the index only if the prefix could be full with all that was written anywhere since the last time.
+// Queries the index only if the prefix could be full with all that was written anywhere since the last time.
 PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
   Account& account = *claim.account;
   const int64_t free_bytes = claim.rule->limit_bytes - claim.bytes, written = index_->written_bytes();

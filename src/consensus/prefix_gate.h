@@ -1,6 +1,6 @@
 // PrefixGate enforces the rules of --prefix-quotas-file on a member's writes, just before raft gets them
-// (docs/decisions/0109). It refuses a write that doesn't fit into the limit of a prefix. While many bytes are proposed and
-// not applied, it holds writes back, and lets their prefixes take turns. Must be used on the raft executor.
+// (docs/decisions/0109). It refuses a write that would exceed a prefix's quota. While too many bytes are proposed but
+// not yet applied, it queues writes and schedules them fairly between prefixes. Must be used on the raft executor.
 #pragma once
 
 #include <array>
@@ -41,13 +41,13 @@ class PrefixGate {
   };
   PrefixGate(Parts parts, Options options);
 
-  // Takes new proposals, and replaces them by those to propose now. It answers the refused ones with no_space. While
+  // Takes new proposals, and replaces them by those to propose now. It fails the rejected ones with no_space. While
   // is_holding(), it must be called again when entries were applied, and at each tick.
   void filter(std::vector<Proposal>& proposals, env::Instant now);
   bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }
   // Must be called before a proposal is repeated.
   void on_lost(uint64_t id);
-  // Appends all that it holds.
+  // Appends all queued proposals to `proposals`.
   void release(std::vector<Proposal>& proposals);
 
  private:

@@ -1,5 +1,5 @@
-// ProposalTimer records when chosen proposals reach the log, are committed and are applied, for distributed tracing. It
-// stands between RaftOwner and its sinks, and exists only while tracing is on, so that other members don't pay for it.
+// ProposalTimer records when selected proposals reach the log, are committed and are applied, for distributed tracing.
+// It stands between RaftOwner and its sinks, and exists only while tracing is on, so that it costs nothing otherwise.
 #pragma once
 
 #include <cstdint>

@@ -1,7 +1,7 @@
 // PublishedRaftState holds raft's and apply's current state (term, leader, indexes) in atomics, so that any thread can
 // read it. Each value was correct at some recent moment, but two values may be from different moments.
 //
-// Leadership checks that this member is still the leader; after a pause, it asks the other members.
+// Leadership checks that this member is still the leader; after a pause, it confirms this with a quorum.
 #pragma once
 
 #include <atomic>
@@ -27,7 +27,7 @@ class PublishedRaftState {
   void set_lead(MemberId lead) { lead_.store(lead.value, std::memory_order_release); }
   void set_state(raft::StateType state) { state_.store(state, std::memory_order_release); }
   void set_committed(Index index) { committed_.store(index.value, std::memory_order_release); }
-  // The commit index from which on this member has led a cluster without other members; Index(0) if it doesn't.
+  // The commit index since which this member has led a cluster without other members; Index(0) if it doesn't.
   void set_alone_since(Index committed) { alone_since_.store(committed.value, std::memory_order_release); }
   void set_is_learner(bool learner) { is_learner_.store(learner, std::memory_order_relaxed); }
   void set_lacks_entries(bool lacks) { lacks_entries_.store(lacks, std::memory_order_relaxed); }
@@ -35,14 +35,14 @@ class PublishedRaftState {
   // Called by the apply owner, after everything up to `index` has become readable.
   void set_applied(Index index) { applied_.store(index.value, std::memory_order_release); }
 
-  // True if this member has applied every write that was answered by any member. A member that leads and is alone
-  // applies each write before it answers it. So it can serve linearizable reads at once, as soon as it has applied what
-  // was committed before it was alone.
+  // True if this member has applied every write that was acknowledged by any member. A member that leads and is alone
+  // applies each write before it acknowledges it. So it can serve linearizable reads at once, as soon as it has applied
+  // what was committed before it was alone.
   bool has_applied_all_acknowledged() const {
     const uint64_t since = alone_since_.load(std::memory_order_acquire);
     return since != 0 && applied_.load(std::memory_order_acquire) >= since;
   }
-  // Returns the time of the last tick. A leader leaves out those soon after a pause.
+  // Returns the time of the last tick. A leader doesn't record ticks soon after a pause.
   env::Instant ticked() const { return {ticked_.load(std::memory_order_relaxed)}; }
   Term term() const { return Term(term_.load(std::memory_order_relaxed)); }
   MemberId lead() const { return MemberId(lead_.load(std::memory_order_acquire)); }
@@ -62,14 +62,15 @@ class PublishedRaftState {
   std::atomic<bool> is_learner_{false};
   std::atomic<bool> lacks_entries_{false};
   std::atomic<int64_t> ticked_{0};
-  // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the stack.
+  // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the
+  // stack.
   [[maybe_unused]] char padding_[64] = {};
   std::atomic<uint64_t> applied_{0};
 };
 
 // Checks that this member is still the leader (etcd ensureLeadership; LEA-07). While raft's ticks run on time, no check
 // is needed: a leader that loses its quorum steps down (check_quorum). After a pause, caused by a slow disk or by the
-// system, another member may have become leader unnoticed. Then a read index request asks the other members.
+// system, another member may have become leader unnoticed. Then a read index request confirms leadership with a quorum.
 // Thread-safe.
 class Leadership {
  public:

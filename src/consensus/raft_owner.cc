@@ -116,7 +116,7 @@ void RaftOwner::tick() {
   schedule_ready();
 }
 
-// Proposals wait until the log writer is idle, at most until the next tick. All that arrive during one sync therefore
+// Proposals wait until the log writer is idle, at most until the next tick. All that arrive during one fsync therefore
 // share the next one, and one message to each follower.
 void RaftOwner::post(Proposal proposal, env::Executor* caller) {
   {
@@ -128,7 +128,7 @@ void RaftOwner::post(Proposal proposal, env::Executor* caller) {
     take_arrived();
     schedule_ready();
   };
-  // A leader needs the log's thread next anyway.
+  // A leader needs the log writer's thread next anyway.
   if (caller != nullptr && is_idle_follower_.load(std::memory_order_relaxed)) return caller->relay(executor_, take);
   log_executor_.post([this, take] {
     executor_.dispatch(
@@ -277,13 +277,15 @@ void RaftOwner::report_snapshot(MemberId id, raft::SnapshotStatus status) {
 void RaftOwner::apply_conf_change(const raft::ConfChange& change, Index entry) {
   node_.apply_conf_change(change, entry);
   raft_state_.set_is_learner(node_.is_learner());
-  publish_alone_since();  // before the client that added a member gets its answer
+  publish_alone_since();  // before the client that added a member gets its response
   schedule_ready();
 }
 
 void RaftOwner::publish_alone_since() {
   if (!node_.leads_alone()) {
-    if (std::exchange(alone_since_, Index(0)) != Index(0) && !stopped_) restart_ticks();
+    const bool was_alone = alone_since_ != Index(0);
+    alone_since_ = Index(0);
+    if (was_alone && !stopped_) restart_ticks();
   } else if (alone_since_ == Index(0) && node_.knows_commit_index()) {
     alone_since_ = node_.committed();
   }
@@ -309,7 +311,7 @@ void RaftOwner::drop_proposals_of_a_leader() {
   });
 }
 
-// A burst could use up a small reserve before the alarm NOSPACE is raised. The rest is kept for the alarm, and for
+// A burst could use up a small reserve before the NOSPACE alarm is raised. The rest is kept for the alarm, and for
 // deletes, which may be short transactions.
 void RaftOwner::refuse_writes_beyond_log_space() {
   constexpr uint64_t kKeptBytes = 2 << 20, kKeptFromShortTxnsBytes = 512 << 10, kShortTxnBytes = 1024;
@@ -335,8 +337,9 @@ void RaftOwner::drop_abandoned(std::vector<Proposal>& proposals) {
   std::erase_if(proposals, [this](const Proposal& p) { return !waits_.contains(p.id); });
 }
 
-// Without a leader, and while this one hands over, proposals stay in this queue until there is a new one, or until
-// their clients have stopped waiting; etcd keeps them in a channel. The memory budget of clients bounds the queue.
+// Without a leader, and while leadership is being transferred, proposals stay in this queue until there is a new
+// leader, or until their clients have stopped waiting; etcd keeps them in a channel. The memory budget of clients
+// bounds the queue.
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty() && (gate_ == nullptr || !gate_->is_holding())) return;
@@ -382,7 +385,7 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
 }
 
 // The messages themselves keep the order that safety requires: a message that depends on a durable write is one of the
-// responses in the request to the log writer, which delivers them after the sync.
+// responses in the request to the log writer, which delivers them after the fsync.
 void RaftOwner::run_ready() {
   if (stopped_) return;
   node_.propose_delayed_changes();

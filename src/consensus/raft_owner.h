@@ -79,8 +79,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void on_append_done(raft::Message request);
   // Passes the responses to raft, and compacts the log in memory.
   void on_apply_done(std::vector<raft::Message> responses);
-  // Proposes those requests again that a former leader has lost (docs/decisions/0101). An entry of `applied_term` must
-  // be applied, and all results up to it must have left the wait table, except those of `unanswered`.
+  // Re-proposes the requests that a former leader has lost (docs/decisions/0101). An entry of `applied_term` must be
+  // applied, and all results up to it must have left the wait table, except those of `unanswered`.
   void repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered);
   void apply_conf_change(const raft::ConfChange& change, Index entry);
   void transfer_leader(MemberId to);

@@ -48,7 +48,8 @@ void ReadIndex::add(Reader reader) {
     first = arrived_.empty() || arrived_.back().reply_on != &caller;
     arrived_.push_back(std::move(reader));
   }
-  // One task for all readers that arrive before it runs. Those of other threads mustn't wait for this one's turn to end.
+  // One task for all readers that arrive before it runs. Those of other threads mustn't wait for this thread's current
+  // work to finish.
   if (first) caller.relay(executor_, [this] { take_arrived(); });
 }
 
@@ -89,8 +90,8 @@ void ReadIndex::begin_round() {
 }
 
 void ReadIndex::request() {
-  // Every request gets a new id. Otherwise, an answer to a request from before a pause of this process could be taken
-  // for the answer to one sent after it (RD-03).
+  // Every request gets a new id. Otherwise, a response to a request from before a pause of this process could be taken
+  // for the response to one sent after it (RD-03).
   const uint64_t id = mutant("server.read_index_id_reused") ? 1 : ids_.next();
   rounds_.back().ids.insert(id);
   raft_.request_read_index(id);
@@ -122,7 +123,7 @@ void ReadIndex::on_read_states(const std::vector<raft::ReadState>& states) {
     const uint64_t id = context.size() == 8 ? wire::read_be64(context.data()) : 0;
     const auto round = std::ranges::find_if(rounds_, [id](const Round& each) { return each.ids.contains(id); });
     if (round == rounds_.end()) {
-      // A late answer to a round that is over.
+      // A late response to a round that is over.
       slow_.increment();
       continue;
     }
@@ -172,8 +173,8 @@ void ReadIndex::drop_abandoned() {
 }
 
 void ReadIndex::on_leader_change() {
-  // RD-04: the round fails even if its answer is already on the way, because that answer may come from the old leader.
-  // Later rounds begin again: without overlap, their readers would still be waiting.
+  // RD-04: the round fails even if its response is already on the way, because that response may come from the old
+  // leader. Later rounds begin again: without overlap, their readers would still be waiting.
   for (; rounds_.size() > 1; rounds_.pop_back()) std::ranges::move(rounds_.back().readers, std::back_inserter(next_));
   if (!rounds_.empty()) {
     coverage_probe<"consensus.read_fails_at_leader_change">();

@@ -3,9 +3,9 @@
 //
 // Readers that arrive before a round starts share its read index. On a fast network, one round runs at a time. On a
 // slower one, rounds overlap, so that a reader doesn't wait for the round before its own. A round asks raft for the
-// commit index with a new request id. The request is repeated, with another new id, every 500 ms and when the leader has
-// committed the first entry of its term. An answer confirms all rounds that had begun when its request was sent. Their
-// readers are answered as soon as its index is applied; the next round doesn't wait for that.
+// commit index with a new request id. The request is repeated, with another new id, every 500 ms and when the leader
+// has committed the first entry of its term. A response confirms all rounds that had begun when its request was sent.
+// Their readers are released as soon as its index is applied; the next round doesn't wait for that.
 //
 // AppliedWaits queues callers until this member has applied every entry that was committed when they began to wait.
 #pragma once

@@ -65,8 +65,8 @@ absl::Status place(env::FileSystem& files, const std::string& snap_dir, const st
   const std::string target = snap_dir + "/" + wal::database_file_name(index);
   auto present = files.exists(target);
   if (!present.ok()) return present.status();
-  // Sync in both cases, because the name must be durable before raft receives the snapshot: an earlier attempt may have
-  // ended between the rename and the sync.
+  // Fsync in both cases, because the name must be durable before raft receives the snapshot: an earlier attempt may
+  // have ended between the rename and the fsync.
   absl::Status named = *present ? files.remove(received_path) : files.rename(received_path, target);
   return named.ok() ? files.sync_directory(snap_dir) : named;
 }

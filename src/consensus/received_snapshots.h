@@ -30,18 +30,18 @@ struct SnapshotDownload {
   absl::Status status;              // after an error, write() does nothing
   bool is_expected = false;         // see PeerListener::may_need_snapshot()
 
-  // Fails with RESOURCE_EXHAUSTED before the disk is full, so that the member can still write its log. Unless the
-  // snapshot is expected, it fails even before the alarm NOSPACE.
+  // Fails with RESOURCE_EXHAUSTED before the disk is full, so that the member can still write its WAL. Unless the
+  // snapshot is expected, it fails even before the NOSPACE alarm.
   void write(env::FileSystem& files, std::string_view piece);
-  // Syncs and closes the file. After an error, the file is deleted.
+  // Fsyncs and closes the file. After an error, the file is deleted.
   absl::Status complete(env::FileSystem& files);
   // Closes and deletes the file.
   void discard(env::FileSystem& files);
 };
 
-// Checks a received, synced file and the room for its import, and renames it durably to {index:016x}.snap.db. If a file
-// of that name exists, it is kept (its content is the same) and the received one is deleted. Any thread. After an
-// error, the received file is deleted.
+// Checks a received, fsynced file and the free space for its import, and renames it durably to {index:016x}.snap.db. If
+// a file of that name exists, it is kept (its content is the same) and the received one is deleted. Any thread. After
+// an error, the received file is deleted.
 absl::Status place_received_database(env::FileSystem& files, const std::string& snap_dir,
                                      const std::string& received_path, Index index);
 

@@ -16,7 +16,7 @@ namespace {
 constexpr env::Duration kIdleMax = std::chrono::seconds(30);
 }  // namespace
 
-// One request of each member at a time, so that nobody can queue up work.
+// One request per member at a time, so that nobody can queue up work.
 bool RepairSource::begin_request(MemberId member) {
   const MutexLock lock(mutex_);
   return busy_.insert(member).second;

@@ -1,4 +1,4 @@
-// RepairSource answers the requests of a member that repairs its database: it sends records, or a whole snapshot in
+// RepairSource serves the requests of a member that repairs its database: it sends records, or a whole snapshot in
 // pieces (cluster/repair_messages.h). Each member of the cluster can have one snapshot open. Thread-safe.
 #pragma once
 
@@ -30,7 +30,7 @@ class RepairSource {
   };
   explicit RepairSource(Parts parts) : parts_(parts) {}
 
-  // Calls `done` with the encoded answer, on any thread. If the member stops, it may not be called.
+  // Calls `done` with the encoded response, on any thread. If the member stops, it may not be called.
   using Done = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void answer(std::string_view request, Done done);
   // On the apply executor, before the backend is closed.
@@ -41,7 +41,7 @@ class RepairSource {
     bool is_unread() const { return body != nullptr && piece.empty(); }
 
     Index index;
-    std::string description;  // the answer to the request that has opened it
+    std::string description;  // the response to the request that has opened it
     std::unique_ptr<SnapshotBody> body;
     uint64_t offset = 0;  // of `piece`, which was sent last
     std::string piece = {};
@@ -58,7 +58,7 @@ class RepairSource {
   bool stopped_ = false;                  // used on the apply executor
   std::map<MemberId, Session> sessions_;  // used on the bulk executor
   Mutex mutex_;
-  std::set<MemberId> busy_ ABSL_GUARDED_BY(mutex_);  // members whose request is being answered
+  std::set<MemberId> busy_ ABSL_GUARDED_BY(mutex_);  // members whose request is being served
 };
 
 }  // namespace holdfast::consensus

@@ -79,7 +79,8 @@ absl::Status ReplicatedState::open(std::unique_ptr<backend::Engine> engine) {
   if (!opened.ok())
     return absl::IsDataLoss(opened.status()) ? backend::as_corruption(opened.status()) : opened.status();
   machine = *std::move(opened);
-  // At another auth revision, passwords may have changed: by a snapshot, or before a power cut brought the file back.
+  // At another auth revision, passwords may have changed: by a snapshot, or before a power failure brought the file
+  // back.
   if (const std::string head = head_of_tokens(auth); saved_tokens.starts_with(head))
     tokens->restore(std::string_view(saved_tokens).substr(head.size()));
   use_backend(backend);

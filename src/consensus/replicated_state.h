@@ -112,7 +112,7 @@ class StorageVersion : public apply::StateObserver {
 };
 
 // WatchPublisher adds each applied transaction to the watch feed, and flushes the feed to the watch hubs once per batch
-// of entries, before the clients get their answers.
+// of entries, before the clients get their responses.
 class WatchPublisher : public apply::StateObserver, public ApplyListener {
  public:
   // Shared with the hubs.

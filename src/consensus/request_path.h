@@ -59,13 +59,14 @@ class LinearizableReader {
  public:
   virtual ~LinearizableReader() = default;
   // Returns OK when this member has applied everything that was committed before the call (RD-01..06); otherwise
-  // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout or canceled at the next sweep.
+  // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout
+  // or canceled at the next sweep.
   virtual void wait_read(const CallContext& context, ReadDone done) = 0;
   // Returns true if a linearizable read may begin now, without wait_read(). That is so in a cluster of one member.
   virtual bool can_read_now() const { return false; }
 };
 
-// RaftControl lets request handlers transfer leadership and read how far a member's log has got. RaftOwner implements
+// RaftControl lets request handlers transfer leadership and read a member's replication progress. RaftOwner implements
 // it. Thread-safe. Each callback runs exactly once, on `reply_on`, never inside the call.
 class RaftControl {
  public:

@@ -9,7 +9,8 @@ namespace holdfast::consensus {
 
 namespace {
 
-// A client's call ends by itself at its deadline. Its waiter stays, so that an entry in Raft's log stays charged.
+// A client's request times out by itself at its deadline. Its waiter stays, so that an entry in Raft's log stays
+// charged.
 env::Instant waiter_deadline(const CallContext& context, env::Instant timeout) {
   return context.client == &limits::kOwnRequest ? std::min(context.deadline, timeout) : timeout;
 }
@@ -28,7 +29,7 @@ RequestProposer::RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& w
       metrics_(metrics),
       options_(options) {}
 
-// With the gate PriorityRequest, lease revokes have twice the limit (PUT-03).
+// With the PriorityRequest feature gate, lease revokes have twice the limit (PUT-03).
 bool RequestProposer::too_far_behind(api::Command command, env::Instant now) {
   const Index applied = raft_state_.applied();
   const Index committed = raft_state_.committed();

@@ -1,9 +1,9 @@
 // RequestProposer proposes a member's writes to raft, and adds its linearizable reads to the next read-index round. It
 // implements the interfaces of request_path.h. For a write, it executes the steps up to the proposal (etcd
-// processInternalRaftRequestOnce), up to the hand-over to the raft owner. Thread-safe.
+// processInternalRaftRequestOnce), and then passes it to the raft owner. Thread-safe.
 //
-// RequestTimeouts fails proposals whose deadline has passed, and sweeps abandoned reads. It runs on the raft executor. TimedProposer proposes like
-// RequestProposer, and also announces each proposal to a ProposalTimer for tracing.
+// RequestTimeouts fails proposals whose deadline has passed, and sweeps abandoned reads. It runs on the raft executor.
+// TimedProposer proposes like RequestProposer, and also announces each proposal to a ProposalTimer for tracing.
 #pragma once
 
 #include <array>
@@ -51,7 +51,7 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
   template <class Announce>
   void submit(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
               Announce announce);
-  // The same for a request that all releases of etcd read alike (api::is_canonical()).
+  // The same for a request that all etcd releases parse identically (api::is_canonical()).
   template <class Announce>
   void submit_canonical(const CallContext& context, api::Command command, std::string_view request, ProposalDone& done,
                         Announce announce);

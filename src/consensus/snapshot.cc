@@ -260,8 +260,8 @@ void SnapshotSender::on_transfer_ended() {
 
 namespace {
 
-// The thread that closes a replaced database last has to free its space, which can take seconds. So `file` keeps it
-// open until its readers are gone.
+// The thread that is the last to close a replaced database has to free its space, which can take seconds. So `file`
+// keeps it open until its readers are gone.
 void close_in_background(env::Executor& background, std::weak_ptr<backend::Backend> backend,
                          std::unique_ptr<env::File> file) {
   constexpr env::Duration kInterval = std::chrono::seconds(5);

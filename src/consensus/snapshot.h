@@ -1,14 +1,15 @@
 // These classes create, send and install snapshots of a member's state. BackendSnapshots streams the backend as a bbolt
 // file, and SnapshotPieces reads that stream in pieces for a client. SnapshotSaver saves raft snapshots to disk, so
-// that the log before them can be deleted. SnapshotSender and SnapshotInstaller bring a lagging follower up to date.
+// that the WAL before them can be deleted. SnapshotSender and SnapshotInstaller bring a lagging follower up to date.
 //
 // The steps of a snapshot to a lagging follower (RAFT-17..19, SNP-03):
 //
-//   leader    1. Raft puts a MsgSnap into its output, because its log no longer has the entries that the follower
-//                needs (raft/leader.cc). LogCatchUp passes it to SnapshotSender if the log's files lack them too.
+//   leader    1. Raft puts a MsgSnap into its output, because its log no longer has the entries that the follower needs
+//                (raft/leader.cc). LogCatchUp passes it to SnapshotSender if the WAL segments lack them too.
 //             2. SnapshotSender adds the member list and opens the current backend as a bbolt file.
 //             3. Peers::send_snapshot() posts the message and the file to the follower (peer/raft_transport.h).
-//   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload (peer/snapshot_receiver.h).
+//   follower  4. The peer port writes the file to disk while it arrives, with SnapshotDownload
+//                (peer/snapshot_receiver.h).
 //             5. ReceivedSnapshots checks the file, gives it its final name and passes the message to raft.
 //             6. Raft replaces its log. LogWriter makes the snapshot's record durable and passes the snapshot to
 //                ApplyOwner.
@@ -121,10 +122,10 @@ class SnapshotPieces {
   const std::shared_ptr<Work> work_;  // shared with the task that makes a piece
 };
 
-// SnapshotSaver saves a raft snapshot to disk every --snapshot-count entries, so that the log before it can be deleted
+// SnapshotSaver saves a raft snapshot to disk every --snapshot-count entries, so that the WAL before it can be deleted
 // (etcd snapshotIfNeeded; F-004, DIR-06, RAL-17). The snapshot only records that the backend durably holds everything
 // up to its index. There are three steps on three executors, and apply never waits for them: the backend commits; the
-// log writer saves the .snap file and its log record, and releases old log files; then the next snapshot may begin.
+// log writer saves the .snap file and its WAL record, and releases old WAL segments; then the next snapshot may begin.
 class SnapshotSaver : public ApplyListener {
  public:
   struct Options {
@@ -155,9 +156,9 @@ class SnapshotSaver : public ApplyListener {
   bool forced_ = false;
 };
 
-// SnapshotSender sends a snapshot to a follower when raft asks for one (etcd createMergedSnapshotMessage,
-// sendMergedSnap; RAFT-17..19). It sends the current state, whose applied index is at least the index that raft asked
-// for.
+// SnapshotSender sends a snapshot to a follower when raft requests one (etcd createMergedSnapshotMessage,
+// sendMergedSnap; RAFT-17..19). It sends the current state, whose applied index is at least the index that raft
+// requested.
 //
 // Call the methods on the apply executor, unless they say otherwise.
 class SnapshotSender : public SnapshotSink {
@@ -189,7 +190,8 @@ class SnapshotSender : public SnapshotSink {
 
 // SnapshotInstaller replaces the member's state with a received snapshot, while the old state still serves reads (etcd
 // applySnapshot; BKT-16, SNP-03, MET-05). The steps, each on its own executor:
-//  1. background: import the file {index:016x}.snap.db into a new backend beside the current one, durably.
+//  1. background: import the file {index:016x}.snap.db into a new backend in the same directory as the current one,
+//     durably.
 //  2. committer: put the new backend in the current one's place on disk. If there is a crash before that, the next
 //     start finds the old backend and the file, and repeats the installation (datadir/snapshot_import.h).
 //  3. apply: switch the state machine to the new backend, then all readers.
@@ -209,7 +211,7 @@ class SnapshotInstaller {
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
   // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. It waits
-  // while the disk is full. Another error ends the process, because the log already contains the snapshot.
+  // while the disk is full. Any other error terminates the process, because the WAL already contains the snapshot.
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }

@@ -182,7 +182,7 @@ void WaitTable::close(const absl::Status& status) {
     rising_.clear();
     others_ = {};
   }
-  // Request ids grow with time. Answer in that order, not in the hash table's.
+  // Request ids grow with time. Respond in that order, not in the hash table's.
   std::sort(waiting.begin(), waiting.end(), [](const auto& a, const auto& b) { return a.first < b.first; });
   for (auto& [id, waiter] : waiting) give_up(std::move(waiter), status);
 }

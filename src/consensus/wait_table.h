@@ -1,6 +1,6 @@
 // WaitTable keeps the callbacks of pending proposals by request id, until their result arrives. RequestIdGenerator
-// creates the ids, RequestMetrics counts and times the proposals, and Deliveries batches the answers into one task per
-// executor.
+// creates the ids, RequestMetrics counts and times the proposals, and Deliveries batches the responses into one task
+// per executor.
 #pragma once
 
 #include <atomic>
@@ -62,16 +62,16 @@ class RequestMetrics {
   absl::flat_hash_map<api::Command, Durations> durations_;  // constant after construction
 };
 
-// Batches answers by executor, so that each executor gets one task for all its answers. Hundreds of answers are sent at
-// a time; a task and a wake-up for each would cost more than the answers themselves.
+// Batches responses by executor, so that each executor gets one task for all its responses. Hundreds of responses are
+// sent at a time; a task and a wake-up for each would cost more than the responses themselves.
 template <class Completion>
 class Deliveries {
  public:
-  // `expected`: the number of answers; only used to reserve memory.
+  // `expected`: the number of responses; only used to reserve memory.
   explicit Deliveries(size_t expected) : expected_(expected) {}
 
   void add(env::Executor& executor, Completion answer) { of(executor).push_back(std::move(answer)); }
-  // Posts one task to each executor. It calls `give(answer)` for each answer, in the order of add().
+  // Posts one task to each executor. It calls `give(answer)` for each response, in the order of add().
   template <class Give>
   void post(Give give) {
     for (auto& [executor, responses] : deliveries_)
@@ -103,7 +103,7 @@ class Deliveries {
 // PUT-08). Only the member that made the proposal has an entry for it. Thread-safe: I/O threads add waiters, the apply
 // owner triggers them, the raft owner expires them.
 //
-// Each waiter is answered exactly once, by a task on its own executor: through trigger(), trigger_all() or fail(),
+// Each waiter is completed exactly once, by a task on its own executor: through trigger(), trigger_all() or fail(),
 // after its deadline, or through close().
 class WaitTable {
  public:
@@ -123,8 +123,8 @@ class WaitTable {
 
   WaitTable(const env::Clock& clock, RequestMetrics& metrics) : clock_(clock), metrics_(metrics) {}
 
-  // `id` must not be in the table yet; a duplicate ends the process. After close(), the waiter fails with close()'s
-  // status.
+  // `id` must not be in the table yet; a duplicate terminates the process. After close(), the waiter fails with
+  // close()'s status.
   void add(uint64_t id, Waiter waiter);
   bool contains(uint64_t id) const;
   // Fails the waiter with `canceled` if its client has gone. Only for a proposal that isn't in Raft's log.
@@ -132,14 +132,14 @@ class WaitTable {
   // Passes the result to the waiter. Returns false if there is none.
   bool trigger(uint64_t id, std::unique_ptr<apply::Result> result);
   bool fail(uint64_t id, absl::Status status);
-  // Passes several results to their waiters, with one task per executor. Empties `answers`.
+  // Passes several results to their waiters, with one task per executor. Empties `responses`.
   void trigger_all(std::vector<Completion>& responses);
 
-  // Removes and returns the waiters whose deadline has passed. The caller must answer them with give_up(), because the
-  // kind of timeout error depends on raft's state (PUT-10).
+  // Removes and returns the waiters whose deadline has passed. The caller must complete them with give_up(), because
+  // the kind of timeout error depends on raft's state (PUT-10).
   std::vector<Waiter> take_due(env::Instant now);
   void give_up(Waiter waiter, absl::Status status);
-  // Answers a waiter that was never in the table.
+  // Completes a waiter that was never in the table.
   static void answer(Waiter waiter, absl::Status status);
 
   // Fails all current and future waiters with `status`.

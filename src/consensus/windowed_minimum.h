@@ -1,5 +1,5 @@
-// WindowedMinimum estimates the shortest of the recent durations of something. For a round trip, that is the part that
-// doesn't depend on the load. Not thread-safe.
+// WindowedMinimum tracks the minimum of recently measured durations. For a round trip, that is the part that doesn't
+// depend on the load. Not thread-safe.
 #pragma once
 
 #include <optional>

@@ -38,7 +38,8 @@ absl::Status touch_directory(env::FileSystem& files, const std::string& path) {
   return files.remove(probe);
 }
 
-// Syncs the directory entries. Otherwise a power failure could remove a directory together with the synced files in it.
+// Fsyncs the directory entries. Otherwise a power failure could remove a directory together with the fsynced files in
+// it.
 absl::Status sync_names(env::FileSystem& files, const cluster::MemberConfig& config) {
   for (const std::string& directory : {config.snap_dir(), config.member_dir(), config.data_dir})
     RETURN_IF_ERROR(files.sync_directory(directory));
@@ -272,7 +273,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
   snapshot.metadata = {conf_state, log.snapshot.index, log.snapshot.term};
   CHECK(storage->apply_snapshot(std::move(snapshot)));
   raft::HardState state = log.contents.hard_state;
-  // The log stores the hard state after the entries that were saved with it. If a crash cut the write between them, the
+  // The WAL stores the hard state after the entries that were saved with it. If a crash cut the write between them, the
   // last entry has a later term than the state. That term has begun, and this member hasn't voted in it.
   const Term last_term = log.contents.entries.empty() ? log.snapshot.term : log.contents.entries.back().term;
   if (state.term < last_term) {
@@ -309,7 +310,7 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   // Open the backend first: its lock keeps a second process out before anything is written.
   auto engine = open_engine(config.backend_path());
   if (!engine.ok()) return engine.status();
-  // A log without a backend is rejected at startup, so the backend's name must be durable before the log exists.
+  // A WAL without a backend is rejected at startup, so the backend's name must be durable before the WAL exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   if (!log.ok()) RETURN_IF_ERROR(open_log());
   RETURN_IF_ERROR(forget_next_id(environment.files, config));

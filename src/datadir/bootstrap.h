@@ -1,9 +1,9 @@
-// These functions prepare a member's start from its data directory: they create the log of a new member or reopen an
+// These functions prepare a member's start from its data directory: they create the WAL of a new member or reopen an
 // existing one, and build the storage that raft starts from (etcd server/etcdserver/bootstrap.go; MEM-01..13,
 // DIR-01..06, WAL-14). They run once, before any executor of the member runs. No data is lost if a step returns an
 // error.
 //
-// open_storage() opens the directory, the log and the backend. force_new_cluster() removes all other members for
+// open_storage() opens the directory, the WAL and the backend. force_new_cluster() removes all other members for
 // --force-new-cluster. defragment_at_start() rewrites a backend that has much free space.
 // If necessary, open_storage() first converts etcd's files, or finishes the installation of a received snapshot.
 #pragma once
@@ -38,24 +38,24 @@ struct DataDirectory {
 };
 absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
-// Step 2, before the backend is read: opens the log and determines the ids of the member and the cluster. A new member
-// takes them from `origin`, an existing one from the log (MEM-13). A torn tail of the log is repaired; afterwards the
-// log is ready for appending.
+// Step 2, before the backend is read: opens the WAL and determines the ids of the member and the cluster. A new member
+// takes them from `origin`, an existing one from the WAL (MEM-13). A torn tail of the WAL is repaired; afterwards the
+// WAL is ready for appending.
 struct StoredLog {
   bool reopened = false;
   MemberId member;
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;
-  raft::SnapshotMetadata snapshot;  // the snapshot that the log starts from, without its configuration
+  raft::SnapshotMetadata snapshot;  // the snapshot that the WAL starts from, without its configuration
   wal::Contents contents;
   std::vector<MemberId> initial_members;                // only at the first start of a new cluster
-  std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its log lists them
+  std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its WAL lists them
   std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
 };
 // Returns the new cluster that the flags describe, without contacting other members. FailedPrecondition if the cluster
 // exists already, because its members must be contacted, or if the flags don't name this member.
 absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConfig& config);
-// The log of a founding member appears together with its founding entries, so a crash can't leave it without members.
+// An initial member's WAL is created atomically with its bootstrap entries, so a crash can't leave it without members.
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                     const cluster::ClusterOrigin& origin);
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
@@ -66,19 +66,19 @@ std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vect
 
 // For --force-new-cluster, before step 3: drops the uncommitted entries, appends entries that remove all other members,
 // and marks these as committed (MEM-14, TRP-59). `conf_state` and `consistent_index` are the backend's. DataLoss, with
-// nothing changed, if the log ends before the commit index or before `consistent_index`. FailedPrecondition for a
+// nothing changed, if the WAL ends before the commit index or before `consistent_index`. FailedPrecondition for a
 // learner, whose new cluster would have no voter.
 absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfState& conf_state,
                                Index consistent_index);
 
 // Step 3: creates raft's storage. The configuration comes from the backend, not from the snapshot (MEM-07). DataLoss if
-// the backend is older than the snapshot (DIR-06), or has applied entries that the log doesn't contain.
+// the backend is older than the snapshot (DIR-06), or has applied entries that the WAL doesn't contain.
 absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const StoredLog& log,
                                                                        const raft::ConfState& conf_state,
                                                                        Index consistent_index,
                                                                        const std::string& backend_path);
 
-// open_storage() opens a member's data directory, log and backend before the member runs (etcd
+// open_storage() opens a member's data directory, WAL and backend before the member runs (etcd
 // server/etcdserver/bootstrap.go). It creates them for a new member and reopens them for an existing one. If necessary,
 // it converts etcd's files, or finishes installing a snapshot that was received before a crash.
 struct OpenedStorage {
@@ -86,8 +86,8 @@ struct OpenedStorage {
   std::unique_ptr<backend::Engine> engine;
 };
 
-// Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If it
-// backend::is_corruption(), DatabaseFetcher can help.
+// Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If
+// backend::is_corruption() is true for the error, DatabaseFetcher can repair the database.
 absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, const cluster::Environment& environment,
                                            const cluster::OpenEngine& open_engine,
                                            std::optional<cluster::ClusterOrigin> origin);

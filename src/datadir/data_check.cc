@@ -32,7 +32,7 @@ bool is_log_locked(const wal::WalEnvironment& environment, const cluster::Member
   return file.ok() && (*file)->find_lock().value_or(std::nullopt).has_value();
 }
 
-// Reads the log like reopen_log(), but without repairing or locking it.
+// Reads the WAL like reopen_log(), but without repairing or locking it.
 absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!from.ok()) return from.status();
@@ -60,7 +60,7 @@ absl::StatusOr<StoredPeers> read_members(backend::DatabaseFile& database) {
   return all;
 }
 
-// Checks all records of Holdfast's database, and notes the last applied entry in `check`.
+// Checks all records of Holdfast's database, and records the last applied entry in `check`.
 absl::Status read_backend(backend::DatabaseFile& database, const std::string& path, DataCheck& check) {
   const auto index = consistent_index_of(database);
   const auto term = database.get(backend::Bucket::meta, backend::kTermKey);
@@ -81,7 +81,7 @@ absl::Status read_backend(backend::DatabaseFile& database, const std::string& pa
   return absl::OkStatus();
 }
 
-// Reads the database that a start would use, and describes it in `check`.
+// Reads the database that startup would use, and describes it in `check`.
 absl::Status read_database(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                            const cluster::OpenBackendFile& open_backend, const DataDirectory& directory,
                            DataCheck& check) {
@@ -158,9 +158,9 @@ absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database) {
   return Index(number_of(*bytes));
 }
 
-// Entries are synced to the log before they are applied, so in this case the disk has lost synced data. This member may
-// have acknowledged entries and given votes that it no longer knows. It would also skip the entries that replace the
-// lost ones, because its database already has their indexes. etcd doesn't check this.
+// Entries are fsynced to the WAL before they are applied, so in this case the disk has lost fsynced data. This member
+// may have acknowledged entries and given votes that it no longer knows. It would also skip the entries that replace
+// the lost ones, because its database already has their indexes. etcd doesn't check this.
 absl::Status check_log_reaches(Index last, Index consistent_index) {
   if (consistent_index <= last) return absl::OkStatus();
   return absl::DataLossError(
@@ -211,7 +211,7 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.last = last_index(*log);
   // A running member may have taken a snapshot since its database was read.
   if (check.database.ok() && !check.is_in_use) {
-    // The start installs a snapshot that was received, but not yet installed, before a crash.
+    // Startup installs a snapshot that was received, but not yet installed, before a crash.
     const std::string received = config.snap_dir() + "/" + wal::database_file_name(check.snapshot);
     const auto is_pending = check.applied < check.snapshot ? environment.files.exists(received) : false;
     check.both.Update(is_pending.status());

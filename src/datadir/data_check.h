@@ -1,5 +1,5 @@
-// These functions check whether a member can start in a data directory, without changing anything. The start makes the
-// same checks.
+// These functions check whether a member can start from a data directory, without changing anything. Startup performs
+// the same checks.
 #pragma once
 
 #include <optional>
@@ -16,60 +16,60 @@
 
 namespace holdfast::datadir {
 
-// Returns which databases a data directory contains, but doesn't look for the log. FailedPrecondition if it has two of
-// Holdfast.
+// Returns which databases a data directory contains, but doesn't look for the WAL. FailedPrecondition if it has two
+// Holdfast databases.
 absl::StatusOr<DataDirectory> find_databases(env::FileSystem& files, const cluster::MemberConfig& config);
-// Also looks for the log. DataLoss if there is one, but no database.
+// Also looks for the WAL. DataLoss if there is one, but no database.
 absl::StatusOr<DataDirectory> inspect_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
-// Returns the index of the log's last entry, or of its snapshot if there is none.
+// Returns the index of the WAL's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
 
 // Returns the last applied entry; 0 if there is none.
 absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database);
 
-// Returns DataLoss if the log, which ends at `last`, lacks entries that the database has applied.
+// Returns DataLoss if the WAL, which ends at `last`, lacks entries that the database has applied.
 absl::Status check_log_reaches(Index last, Index consistent_index);
-// Returns DataLoss if the backend is older than the log's snapshot (DIR-06), or has applied entries that the log
+// Returns DataLoss if the backend is older than the WAL's snapshot (DIR-06), or has applied entries that the WAL
 // doesn't contain.
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path);
 
 struct DataCheck {
-  bool is_etcd = false;    // the start would take it over
+  bool is_etcd = false;    // startup would take it over
   bool is_in_use = false;  // a member runs there
-  // Why the log can't be read, why the database can't, and why they don't belong together.
+  // Why the WAL can't be read, why the database can't, and why they don't belong together.
   absl::Status log, database, both;
-  absl::Status other_state;  // see DatabaseFile::corruption_in_other_state(); a start repairs it
+  absl::Status other_state;  // see DatabaseFile::corruption_in_other_state(); startup repairs it
 
-  // For a log and a database that can be read.
+  // For a WAL and a database that can be read.
   raft::HardState state;
-  Index snapshot;  // that the log starts from
-  Index last;      // entry in the log
+  Index snapshot;  // that the WAL starts from
+  Index last;      // entry in the WAL
   Index applied;   // entry in the database
   Term snapshot_term;
   Term applied_term;                 // 0: unknown
   std::vector<raft::Entry> entries;  // after the snapshot
-  std::string bbolt_file;       // etcd's database or a received snapshot, if a start would import it as the database
+  std::string bbolt_file;       // etcd's database or a received snapshot, if startup would import it as the database
   std::string backend_file;     // otherwise: Holdfast's database
   uint64_t takeover_bytes = 0;  // for the converted database
-  std::vector<membership::MemberRecord> members;  // as a start would have them
+  std::vector<membership::MemberRecord> members;  // as startup would have them
   std::optional<membership::Version> cluster_version;
-  wal::Metadata identity;  // usually known even for a damaged log; 0 otherwise
+  wal::Metadata identity;  // usually known even for a corrupt WAL; 0 otherwise
 
   bool can_start() const { return log.ok() && database.ok() && both.ok(); }
 };
 
-// Reads the log and the whole database, also while a member runs. Only `data_dir` and `wal_dir` of the configuration
-// matter. NotFound if no member has run there, FailedPrecondition if log and database belong to different clusters.
+// Reads the WAL and the whole database, even while a member runs. Only `data_dir` and `wal_dir` of the configuration
+// matter. NotFound if no member has run there, FailedPrecondition if WAL and database belong to different clusters.
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
                                                const cluster::MemberConfig& config,
                                                const cluster::OpenBackendFile& open_backend);
-// The same, but a missing log or a missing database counts as damage. NotFound if both are missing.
+// The same, but a missing WAL or a missing database counts as corruption. NotFound if both are missing.
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config,
                                               const cluster::OpenBackendFile& open_backend);
 
-// What the database says about the other members, so that they can be asked before anything is changed.
+// What the database says about the other members, so that they can be queried before anything is changed.
 struct StoredPeers {
   std::optional<membership::Version> cluster_version;
   std::vector<membership::MemberRecord> members;  // without this one

@@ -1,8 +1,8 @@
 // These functions write and check the format version of a data directory. It is in the name of the empty file
-// member/format-N, which needs no room on a full disk. A directory without that file is etcd's, or has format 1.
+// member/format-N, which needs no space on a full disk. A directory without that file is etcd's, or has format 1.
 //
-// A release that writes something which an earlier one would misread must raise the version first. The earlier one would
-// otherwise take it for damage, and replace it.
+// A release that writes data which an earlier release would misread must raise the version first. The earlier release
+// would otherwise treat the data as corrupt, and replace it.
 #pragma once
 
 #include <string_view>

@@ -1,5 +1,5 @@
-// The table of all file names in a data directory. Code that cleans up a directory uses it, so that Holdfast never deletes
-// a file that it didn't create. The simulator checks that members create no other names.
+// The table of all file names in a data directory. Code that cleans up a directory uses it, so that Holdfast never
+// deletes a file that it didn't create. The simulator checks that members create no other names.
 #pragma once
 
 #include <cstdint>

@@ -37,7 +37,7 @@ absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
   return files.sync_directory(env::parent_of(path));
 }
 
-// Keeps files of other programs, and the folders that have any. What can't be deleted only takes space.
+// Keeps files of other programs, and the directories that have any. What can't be deleted only takes space.
 void delete_earlier(env::FileSystem& files, const std::string& parent, const std::string& current) {
   for (const std::string& directory : files.list(parent).value_or(std::vector<std::string>())) {
     if (!directory.starts_with(kSetAsidePrefix) || directory == current) continue;

@@ -96,7 +96,7 @@ std::optional<std::pair<MemberId, membership::Attributes>> attributes_in(std::st
   return std::pair(MemberId(field_of(request, 1).varint), attributes);
 }
 
-// Follows the log as Raft and etcd's v2 store did.
+// Follows the WAL as Raft and etcd's v2 store did.
 class Replay {
  public:
   Replay(const RaftCluster& stored, RaftCluster start, Roles roles)
@@ -162,7 +162,7 @@ class Replay {
   membership::RecordChanges ignored_;
 };
 
-// For a learner (VD-45). 3.5.1 to 3.5.19 write neither updates nor client URLs to the database, so the log must tell.
+// For a learner (VD-45). 3.5.1 to 3.5.19 write neither updates nor client URLs to the database, so the WAL must tell.
 bool is_taken_for_a_voter(MemberId id, const Stored& stored, const Replay& replay) {
   const auto is_voter = [id](const RaftCluster& cluster) {
     return cluster.find(id) != nullptr && !cluster.find(id)->is_learner;

@@ -1,5 +1,5 @@
-// These functions make the member records in a database that etcd wrote agree with Raft's configuration
-// (docs/decisions/0089). Holdfast takes the voters from the records, so a wrong one means a wrong quorum.
+// These functions reconcile the member records in a database written by etcd with the Raft configuration
+// (docs/decisions/0089). Holdfast takes the voters from the records, so a wrong record means a wrong quorum.
 //
 // etcd 3.5.1 to 3.5.19 write only additions and removals there, and old restore tools leave other clusters' members in
 // it (VD-36). Until 3.5, etcd itself reads the members from its v2 store, which is in the .snap file and in the log
@@ -14,7 +14,7 @@
 
 namespace holdfast::datadir {
 
-// The message for the log if a function here has returned true.
+// The message for the server log if a function here has returned true.
 inline constexpr std::string_view kMembersCorrected =
     "corrected the member records that etcd had stored, by Raft's configuration and etcd's v2 store";
 

@@ -41,7 +41,7 @@ absl::Status complete(const raft::SnapshotMetadata& snapshot, backend::Engine& s
   const backend::ConsistentIndex progress = progress_of(successor);
   const Index index(progress.index);
   const Term term(progress.term);
-  // etcdctl 3.4 restores a backend with the old cluster's term; the log has the right one.
+  // etcdctl 3.4 restores a backend with the old cluster's term; the WAL has the right one.
   const bool term_fits = snapshot.term == Term(0) ? term != Term(0) : term == snapshot.term;
   if (index > snapshot.index || (index == snapshot.index && term_fits)) return absl::OkStatus();
   return successor.commit([&](backend::Engine::Writer& writer) {
@@ -98,7 +98,7 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
   const auto after_commit = [&] {
     if (cancelled()) return absl::CancelledError("the import was cancelled");
     RETURN_IF_ERROR(mvcc::index_imported_records(successor, indexed_bytes, thresholds));
-    // One sync at the end would occupy the disk for seconds, and delay the syncs of the log.
+    // A single fsync at the end would occupy the disk for seconds, and delay WAL fsyncs.
     return successor.sync();
   };
   RETURN_IF_ERROR(backend::import_database(**opened, successor, after_commit, thresholds.import_commit_bytes, source));
@@ -110,14 +110,14 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds) {
-  // The copy can be twice as large. It must not bring about the alarm NOSPACE either.
+  // The copy can be twice as large. It must not trigger the NOSPACE alarm either.
   const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
   const auto spare = consumable_bytes(files, path);
   const bool is_short = space.ok() && spare > 0 && space->available_bytes < 2 * spare + 2 * space->low_bytes();
   if (is_short) coverage_probe<"datadir.received_snapshot_consumed">();
   RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
                                   is_short ? backend::Source::consumed : backend::Source::kept));
-  // A database that is ahead of its snapshot may rightly have other members. Raft has accepted the snapshot, so it
+  // A database that is ahead of its snapshot may legitimately have other members. Raft has accepted the snapshot, so it
   // can't be refused any more.
   const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
   const absl::StatusOr<bool> corrected =
@@ -172,11 +172,11 @@ absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& lo
   constexpr uint64_t kFileBytesMax = uint64_t{1} << 30;
   const std::string path = snap_dir + "/" + wal::snapshot_file_name(snapshot.term, snapshot.index);
   auto bytes = env::read_file(files, path, kFileBytesMax);
-  // The import happens only once, so an error that may pass must not switch off the checks that use the file.
+  // The import happens only once, so a transient error must not disable the checks that use the file.
   if (!bytes.ok() && !absl::IsNotFound(bytes.status())) return bytes.status();
   auto decoded = bytes.ok() ? wal::decode_snapshot_file(*bytes) : absl::StatusOr<raft::Snapshot>(bytes.status());
   if (decoded.ok()) return decoded;
-  // The file isn't needed: the log decides which snapshot is valid (WAL-14).
+  // The file isn't needed: the WAL decides which snapshot is valid (WAL-14).
   log.warn("failed to read a snap file", {{"path", path}, {"error", message(decoded.status())}});
   return raft::Snapshot{.metadata = snapshot};
 }

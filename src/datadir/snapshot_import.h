@@ -26,13 +26,13 @@ absl::Status import_snapshot(env::FileSystem& files, const std::string& path, co
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
                              const Thresholds& thresholds = {}, backend::Source source = backend::Source::kept);
 
-// Returns ResourceExhausted if the disk has no room to import the received file `path`, whose records need
+// Returns ResourceExhausted if the disk has no space to import the received file `path`, whose records need
 // `imported_bytes`.
 absl::Status check_space_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes);
 
 // Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
-// come from Engine::resume_successor(), with the snapshot's index. If the disk has no room for both files, the received
-// one is consumed. After ResourceExhausted or a crash, another call continues.
+// come from Engine::resume_successor(), with the snapshot's index. If the disk has no space for both files, the
+// received one is consumed. After ResourceExhausted or a crash, another call continues.
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds = {});
@@ -41,7 +41,7 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
 Index consistent_index_of(backend::Engine& engine);
 
 // Repairs the backend at startup if a crash came after a snapshot was received and before its backend was in place
-// (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the log's snapshot and the received file exists,
+// (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the WAL's snapshot and the received file exists,
 // returns a new backend with the file's state. Otherwise returns `engine`.
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
                                                                           const cluster::MemberConfig& config,
@@ -52,7 +52,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
 // Returns whether this server can read a backend with this schema version: not a newer one, such as "3.8.0".
 bool is_known_storage_version(std::string_view text);
 
-// Returns the snapshot from its .snap file, or without data if that is missing or damaged.
+// Returns the snapshot from its .snap file, or without data if that is missing or corrupt.
 absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
                                               const raft::SnapshotMetadata& snapshot);
 

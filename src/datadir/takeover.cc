@@ -95,7 +95,7 @@ absl::Status check_members(DatabaseFile& database, const cluster::MemberConfig& 
 absl::Status check_log_knows_members(DatabaseFile& database, const cluster::MemberConfig& config,
                                      const wal::SnapshotRecord& last, const EtcdData& data) {
   std::set<MemberId> known = members_of(last.conf_state.value_or(raft::ConfState()), {});
-  if (known.empty() && last.index != Index(0)) return absl::OkStatus();  // a log of etcd 3.4
+  if (known.empty() && last.index != Index(0)) return absl::OkStatus();  // an etcd 3.4 WAL
   for (const raft::Entry& entry : data.entries)
     if (entry.type == raft::EntryType::conf_change)
       if (const auto change = raft::decode_conf_change(entry.data); change.ok()) known.insert(change->node_id);
@@ -150,7 +150,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
 absl::Status check_space(env::FileSystem& files, const std::string& directory, uint64_t bytes) {
   const auto space = files.disk_space(directory);
   if (!space.ok()) return absl::IsUnimplemented(space.status()) ? absl::OkStatus() : space.status();
-  // With less, the member would raise the alarm NOSPACE, which stops the writes of the whole cluster.
+  // With less, the member would raise the NOSPACE alarm, which stops the writes of the whole cluster.
   const uint64_t needed = bytes + space->low_bytes();
   if (space->available_bytes >= needed) return absl::OkStatus();
   return absl::ResourceExhaustedError(fmt::format(
@@ -178,7 +178,7 @@ absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environmen
   return (*successor)->take_place_of(engine);
 }
 
-// An etcd that is started by mistake where only holdfast.lmdb exists creates an empty database, and then ends.
+// An etcd that is started by mistake where only holdfast.lmdb exists creates an empty database, and then exits.
 absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto database = backend::open_database_file(environment.files, config.backend_path());
   if (!database.ok()) return database.status();

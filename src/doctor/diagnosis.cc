@@ -16,14 +16,14 @@ namespace holdfast::doctor {
 namespace {
 
 constexpr double kQuotaWarning = 0.8, kQuotaCritical = 0.95;
-constexpr double kSlowSyncSeconds = 0.1;           // one in 100 syncs of the log
+constexpr double kSlowSyncSeconds = 0.1;           // 99th percentile of WAL fsyncs
 constexpr double kSlowMeasuredSyncSeconds = 0.05;  // the median
-constexpr double kSyncsMin = 100;                  // fewer are no measurement
+constexpr double kSyncsMin = 100;                  // minimum sample size
 constexpr double kClockDifferenceSeconds = 1;
 constexpr int kCertificateDaysWarning = 30, kCertificateDaysCritical = 7;
 constexpr double kPendingEvents = 10'000;
 constexpr double kRevisionsKept = 1'000'000, kRevisionsNeverCompacted = 50'000, kRevisionsPerKey = 20;
-constexpr uint64_t kEntriesBehind = 5'000;  // there, a member rejects writes
+constexpr uint64_t kEntriesBehind = 5'000;  // at this lag, a member rejects writes
 constexpr double kDescriptorsInUse = 0.8;
 constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 
@@ -45,7 +45,7 @@ class ClusterChecks {
       check_rules();
     }
     for (const MemberReport& member : cluster_.members) {
-      check_certificates(member);  // may be why it doesn't answer
+      check_certificates(member);  // may be why it doesn't respond
       check_hanging_disk(member);
       if (!member.responds() || !cluster_.error.ok()) continue;
       check_database(member);
@@ -86,7 +86,7 @@ class ClusterChecks {
                        command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
 
-  // Returns sentences with a space before each, or nothing if no member of Holdfast has told.
+  // Returns sentences with a space before each, or nothing if no Holdfast member reported its usage.
   std::string largest_prefixes() const {
     const auto told = members([](const MemberReport& m) { return !m.usage.rows().empty(); });
     if (told.empty()) return "";
@@ -369,7 +369,7 @@ class ClusterChecks {
         "Look for other programs that use the disk (`pidstat -d 1`), or give the data directory an SSD of its own.");
   }
 
-  // The member watches both of its disks, while an inspection measures only that of the log.
+  // The member monitors both of its disks, while an inspection measures only the WAL disk.
   void check_hanging_disk(const MemberReport& member) {
     if (member.is_own_view && member.view && member.view->has_slow_disk)
       add_slow_disk(
@@ -428,7 +428,7 @@ class ClusterChecks {
     constexpr std::string_view kBucket = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"";
     const double total = metric(member, "etcd_disk_wal_fsync_duration_seconds_count");
     if (total < kSyncsMin) return;
-    double exceeded = 0;  // by more than 1 % of the syncs
+    double exceeded = 0;  // by more than 1 % of the fsyncs
     std::map<double, double> buckets;
     for (auto i = member.metrics.lower_bound(std::string(kBucket));
          i != member.metrics.end() && i->first.starts_with(kBucket); ++i) {

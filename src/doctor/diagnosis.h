@@ -1,4 +1,5 @@
-// diagnose() finds out what is wrong with a cluster, and says what it means and what helps. Pure functions.
+// diagnose() analyzes a ClusterReport and returns findings, each with a problem, its impact and a remedy. Pure
+// functions.
 #pragma once
 
 #include <string>
@@ -10,7 +11,7 @@ namespace holdfast::doctor {
 
 enum class Severity : uint8_t {
   critical,  // the cluster doesn't work, or will lose data
-  warning,   // it works, but will soon not, or works badly
+  warning,   // it works, but is degraded or will soon fail
   note       // worth knowing
 };
 
@@ -29,7 +30,7 @@ inline constexpr uint64_t kDefaultFloodRate = 2000;
 struct AdviceCommand {
   std::string program = "holdfastctl";
   std::string flags = {};               // see CommandContext::connection_flags()
-  std::string endpoints = {};           // that answered; empty: the default
+  std::string endpoints = {};           // that responded; empty: the default
   bool has_endpoints_variable = false;  // ETCDCTL_ENDPOINTS is set, and conflicts with the flag
   // Returns the command in backticks. It goes to `endpoint`, unless that is empty.
   std::string operator()(std::string_view arguments, const std::string& endpoint = {}) const;
@@ -39,18 +40,18 @@ struct AdviceCommand {
 std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command,
                               uint64_t flood_rate = kDefaultFloodRate);
 
-// The part of diagnose() that says which members run and reach each other. It goes by what the members see, and by what
-// this machine sees only if they don't tell.
+// The liveness and connectivity checks of diagnose(). They rely on what the members report, and fall back to this
+// machine's own observations.
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command);
-// Returns the steps that give a member whose data is lost or wrong the data of the others.
+// Returns the steps to rebuild a member with lost or inconsistent data from the other members.
 std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command);
 // Returns an error's text without gRPC's frame.
 std::string cause_of(const absl::Status& status);
-// Returns true for the errors of a missing or wrong login, or of missing rights.
+// Returns true for authentication and authorization errors.
 bool is_refusal(const absl::Status& status);
 
-// Returns an empty text if a quorum is known to remain without `old`, and otherwise why not. `successor` is the learner
-// that is promoted first, or 0. `old` may have been removed already.
+// Returns an empty string if a quorum is known to remain without `old`, and otherwise why not. `successor` is the
+// learner that is promoted first, or 0. `old` may have been removed already.
 std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor = {});
 
 }  // namespace holdfast::doctor

@@ -118,7 +118,8 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
   });
 }
 
-// True if a leader can count on the member. One that knows no leader may be cut off, and one that serves only its metrics may lack the entry of the login.
+// True if a leader can count on the member. One that knows no leader may be cut off, and one that serves only its
+// metrics may lack the login's Raft entry.
 bool takes_part(const ClusterReport& cluster, const MemberReport& m) {
   if (!m.responds() && m.has_own_metrics()) return false;
   return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0 && m.stall.empty();

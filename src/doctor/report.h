@@ -24,7 +24,7 @@ struct StateComparison {
   std::map<std::string, Groups> different;
   Groups passwords;  // if their hashes differ. That is harmless if the passwords were set under etcd 3.4.
   std::set<std::string> unsettled;               // parts that changed during each attempt
-  std::map<std::string, absl::Status> left_out;  // by endpoint; Unimplemented for a member of etcd
+  std::map<std::string, absl::Status> left_out;  // by endpoint; Unimplemented for an etcd member
   size_t compared = 0;                           // endpoints
 };
 
@@ -45,30 +45,30 @@ inline std::string id_metric(uint64_t member) { return fmt::format("etcd_server_
 
 struct MemberReport {
   pb::Member member;
-  std::string endpoint;       // the client URL that answered, or the first one; empty if the member was never started
-  absl::Status error;         // why the member doesn't answer this machine, with the cause
-  pb::StatusResponse status;  // empty if it doesn't answer
+  std::string endpoint;       // the client URL that responded, or the first one; empty if the member was never started
+  absl::Status error;         // why the member doesn't respond to this machine, with the cause
+  pb::StatusResponse status;  // empty if it doesn't respond
   std::string stall;          // what it fails to do although it knows a leader; empty if it makes progress
-  std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are asked
+  std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are queried
   std::optional<pb::HashKVResponse> hash;
   absl::Status hash_error;
   std::string metrics_page;               // empty if the member doesn't serve /metrics on its client port
   std::map<std::string, double> metrics;  // value by name with labels, as in the page
-  std::optional<double> clock_ahead;      // of this machine's clock, in seconds: at least so much
+  std::optional<double> clock_ahead;      // relative to this machine's clock, in seconds; a lower bound
   std::optional<int> certificate_days;    // until the server's certificate expires
-  double lagging_watchers = 0;            // behind at two moments, a second apart
-  // Empty for a member of etcd, and after `inspection_error`.
+  double lagging_watchers = 0;            // behind in two samples, a second apart
+  // Empty for an etcd member, and after `inspection_error`.
   holdfastpb::InspectResponse inspection;
   holdfastpb::TopResponse top;
   holdfastpb::UsageResponse usage;  // the largest prefixes, if the database may be full
   absl::Status inspection_error;
 
   std::string starting;  // what /readyz says that it waits for; empty once it serves
-  // What the process at its peer URL says, to this machine or to another member. Only Holdfast does.
+  // The status that the process at its peer URL reports, to this machine or to another member. Holdfast only.
   std::optional<cluster::MemberStatus> view;
   // True if that process runs as this member. One that was started alone may have the same ID in another cluster.
   bool is_own_view = false;
-  std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics tell
+  std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics report them
   std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
 
   MemberId id() const { return MemberId(member.id()); }
@@ -76,7 +76,7 @@ struct MemberReport {
   bool responds() const { return error.ok(); }
   bool serves() const { return status.leader() != 0 && stall.empty() && !member.islearner(); }
   bool is_etcd() const { return metrics.contains("go_memstats_next_gc_bytes"); }
-  // The metrics need no login, so they also tell about a member that can't check one.
+  // Metrics need no login, so they are available even from a member that can't authenticate clients.
   bool has_own_metrics() const { return metrics.contains(id_metric(member.id())); }
   std::optional<bool> metrics_show_leader() const {
     const auto found = metrics.find("etcd_server_has_leader");
@@ -86,9 +86,9 @@ struct MemberReport {
 
 struct ClusterReport {
   absl::Status error;                     // why no member could list the others
-  std::vector<MemberReport> members;      // after `error`: the given endpoints, with what they tell without gRPC
-  std::vector<MemberReport> non_members;  // given endpoints that are silent or in another cluster, and no member's
-  std::map<std::string, cluster::MemberStatus> outsiders;  // wanted machines that are no members, by name
+  std::vector<MemberReport> members;      // after `error`: the given endpoints, with what they expose without gRPC
+  std::vector<MemberReport> non_members;  // given endpoints of no member: unresponsive or in another cluster
+  std::map<std::string, cluster::MemberStatus> outsiders;  // desired members that haven't joined, by name
   CommonRevision common;
   StateComparison state;
 };

@@ -26,8 +26,8 @@ class Executor {
   // Like post(), but if the executor is idle, it may run `task` and a few later tasks inside the call. That saves a
   // thread switch. The caller must hold no lock, and the executor's tasks must be short.
   virtual void dispatch(Task task) { post(std::move(task)); }
-  // Hands `task` to `target`. If an event loop calls this on itself, it first handles the input that is ready, and then
-  // uses dispatch(). So one task can serve many requests, without a thread switch.
+  // Passes `task` to `target`. If an event loop calls this on itself, it first handles the input that is ready, and
+  // then uses dispatch(). So one task can serve many requests, without a thread switch.
   virtual void relay(Executor& target, Task task) { target.post(std::move(task)); }
 
   // Runs `task` on this executor at `when` or later. Thread-safe. Returns an id for cancel(). If cancel() is called on

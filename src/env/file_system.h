@@ -4,8 +4,8 @@
 // What survives a crash:
 //  - written bytes, only after sync() or sync_data() of the file has returned OK;
 //  - a created, renamed or removed name, only after sync_directory() of its parent has returned OK.
-// After a failed sync, the bytes written since the last successful one are in an unknown state: the caller must end the
-// process.
+// After a failed fsync, the bytes written since the last successful one are in an unknown state: the caller must
+// terminate the process.
 //
 // Paths are strings, separated by '/'. All methods are thread-safe, but only one thread at a time may use a File.
 // Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (EIO), Unavailable
@@ -53,7 +53,8 @@ class File {
   virtual absl::Status settle() { return sync(); }
   // Takes an exclusive lock, which is released with the File. Returns Unavailable if it is held elsewhere.
   virtual absl::Status try_lock() = 0;
-  // Takes a shared lock on one byte, which may lie behind the end. This and find_lock() work on read-only mounts too.
+  // Takes a shared lock on one byte, which may lie beyond the end of the file. This and find_lock() work on read-only
+  // mounts too.
   virtual absl::Status try_lock_shared(uint64_t offset) { return absl::OkStatus(); }
   // Returns where an exclusive lock of another File begins, if there is one.
   virtual absl::StatusOr<std::optional<uint64_t>> find_lock() { return std::nullopt; }
@@ -97,7 +98,7 @@ class FileSystem {
 };
 
 // Like File::write_at(), but syncs after each 2 MiB of the file. For large files: one sync at the end would occupy the
-// disk for seconds, and delay the syncs of the log.
+// disk for seconds, and delay the WAL's fsyncs.
 absl::Status write_gradually(File& file, uint64_t offset, std::string_view data);
 
 // Returns the directory that contains `path`.

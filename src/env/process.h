@@ -12,15 +12,15 @@
 
 namespace holdfast::env {
 
-// Ends the process after an error that a member must not survive, such as a failed fsync: its state in memory may then
-// differ from the disk. Production writes the message and exits. Simulation crashes only the simulated member.
+// Terminates the process after an error that a member must not survive, such as a failed fsync: its state in memory may
+// then differ from the disk. Production writes the message and exits. Simulation crashes only the simulated member.
 class Process {
  public:
   virtual ~Process() = default;
-  // Ends the process with this message. In simulation it throws an exception out of the member's task, and the member
-  // runs no further tasks.
+  // Terminates the process with this message. In simulation it throws an exception out of the member's task, and the
+  // member runs no further tasks.
   [[noreturn]] virtual void die(std::string_view message) = 0;
-  // Ends the process like die(), and starts it again if it can. For errors that a start repairs.
+  // Terminates the process like die(), and starts it again if it can. For errors that a restart repairs.
   [[noreturn]] virtual void restart(std::string_view message) {
     die(message);
     std::abort();
@@ -44,8 +44,8 @@ class SecretRandom {
   virtual void fill(void* bytes, size_t size) = 0;
 };
 
-// The interface to DNS: resolves host names and SRV records. Thread-safe. The calls block until the network answers, so
-// don't make them on an executor that serves requests.
+// The interface to DNS: resolves host names and SRV records. Thread-safe. The calls block until the DNS server
+// responds, so don't make them on an executor that serves requests.
 class NameResolver {
  public:
   virtual ~NameResolver() = default;

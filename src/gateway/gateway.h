@@ -29,7 +29,7 @@ class Gateway {
     // Limit for one JSON message of a stream. Whole bodies are limited by HttpOptions. Base64 turns three bytes into
     // four.
     size_t max_json_bytes = 4 * 1024 * 1024;
-    server::LongReads* readers = nullptr;  // convert large requests and answers; null: the I/O threads do it
+    server::LongReads* readers = nullptr;  // convert large requests and responses; null: the I/O threads do it
   };
   // `server` must have its methods before the first request.
   Gateway(const grpc::GrpcServer& server, Logger& log, Options options);
@@ -42,7 +42,7 @@ class Gateway {
   }
 
   // Serves a complete request whose path is_gateway_path(). `path` is decoded; `common` fields are added to every
-  // answer.
+  // response.
   void handle(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields common) const;
   // Called when a body follows. Returns a sink if the method reads its messages as they arrive, otherwise null.
   std::unique_ptr<http::HttpBodySink> receive(const std::string& path, const http::HttpExchangeRef& exchange,

@@ -49,7 +49,7 @@ absl::StatusOr<std::string> body_to_wire(const Gateway::Route& route, std::strin
 absl::StatusOr<std::string> to_json(const Gateway::Route& route, std::string_view head, std::string_view tail,
                                     Html html) {
   auto message = new_message(route.method->output_type());
-  // The answer comes from this server, so its nesting is limited to that of a transaction.
+  // The response comes from this server, so its nesting is limited to that of a transaction.
   std::string joined;
   if (!tail.empty()) {
     joined.reserve(head.size() + tail.size());
@@ -109,13 +109,14 @@ void convert(server::LongReads* readers, const http::HttpExchange& exchange, siz
   });
 }
 
-// Writes the body of a large answer, as fast as the client reads it. The exchange's hook and posted tasks share it.
+// Writes the body of a large response, as fast as the client reads it. The exchange's hook and posted tasks share it.
 struct LargeBody : std::enable_shared_from_this<LargeBody> {
   LargeBody(http::HttpExchangeRef to, const gpb::Descriptor& type, std::unique_ptr<Pieces> message)
       : exchange(std::move(to)), json(type, std::move(message)) {}
 
   void write_soon() {
-    if (exchange->outbox_bytes() > http::kHttpOutboxLowWater || std::exchange(writing, true)) return;
+    if (exchange->outbox_bytes() > http::kHttpOutboxLowWater || writing) return;
+    writing = true;
     exchange->executor().post([self = shared_from_this()] { self->write(); });
   }
   void write() {
@@ -131,7 +132,7 @@ struct LargeBody : std::enable_shared_from_this<LargeBody> {
 
   const http::HttpExchangeRef exchange;
   JsonPieces json;
-  bool writing = false;  // write() is posted, or has ended the answer
+  bool writing = false;  // write() is posted, or has ended the response
 };
 
 // One unary request. Keeps itself alive until on_end() or until the client disconnects.
@@ -186,7 +187,7 @@ class UnaryExchange : public grpc::LocalClient {
     fields.insert(fields.end(), common_.begin(), common_.end());
     return fields;
   }
-  // Destroyed later, because its methods are on the call stack. The answer may still be converted by then.
+  // Destroyed later, because its methods are on the call stack. The response may still be converted by then.
   void release() {
     net::IoThread& thread = exchange_->executor();
     exchange_->on_cancel([] {});
@@ -313,7 +314,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     finish(status);
   }
 
-  // --- LocalClient: the method's answers ---
+  // --- LocalClient: the method's responses ---
 
   void on_message(std::string_view head, std::string_view tail) override {
     const size_t size = head.size() + tail.size();
@@ -337,7 +338,9 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     }
   }
   void on_accepting() override {
-    if (!is_full() && std::exchange(input_paused_, false)) out_->resume_input();
+    if (is_full() || !input_paused_) return;
+    input_paused_ = false;
+    out_->resume_input();
   }
   grpc::OutboxCapacity outbox_capacity() const override {
     const limits::MemoryShare* memory = out_->exchange().memory();
@@ -369,8 +372,8 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     call_->send(*std::move(bytes));
     if (route_.kind != grpc::MethodKind::bidi_stream) end_input();
   }
-  // Handles invalid input like grpc-gateway: for a bidirectional stream it ends the requests silently, and the answers
-  // continue. A method with one request fails.
+  // Handles invalid input like grpc-gateway: for a bidirectional stream it ends the requests silently, and the
+  // responses continue. A method with one request fails.
   void refuse_input(std::string_view why) {
     if (route_.kind == grpc::MethodKind::bidi_stream) return end_input();
     input_over_ = over_ = true;
@@ -423,7 +426,8 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     readers_->post(out_->exchange(), std::move(task));
   }
   void write_piece_soon() {
-    if (!large_ || out_->outbox_bytes() > http::kHttpOutboxLowWater || std::exchange(piece_posted_, true)) return;
+    if (!large_ || out_->outbox_bytes() > http::kHttpOutboxLowWater || piece_posted_) return;
+    piece_posted_ = true;
     thread_->post([self = shared_from_this()] { self->write_piece(); });
   }
   void write_piece() {

@@ -24,7 +24,7 @@ class GatewayStream {
   // Gets the client's JSON texts, in pieces of any size.
   virtual void feed(std::string_view bytes) = 0;
   virtual void end_of_input() = 0;
-  // Cancels the call and ends the answer with an error.
+  // Cancels the call and ends the response with an error.
   virtual void end_with(const absl::Status& status) = 0;
 };
 
@@ -54,23 +54,23 @@ struct GatewayTarget {
   holdfast::server::LongReads* readers;  // see Gateway::Options
 };
 
-// Writes the answers of a stream, as lines of an HTTP answer or as websocket messages.
+// Writes the responses of a stream, as lines of an HTTP response or as websocket messages.
 class GatewayOut {
  public:
   virtual ~GatewayOut() = default;
-  // Starts a successful answer. `fields` are the method's headers.
+  // Starts a successful response. `fields` are the method's headers.
   virtual void start(http::HttpFields fields) = 0;
   // Writes a part of a JSON text. The last part must be written with write().
   virtual void write_part(std::string json) = 0;
   // Writes one JSON text.
   virtual void write(std::string json) = 0;
-  // Sends an error instead of an answer, in the format of unary methods.
+  // Sends an error instead of a response, in the format of unary methods.
   virtual void fail(const absl::Status& status) = 0;
   // Ends a stream with an error, before or after its first message.
   virtual void end_with(const absl::Status& status) = 0;
   virtual void end() = 0;
   virtual size_t outbox_bytes() const = 0;
-  // `task` runs each time when the outbox has room again; `gone` runs once if the client disconnects first.
+  // `task` runs each time the outbox has capacity again; `gone` runs once if the client disconnects first.
   virtual void on_drained(Task task) = 0;
   virtual void on_gone(Task gone) = 0;
   virtual const http::HttpExchange& exchange() const = 0;

@@ -1,5 +1,5 @@
 // Serves the gateway's streams over websockets (GW-10; grpc-websocket-proxy). Each message of the client is part of the
-// request's body, followed by a line break. Each line of the answer becomes a message.
+// request's body, followed by a line break. Each line of the response becomes a message.
 #include <utility>
 
 #include "base/errors.h"
@@ -12,7 +12,7 @@ namespace holdfast::gateway {
 
 namespace {
 
-// Answers an invalid handshake like gorilla/websocket's upgrader.
+// Rejects an invalid handshake like gorilla/websocket's upgrader.
 void refuse(http::HttpExchange& exchange, http::HttpFields common, int status, std::string_view text) {
   http::HttpFields fields = {{"Content-Type", "text/plain; charset=utf-8"},
                              {"Sec-Websocket-Version", "13"},

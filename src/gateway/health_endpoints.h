@@ -1,5 +1,5 @@
 // Serves the health checks /health, /livez and /readyz (HTTP-04..06, MET-13; etcd api/etcdhttp/health.go). A request
-// runs its checks one after the other, in etcd's order. StartupProbes answers /livez and /readyz while the member is
+// runs its checks one after the other, in etcd's order. StartupProbes serves /livez and /readyz while the member is
 // still starting.
 #pragma once
 
@@ -18,10 +18,10 @@
 
 namespace holdfast::gateway {
 
-// Answers in the format of /health, and returns the body. An empty `reason` means healthy.
+// Responds in the format of /health, and returns the body. An empty `reason` means healthy.
 std::string respond_with_health(const http::HttpReply& reply, std::string_view reason);
 
-// Answers /livez and /readyz while a member starts: it is alive but not ready, and both answers name the current step.
+// Serves /livez and /readyz while a member starts: it is alive but not ready, and both responses name the current step.
 // Thread-safe.
 class StartupProbes final : public http::HttpHandler {
  public:
@@ -29,7 +29,7 @@ class StartupProbes final : public http::HttpHandler {
     const MutexLock lock(mutex_);
     step_ = std::move(step);
   }
-  // Closes other connections than probes, so that clients behind a TCP balancer try another member.
+  // Closes all connections except probes, so that clients behind a TCP balancer try another member.
   void set_refuses_clients(bool refuses) { refuses_clients_ = refuses; }
   // For Listener::start_early(): serves HTTP/1 requests for these two paths. Other connections wait, or are refused.
   net::ChooseProtocol choose_protocol();
@@ -37,7 +37,7 @@ class StartupProbes final : public http::HttpHandler {
  private:
   void handle(http::HttpExchangeRef exchange) override;
 
-  const http::HttpOptions options_{.keep_alive = false};  // the next request may be no probe
+  const http::HttpOptions options_{.keep_alive = false};  // the next request may not be a probe
   std::atomic<bool> refuses_clients_ = false;
   Mutex mutex_;
   std::string step_ ABSL_GUARDED_BY(mutex_) = "opening the ports";
@@ -50,7 +50,7 @@ class HealthEndpoints {
   };
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 
-  // Returns false if `path` isn't a health check. Otherwise answers through `reply`, now or later.
+  // Returns false if `path` isn't a health check. Otherwise responds through `reply`, now or later.
   bool handle(std::string_view path, const http::HttpReply& reply);
 
  private:

@@ -124,7 +124,7 @@ void HttpEndpoints::route(const std::string& path, http::HttpExchangeRef exchang
     if (const auto refusal = grpc::refuse_malformed_grpc(reply.request()))
       return refusal->status == 405 ? reply.refuse_method("POST", refusal->text)
                                     : reply.error(refusal->status, refusal->text);
-  // Like Go's mux, redirect to the folder.
+  // Like Go's mux, redirect to the path with a trailing slash.
   if (on_client_port && parts_.gateway != nullptr && path == "/v3") return http::redirect(reply, "/v3/");
   if (path == "/metrics") return serve_metrics(reply);
   if (options_.profiles && (path + "/").starts_with("/debug/pprof/")) return options_.profiles(path, reply);

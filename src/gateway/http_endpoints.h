@@ -35,7 +35,7 @@ class HttpEndpoints : public http::HttpHandler {
     std::set<std::string, std::less<>> host_whitelist = {"*"};
     std::set<std::string, std::less<>> cors_origins = {"*"};
     HealthEndpoints::Options health;
-    // Answers for /debug/pprof and the paths below it (HTTP-10). Empty: they get 404.
+    // Serves /debug/pprof and the paths below it (HTTP-10). Empty: they get 404.
     std::function<void(const std::string& path, const http::HttpReply&)> profiles = {};
     // If this returns true, the gateway rejects clients whose certificate has a common name: they expect it to identify
     // them (GW-11). Empty: never.

@@ -1,8 +1,8 @@
 // JsonPieces converts a serialized message to JSON piece by piece, so that neither is in memory as a whole.
 //
 // It writes what append_json() writes, but with the fields in the order of the input. It is meant for this server's
-// responses with pairs: the elements of a repeated field must follow each other, and fields must be messages, bytes,
-// enums, bools or 64-bit integers. Not thread-safe.
+// responses with key-value pairs: the elements of a repeated field must follow each other, and fields must be messages,
+// bytes, enums, bools or 64-bit integers. Not thread-safe.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// CallLifecycle starts, ends and cancels one gRPC call for its carrier, and reports it to the server's observer. Calls over
-// HTTP/2 and calls inside the process therefore follow the same rules.
+// CallLifecycle starts, ends and cancels one server-side gRPC call on behalf of its CallTransport, and reports the call
+// to the server's observer. HTTP/2 calls and in-process calls both use it, so they follow the same rules.
 //
 // Used on the call's I/O thread. It can start another call after end(). The methods are inline, because each request
 // passes through them.
@@ -74,7 +74,7 @@ class CallLifecycle {
     if (observer_ != nullptr) observer_->message_sent(*method_, bytes);
   }
 
-  // Detaches the call from its carrier. Returns the session, if any. Its methods may be on the call stack, so the
+  // Detaches the call from its transport. Returns the session, if any. Its methods may be on the call stack, so the
   // caller must destroy it later.
   [[nodiscard]] std::unique_ptr<StreamSession> end(absl::StatusCode code) {
     Call& call = *this->call();

@@ -53,13 +53,13 @@ class BlockCache {
 };
 
 // Each thread has its own free list, so there are no locks. A call that is returned on another thread (because its I/O
-// thread has ended) joins that thread's list.
+// thread has exited) joins that thread's list.
 template <class T>
 class CallPool {
  public:
   // Free calls kept for each thread. Further calls are deleted, so a larger burst of concurrent calls allocates again.
   static constexpr size_t kKept = 1024;
-  // Calls with a larger buffer are deleted, so that a large request doesn't occupy memory for good.
+  // Calls with a larger buffer are deleted, so that a large request doesn't occupy memory permanently.
   static constexpr size_t kRequestBytesKept = 16 * 1024;
 
   static T* take();

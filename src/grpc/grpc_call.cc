@@ -9,7 +9,7 @@
 namespace holdfast::grpc {
 namespace {
 
-// A task for the call's I/O thread, posted when another thread drops the last handle. If the I/O thread has ended, the
+// A task for the call's I/O thread, posted when another thread drops the last handle. If the I/O thread has exited, the
 // task is destroyed without being run, and destroys the call.
 template <class Function, class CallType>
 class OnOwnThread {
@@ -125,7 +125,7 @@ bool UnaryCall::repeat_if_held_back() {
   return true;
 }
 
-// Nobody can answer the call any more, so it fails.
+// Nobody can respond to the call any more, so it fails.
 void UnaryCall::last_reference_gone() {
   auto settle = [](UnaryCall* call) {
     if (call->stream_) call->stream_->finish_call(make_status(absl::StatusCode::kInternal, "call dropped"));

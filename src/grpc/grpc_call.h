@@ -5,7 +5,7 @@
 //
 // Threads: a call belongs to the I/O thread of its connection. Unless stated otherwise, its methods must be called on
 // that thread, for example in a task of call->executor(). The *Ref handles are reference-counted pointers: any thread
-// may hold them and read the request's bytes. To answer from another thread:
+// may hold them and read the request's bytes. To respond from another thread:
 //   call->executor().post([call = std::move(call), ...] { call->finish(...); });
 //
 // A call stays valid while handles to it exist, even if the client has cancelled it, its deadline has passed or its
@@ -38,7 +38,8 @@ namespace holdfast::grpc {
 enum class MethodKind : uint8_t { unary, server_stream, client_stream, bidi_stream };
 
 class Call;
-// Gets each error with which a handler finishes a call, also if the client has gone by then. Runs on the call's thread.
+// Gets each error with which a handler finishes a call, even if the client has disconnected by then. Runs on the call's
+// thread.
 using ErrorHook = std::function<void(const Call&, const absl::Status&)>;
 
 struct MethodInfo {
@@ -60,7 +61,7 @@ inline constexpr size_t kOutboxFullBytes = 256 * 1024;
 // StreamSession::on_drained() is called when the queue has shrunk to this size.
 inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
 
-// A stream has spare room for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't
+// A stream has spare capacity for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't
 // read, and one more for each watcher.
 inline constexpr size_t kSpareResponses = 256;
 
@@ -68,7 +69,7 @@ inline constexpr size_t kSpareResponses = 256;
 enum class OutboxCapacity : uint8_t {
   none,   // memory is short: nothing more until on_drained()
   usual,  // up to kOutboxFullBytes, or the producer's own limit
-  spare,  // more than that, if the client could lose a message that had to be made again later
+  spare,  // more than that, if the client could lose a message that had to be regenerated later
 };
 
 // Transports a call's messages: over an HTTP/2 stream (GrpcStream), or inside this process (LocalCall). The call's
@@ -81,7 +82,7 @@ class CallTransport {
   virtual void send_headers() = 0;
   virtual void pause() = 0;
   virtual void resume() = 0;
-  // See UnaryCall::repeat_if_held_back(). Only carriers that hold calls back need it.
+  // See UnaryCall::repeat_if_held_back(). Only transports that hold calls back need it.
   virtual void repeat_later() {}
   virtual void produce_in_turn(Task produce) { produce(); }
   virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
@@ -127,7 +128,7 @@ class Call : public limits::Requester {
   std::optional<env::Instant> deadline() const { return deadline_; }
   env::Instant started_at() const { return started_at_; }
   bool cancelled() const { return cancelled_.load(std::memory_order_acquire); }
-  // held_back: the client has too many unread answers; see UnaryCall::repeat_if_held_back().
+  // held_back: the client has too many unread responses; see UnaryCall::repeat_if_held_back().
   limits::StopReason stop_reason() const final;
   limits::ClientId client_id() const final { return peer_->id; }
   std::string_view address() const final { return peer_->address; }
@@ -188,7 +189,7 @@ class Call : public limits::Requester {
   HeaderFields fields_;
   std::vector<ExtraField> headers_;
   std::vector<ExtraField> trailers_;
-  CallTransport* stream_ = nullptr;  // null once the carrier has detached the call
+  CallTransport* stream_ = nullptr;  // null once the transport has detached the call
 };
 
 // An outgoing message: `head` followed by `tail` form one protobuf message. `tail` holds bytes that many streams share
@@ -197,7 +198,7 @@ struct OutMessage {
   std::string head;
   SharedBytes tail;
   bool compressed = false;  // by the stream that sends it
-  // The answer of a unary read. If it is large and the client has too many unread ones, the method runs again later.
+  // The response of a unary read. If it is large and the client has too many unread ones, the method runs again later.
   bool repeatable = false;
   // A server's large message, instead of `head` and `tail`. It is read on the I/O thread, as fast as the client takes
   // it. If that fails, the call ends with the error, in the middle of the message.
@@ -211,8 +212,8 @@ class UnaryCall final : public Call {
   std::string_view request() const { return request_; }
   size_t request_bytes() const override { return request_.size() + fields_.text.size(); }
 
-  // Answers and ends the call. Only the first finish() has an effect. The status is OK with a message; `error` must not
-  // be OK.
+  // Responds and ends the call. Only the first finish() has an effect. The status is OK with a message; `error` must
+  // not be OK.
   void finish(std::string message) { finish(OutMessage{std::move(message), {}}); }
   void finish(OutMessage message);
   void finish(const absl::Status& error);
@@ -272,7 +273,7 @@ class StreamCall final : public Call {
   bool is_full(size_t bytes_max = kOutboxFullBytes) const {
     return outbox_bytes_ > bytes_max || outbox_capacity() == OutboxCapacity::none;
   }
-  // Runs `produce`, which must soon lead to write() or finish(), when the connection has room for another large
+  // Runs `produce`, which must soon lead to write() or finish(), when the connection has capacity for another large
   // message. That may be inside this call, or never if the call ends first.
   void produce_in_turn(Task produce) {
     if (stream_ != nullptr) stream_->produce_in_turn(std::move(produce));
@@ -296,7 +297,7 @@ class StreamCall final : public Call {
   void last_reference_gone() override;
   void recycle() override;
 
-  // Pauses or resumes the carrier.
+  // Pauses or resumes the transport.
   void update_input();
 
   size_t outbox_bytes_ = 0;

@@ -51,7 +51,10 @@ struct GrpcClient::Session::Callbacks {
   }
   static int frame(nghttp2_session*, const nghttp2_frame* frame, void* user) {
     if (frame->hd.type == NGHTTP2_GOAWAY) self(user).going_away_ = true;
-    if (frame->hd.type == NGHTTP2_SETTINGS && !std::exchange(self(user).greeted_, true)) self(user).core_.on_greeting();
+    if (frame->hd.type == NGHTTP2_SETTINGS && !self(user).greeted_) {
+      self(user).greeted_ = true;
+      self(user).core_.on_greeting();
+    }
     return 0;
   }
   static int send_data(nghttp2_session* session, nghttp2_frame* frame, const uint8_t* header, size_t size,

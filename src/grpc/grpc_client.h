@@ -27,9 +27,10 @@ struct GrpcClientOptions {
   std::string unix_path;  // path of a unix socket, instead of address and port
   std::string authority;  // ":authority"; empty: address:port
   std::optional<tls::TlsClientOptions> tls;
-  env::Duration connect_timeout = std::chrono::seconds(20);  // the TLS handshake gets the same again; grpc-go's default
-  // While calls are open: sends a ping after this much time without input, and closes the connection if no answer comes
-  // within ping_timeout. 0: never. Servers disconnect clients that ping too often: use at least 10 s, as grpc-go does.
+  env::Duration connect_timeout = std::chrono::seconds(20);  // grpc-go's default; restarts for the TLS handshake
+  // While calls are open: sends a ping after this much time without input, and closes the connection if no response
+  // comes within ping_timeout. 0: never. Servers disconnect clients that ping too often: use at least 10 s, as grpc-go
+  // does.
   env::Duration ping_after_idle{};
   env::Duration ping_timeout = std::chrono::seconds(20);
   bool ping_without_calls = false;
@@ -69,7 +70,7 @@ class ClientCall {
   virtual void pause() = 0;
   virtual void resume() = 0;
   virtual size_t outbox_bytes() const = 0;
-  // Returns the first value of a header or trailer of the answer, decoded for "-bin" names.
+  // Returns the first value of a header or trailer of the response, decoded for "-bin" names.
   virtual std::optional<std::string> metadata(std::string_view key) const = 0;
 };
 
@@ -86,7 +87,7 @@ class GrpcClient {
   std::shared_ptr<ClientCall> start(std::string_view path, const GrpcCallOptions& options,
                                     std::unique_ptr<ClientCallEvents> events);
 
-  // Makes a unary call. `done` gets OK and the answer, or the error and "".
+  // Makes a unary call. `done` gets OK and the response, or the error and "".
   using UnaryDone = UniqueFunction<void(const absl::Status&, std::string_view)>;
   std::shared_ptr<ClientCall> unary(std::string_view path, std::string request, const GrpcCallOptions& options,
                                     UnaryDone done);
@@ -97,7 +98,7 @@ class GrpcClient {
   void connect(UniqueFunction<void(const absl::Status&)> done);
 
   size_t calls_open() const;
-  // Whether the server has answered on the current connection, and accepts calls.
+  // Whether the server has responded on the current connection, and accepts calls.
   bool connected() const;
 
  private:
@@ -107,7 +108,7 @@ class GrpcClient {
   std::shared_ptr<Core> core_;  // shared with the connection until that has closed
 };
 
-// True if a call ended before the server could see it. It may be repeated, even if it writes.
+// True if a call ended before the server could see it. It may be retried, even if it writes.
 bool is_unsent(const absl::Status& status);
 
 }  // namespace holdfast::grpc

@@ -24,7 +24,7 @@ namespace holdfast::grpc {
 // Marks a status so that is_unsent() returns true.
 absl::Status unsent(absl::Status status);
 
-// Limit for an answer's headers and trailers. Further fields are dropped.
+// Limit for a response's headers and trailers. Further fields are dropped.
 inline constexpr size_t kMaxHeaderListBytes = 64 * 1024;
 
 class GrpcClient::Stream final : public ClientCall, public std::enable_shared_from_this<Stream> {
@@ -48,7 +48,7 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
   bool submit(Session& session);
   void on_header(std::string_view name, std::string_view value);
   void on_data(std::string_view bytes);
-  // Returns how much of the last input the server may replace by new data.
+  // Returns how many bytes of the last input to return to the server's flow-control window.
   size_t window_increment(size_t size);
   void on_closed(uint32_t error);
   ssize_t produce(size_t max, uint32_t* flags);

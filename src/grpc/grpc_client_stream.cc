@@ -12,12 +12,12 @@ namespace {
 
 using absl::StatusCode;
 
-// Maximum number of header fields of a call without its metadata, and the size of a successful answer's fields.
+// Maximum number of header fields of a call without its metadata, and the size of a successful response's fields.
 constexpr size_t kFieldsOfCall = 8;
 constexpr size_t kResponseFields = 3;
 constexpr size_t kResponseFieldBytes = 64;
 
-// Status code of an answer without grpc-status (grpc/doc/http-grpc-status-mapping.md).
+// Status code of a response without grpc-status (grpc/doc/http-grpc-status-mapping.md).
 StatusCode code_for_http(std::string_view status) {
   if (status == "400") return StatusCode::kInternal;
   if (status == "401") return StatusCode::kUnauthenticated;

@@ -1,5 +1,12 @@
-// GrpcOutbox queues the messages of one call until they are sent in HTTP/2 DATA frames. Each message, including its
-// shared tail, is copied only once: into the connection's output buffer.
+// GrpcOutbox is the send queue of one gRPC call: it holds messages until they are written as HTTP/2 DATA frames. Each
+// message, including its shared tail (see OutMessage), is copied only once: into the connection's output buffer.
+//
+// Two kinds of message are encoded lazily, by read_piece(), once they reach the front of the queue: large messages that
+// are serialized incrementally (Pieces), and messages that must be compressed.
+//
+// bytes() is the amount left to send, and ready_bytes() the leading part of it that is already encoded. memory_bytes()
+// is what counts against the connection's memory limit. It excludes charged_bytes(): shared tails that a
+// limits::SharedCharge already accounts for.
 //
 // Used on the connection's I/O thread.
 #pragma once
@@ -22,8 +29,8 @@ class GrpcOutbox {
   size_t bytes() const { return bytes_; }  // including the messages' prefixes
   size_t messages() const { return messages_.size() - first_; }
   size_t charged_bytes() const { return charged_; }  // in tails with a SharedCharge
-  // The memory to count for them, which is less for messages in pieces, and nothing for tails with a SharedCharge.
-  // `piece_bytes` is counted for the current piece.
+  // Memory used by the queued messages. A message in pieces counts with less than its size, and tails with a
+  // SharedCharge don't count. `piece_bytes` is the allowance for the current piece.
   size_t memory_bytes(size_t piece_bytes = kPieceBytesCounted) const {
     size_t own = charged_ == 0 ? bytes_ : bytes_ - charged_ + messages() * sizeof(Outgoing);
     if (unencoded_bytes_ != 0) own = std::min(own, own - unencoded_bytes_ + pieces_memory_ + piece_bytes);
@@ -40,14 +47,14 @@ class GrpcOutbox {
   }
   // Reads or compresses the next piece of the first message. After an error, the caller must drop().
   absl::Status read_piece();
-  // Sends the first message as it is, if it is in pieces or has a charge, and its compression hasn't begun.
+  // Skips compressing the first message if it is in pieces or has a SharedCharge, unless compression has begun.
   void avoid_costly_compression();
   // Returns how many bytes can be sent without another piece, at most `max`.
   size_t ready_bytes(size_t max) const {
     return std::min(max, unencoded_bytes_ == 0 ? bytes_ : bytes_before_piece(max));
   }
 
-  // `charge` is empty, or stands for the message's tail.
+  // `charge` is empty, or accounts for the message's tail.
   void push(OutMessage&& message, limits::SharedCharge charge = {});
   // Compresses the message with gzip once it is the first. Until then, it counts with its full size.
   void push_to_compress(OutMessage&& message, limits::SharedCharge charge = {});
@@ -87,8 +94,8 @@ class GrpcOutbox {
   size_t first_ = 0;         // the first message that isn't sent completely
   size_t first_offset_ = 0;  // sent bytes of it
   size_t bytes_ = 0;
-  size_t unencoded_bytes_ = 0;                // the part of bytes_ that is still in Pieces, or must be compressed
-  size_t pieces_memory_ = 0;                  // of that part
+  size_t unencoded_bytes_ = 0;                // the part of bytes_ not yet serialized or compressed
+  size_t pieces_memory_ = 0;                  // memory counted for unencoded_bytes_
   size_t charged_ = 0;                        // the part of bytes_ that is in tails with a SharedCharge
   std::unique_ptr<Compression> compression_;  // of the first message, once it has begun
   size_t announced_ = 0;

@@ -43,7 +43,7 @@ struct CallSummary {
   size_t bytes_received, bytes_sent;  // message bytes, without gRPC's prefix
 };
 
-// Observes calls, for metrics and logs. The methods are called on I/O threads, also concurrently. Calls of unknown
+// Observes calls, for metrics and logs. The methods are called on I/O threads, possibly concurrently. Calls of unknown
 // methods aren't reported, like in grpc-go's interceptors.
 class GrpcObserver {
  public:
@@ -71,15 +71,15 @@ struct GrpcOptions {
   // GEN-03. Advertised and enforced as min(this, kStreamsPerConnectionMax).
   uint32_t max_concurrent_streams = UINT32_MAX;
   KeepaliveOptions keepalive;
-  // Paths of the methods whose calls may wait for ever. A graceful stop ends them at once with UNAVAILABLE, and so it
-  // does all bidirectional streams. Other calls may finish.
+  // Paths of the methods whose calls may wait forever. A graceful stop ends these calls, and all bidirectional streams,
+  // at once with UNAVAILABLE. Other calls may finish.
   std::vector<std::string> waiting_methods;
 
   // grpc-go starts at 64 KiB and adapts. A fixed 1 MiB keeps a link of 1 Gbit/s with 8 ms latency busy.
   uint32_t stream_window_bytes = 1024 * 1024;
   uint32_t connection_window_bytes = 4 * 1024 * 1024;
-  // Returns a higher limit than the usual 32 MiB for one connection's unanswered requests, so that later ones can overtake
-  // them. May be empty. Called on the I/O threads.
+  // Returns a higher limit than the usual 32 MiB for one connection's outstanding requests, so that later ones can
+  // overtake them. May be empty. Called on the I/O threads.
   std::function<size_t()> read_ahead_bytes = {};
   // Limit for the names and values of one request's headers, plus 32 bytes for each field. Real clients send less than
   // 1 KiB. The only large field is a JWT token of a few KiB, so 64 KiB is ample. grpc-go's 16 MiB would let a single

@@ -1,4 +1,4 @@
-// GrpcStream carries one gRPC call over an HTTP/2 stream: it splits the body into messages, and passes the answer to
+// GrpcStream carries one gRPC call over an HTTP/2 stream: it splits the body into messages, and passes the response to
 // nghttp2. Objects are reused for later streams of the same connection.
 #pragma once
 
@@ -30,7 +30,7 @@ class GrpcStream final : public CallTransport {
   // Called by Http2Stream, in this order. begin() is followed by either start() or refuse().
   void begin(int32_t id);
   void start(const GrpcRequestHead::ValidationResult& accepted, env::Instant arrived);
-  // Sends an answer that consists of one HEADERS frame ("trailers-only").
+  // Sends a response that consists of one HEADERS frame ("trailers-only").
   void refuse(int http_status, const absl::Status& status);
   // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
   size_t on_data(std::string_view bytes);
@@ -38,7 +38,7 @@ class GrpcStream final : public CallTransport {
   size_t missing_bytes() const { return input_done_ ? 0 : reader_.missing_bytes(); }
   bool has_responded() const { return response_state_ != ResponseState::none; }
   void on_end_of_input();
-  // The server is stopping, and the client knows it. Ends the call if it may wait for ever.
+  // The server is stopping, and the client knows it. Ends the call if it may wait forever.
   void on_server_stop();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();
@@ -59,7 +59,8 @@ class GrpcStream final : public CallTransport {
   OutboxCapacity outbox_capacity() const override;
 
   // Called by Http2DelayedCalls.
-  // The first run of a unary method may be held back. A repeated one may give a small answer, the last one any.
+  // The first attempt of a unary method may be held back. A retry may send only a small response, and the last attempt
+  // a response of any size.
   enum class Attempt : uint8_t { first, small_response, any_response };
   void start_delayed();
   void repeat(const UnaryCallRef& call, Attempt attempt);
@@ -118,7 +119,7 @@ class GrpcStream final : public CallTransport {
   bool end_delivered_ = false;
   bool paused_ = false;
   CallLifecycle life_;
-  // Answer.
+  // Response.
   ResponseState response_state_ = ResponseState::none;
   bool output_deferred_ = false;  // nghttp2 waits for resume_output()
   bool finishing_ = false;        // trailers follow the outbox
@@ -127,9 +128,9 @@ class GrpcStream final : public CallTransport {
   Attempt attempt_ = Attempt::first;
   bool message_dropped_ = false;    // the call will be cancelled
   Task producer_;                   // waits for its turn
-  bool producing_ = false;          // it has run, and its message is missing
+  bool producing_ = false;          // producer_ has run, but its message hasn't been written yet
   size_t large_message_bytes_ = 0;  // memory of the message from its last turn; 0 if that was small
-  // A unary answer in pieces takes little memory until its first piece is read.
+  // A unary response in pieces takes little memory until its first piece is read.
   enum class PiecesTurn : uint8_t { none, needed, awaited, taken };
   PiecesTurn pieces_turn_ = PiecesTurn::none;
   GrpcOutbox outbox_;

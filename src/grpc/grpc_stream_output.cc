@@ -1,4 +1,4 @@
-// The answering half of GrpcStream: queues messages and passes headers, data and trailers to nghttp2.
+// The response side of GrpcStream: queues messages and passes headers, data and trailers to nghttp2.
 #include <algorithm>
 #include <utility>
 
@@ -68,7 +68,7 @@ void GrpcStream::finish_call(const absl::Status& status) {
   account();
 }
 
-// Ends the answer now and drops unsent messages.
+// Ends the response now and drops unsent messages.
 void GrpcStream::end_response(const absl::Status& status) {
   input_done_ = true;
   outbox_.drop();

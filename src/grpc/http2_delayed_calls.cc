@@ -10,15 +10,15 @@
 namespace holdfast::grpc {
 namespace {
 
-// Enough to keep the fastest link busy while further answers are made. If memory is scarce, kUnreadMin applies.
+// Enough to keep the fastest link busy while further responses are produced. If memory is scarce, kUnreadMin applies.
 constexpr size_t kUnreadMax = 32 * 1024 * 1024;
-// Repeated reads may give large answers at the same time, so only a few may run. If memory is scarce, one
-// that is known to be large runs alone.
+// Retried reads may all produce large responses at once, so only a few may run. If memory is scarce, one that is known
+// to be large runs alone.
 constexpr size_t kRepeatingMax = 8;
 // A stream's message is made on a reader thread, without a round trip. Its size isn't known before, so only one is made
 // at a time unless memory is plentiful. Several could exhaust it together, and a client that pauses would be closed.
 constexpr size_t kProducingMax = 4;
-// The wait for room is limited, because small connections may fill the budget for ever.
+// The wait for memory is limited, because small connections may fill the budget forever.
 constexpr size_t kResponseNeedsMemory = 256 * 1024;
 constexpr std::chrono::milliseconds kMemoryCheckInterval{50};
 constexpr int kMemoryChecksMax = 180;  // it ends before a waiting connection may be closed
@@ -36,7 +36,7 @@ bool Http2DelayedCalls::must_hold_back(size_t unary_bytes_max) const {
          (session_.unread_bytes() > kUnreadMin && session_.memory().scarce());
 }
 
-// A read that is repeated may find its revision compacted, so a connection gets more room while memory is plentiful.
+// A retried read may find its revision compacted, so a connection gets a higher limit while memory is plentiful.
 size_t Http2DelayedCalls::unread_max() const {
   const limits::MemoryShare& memory = session_.memory();
   return std::max<size_t>(kUnreadMax, memory.plentiful() ? memory.limits().total.value / 8 : 0);
@@ -64,7 +64,8 @@ void Http2DelayedCalls::repeated_call_ended() {
   if (!reads_.empty() || !large_reads_.empty()) run_soon();
 }
 
-// A stream that replaces a large message goes on longer, because the client may read it before the others.
+// A stream that replaces a large message continues under higher memory pressure, because the client may read that
+// stream before the others.
 bool Http2DelayedCalls::may_produce(bool may_grow) const {
   const limits::MemoryShare& memory = session_.memory();
   if (producing_ >= (memory.plentiful() ? kProducingMax : 1)) return false;
@@ -141,7 +142,8 @@ void Http2DelayedCalls::check_memory_later() {
   session_.thread().post_after(kMemoryCheckInterval, [this, weak = session_.connection_.weak_from_this()] {
     const auto connection = weak.lock();
     if (!connection || connection->closed()) return;
-    if (++memory_checks_ < kMemoryChecksMax && session_.memory().is_nearly_exhausted()) return check_memory_later();
+    ++memory_checks_;
+    if (memory_checks_ < kMemoryChecksMax && session_.memory().is_nearly_exhausted()) return check_memory_later();
     waiting_for_memory_ = false;
     run_soon();
   });

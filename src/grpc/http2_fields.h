@@ -26,7 +26,7 @@ nghttp2_nv fixed_field(std::string_view name, std::string_view value);
 // entries. Not copied: name and value must live until nghttp2 has received the list.
 nghttp2_nv varying_field(std::string_view name, std::string_view value);
 
-// The fields of one HEADERS frame in an answer. Fields beyond kMax are dropped.
+// The fields of one HEADERS frame in a response. Fields beyond kMax are dropped.
 class FieldList {
  public:
   void add(nghttp2_nv field) {
@@ -48,8 +48,8 @@ class FieldList {
 };
 
 // Appends a HEADERS frame with the trailers "grpc-status: 0" for the stream of `data_frame_header` (nine bytes). Nearly
-// every answer ends with it. It is written directly after the last DATA frame, because a third frame through nghttp2
-// would add a tenth to the cost of an answer.
+// every response ends with it. It is written directly after the last DATA frame, because a third frame through nghttp2
+// would add a tenth to the cost of a response.
 void append_ok_trailers(std::string& out, const uint8_t* data_frame_header);
 
 }  // namespace holdfast::grpc

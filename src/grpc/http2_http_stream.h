@@ -20,7 +20,7 @@ class Http2HttpStream final : public http::HttpStream {
   void on_data(std::string_view bytes);
   void on_end();
   void on_closed();
-  // Answers an error and drops the rest of the request.
+  // Responds with an error and drops the rest of the request.
   void refuse(int status, std::string_view text);
   // Passes the complete request to the handler. Called by Http2DelayedCalls if that had to wait.
   void start_request();
@@ -65,7 +65,7 @@ class Http2HttpStream final : public http::HttpStream {
   bool output_deferred_ = false;
   bool ended_ = false;
   bool body_complete_ = false;
-  bool running_ = false;  // the handler has the request and hasn't answered
+  bool running_ = false;  // the handler has the request and hasn't responded
   HeldBytes accounted_;
   std::shared_ptr<Http2HttpStream*> self_ = std::make_shared<Http2HttpStream*>(this);  // shared with posted tasks
 };

@@ -10,7 +10,7 @@ namespace {
 
 // Enough for a lease renewal or a small put. 32,768 streams can each send that much within kUnfinishedSlackBytes.
 constexpr uint32_t kThrottledWindowBytes = 1024;
-// Room for those small windows, and for what was in flight when the throttle began.
+// Allowance for those small windows, and for what was in flight when the throttle began.
 constexpr size_t kUnfinishedSlackBytes = 40 << 20;
 
 }  // namespace

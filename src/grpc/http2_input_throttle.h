@@ -1,7 +1,7 @@
 // Http2InputThrottle bounds the memory for the unfinished requests of one connection with flow control (RFC 9113 6.9).
 //
 // A client that sends many large requests at once interleaves them, so none is complete until nearly all have arrived.
-// Withholding the connection's window would stop them all for ever. Instead, the throttle shrinks the windows of all
+// Withholding the connection's window would stop them all forever. Instead, the throttle shrinks the windows of all
 // streams with a SETTINGS frame, and reopens them for a few requests at a time, the oldest stream first. Small requests
 // still pass.
 //

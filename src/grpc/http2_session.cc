@@ -15,7 +15,7 @@ namespace {
 // The values of grpc-go.
 constexpr int kPingStrikesMax = 2;
 constexpr env::Duration kIdlePingInterval = std::chrono::hours(2);
-// For the answer to a ping. A call that arrives later is refused in a way that lets its client repeat it.
+// Timeout for the ping acknowledgement. A call that arrives later is refused in a way that lets its client retry it.
 constexpr env::Duration kGoawayPingTimeout = std::chrono::milliseconds(500);
 constexpr std::array<uint8_t, 8> kGoawayPing = {'g', 'o', 'i', 'n', 'g', ' ', 'a', 'w'};
 constexpr std::array<uint8_t, 8> kKeepalivePing = {'a', 'l', 'i', 'v', 'e', '?', ' ', ' '};
@@ -170,7 +170,7 @@ void Http2Session::on_input(std::string_view bytes) {
   last_read_ = thread().now();
   ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0) {
-    // A flood, a bad preface or lack of memory. nghttp2 answers smaller errors with GOAWAY itself.
+    // A flood, a bad preface or lack of memory. nghttp2 responds to smaller errors with GOAWAY itself.
     go_away(used == NGHTTP2_ERR_FLOODED ? NGHTTP2_ENHANCE_YOUR_CALM : NGHTTP2_PROTOCOL_ERROR,
             nghttp2_strerror(static_cast<int>(used)));
   }
@@ -282,7 +282,7 @@ void Http2Session::end_input(Http2Stream& stream) {
   throttle_.on_end(stream.id());
 }
 
-// A cancelled call no longer counts towards the connection's limits, although its work may go on.
+// A cancelled call no longer counts towards the connection's limits, although its work may continue.
 void Http2Session::count_cancellation() {
   if (cancellations_.take(last_read_) || pause_timer_ != 0) return;
   grpc_options().cancelled_calls.count_action();
@@ -344,7 +344,7 @@ void Http2Session::on_frame_sent(const nghttp2_frame& frame) {
     case NGHTTP2_DATA:
       strikes_reset_ = true;
       if (frame.hd.type == NGHTTP2_DATA) sent_data_ += frame.hd.length;
-      // The answer is complete before the request: tell the client to stop sending (RFC 9113 8.1).
+      // The response is complete before the request: tell the client to stop sending (RFC 9113 8.1).
       if ((frame.hd.flags & NGHTTP2_FLAG_END_STREAM) &&
           nghttp2_session_get_stream_remote_close(session_, frame.hd.stream_id) == 0)
         nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, frame.hd.stream_id, NGHTTP2_NO_ERROR);
@@ -401,7 +401,7 @@ void Http2Session::go_away(uint32_t code, std::string_view reason) {
 }
 
 // Like grpc-go, sends a first GOAWAY that still allows new streams, because requests may be in transit. After the
-// answer to the ping that follows, a second GOAWAY names the last stream.
+// response to the ping that follows, a second GOAWAY names the last stream.
 void Http2Session::drain() {
   if (shutdown_state_ != ShutdownState::no) return;
   shutdown_state_ = ShutdownState::announced;
@@ -435,7 +435,8 @@ void Http2Session::arm_idle_timer(env::Duration delay) {
 void Http2Session::idle_timer_fired() {
   const KeepaliveOptions& options = grpc_options().keepalive;
   env::Duration quiet = thread().now() - last_read_;
-  if (std::exchange(keepalive_ping_out_, false) && quiet >= options.ping_timeout) {
+  const bool ping_was_out = std::exchange(keepalive_ping_out_, false);
+  if (ping_was_out && quiet >= options.ping_timeout) {
     connection_.close_now();
     return;
   }

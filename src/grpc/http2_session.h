@@ -1,6 +1,6 @@
-// Serves HTTP/2 on one connection with nghttp2: streams, keepalive, graceful shutdown (GOAWAY), and limits on what a
-// hostile client can cost. RateLimit is a token bucket for such limits, and HeldBytes counts the memory that streams
-// occupy.
+// Serves HTTP/2 on one connection with nghttp2: streams, keepalive, graceful shutdown (GOAWAY), and limits on the
+// resources that a hostile client can consume. RateLimit is a token bucket for such limits, and HeldBytes counts the
+// memory that streams occupy.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -27,7 +27,7 @@ class Http2Stream;
 struct HeldBytes {
   size_t incomplete = 0;  // parts of requests
   size_t complete = 0;    // requests of open calls
-  size_t outgoing = 0;    // unread answers, without their SharedCharges
+  size_t outgoing = 0;    // unread responses, without their SharedCharges
   size_t unary = 0;       // those of unary calls, with their SharedCharges
   size_t sessions = 0;    // see StreamSession::memory_bytes()
 };
@@ -85,7 +85,8 @@ class Http2Session final : public net::Protocol {
   size_t unfinished_bytes() const { return held_.incomplete; }
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
   size_t unread_unary_bytes() const { return held_.unary; }
-  // True if no further answer may be queued. The caller must then refuse one. `costly`: it takes much memory of its own.
+  // True if no further response may be queued. The caller must then refuse one. `costly`: it takes much memory of its
+  // own.
   bool refuses_response(bool costly) { return unread_bytes() > Http2DelayedCalls::kUnreadMin && lacks_memory(costly); }
   // Changes a stream's share of the connection's memory from `accounted` to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
@@ -99,10 +100,10 @@ class Http2Session final : public net::Protocol {
   }
   // The same for header fields. Returns the bytes of all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
-  // Tells the budget now what the connection holds, not at the end of the turn.
+  // Reports the connection's memory to the budget now, rather than at the end of the turn.
   void report_memory();
-  // Must be asked before each piece of a large answer is encoded. If it returns false, the connection has used up its
-  // turn, and produce() will be called again in the next one.
+  // Must be called before each piece of a large response is encoded. If it returns false, the connection has used up
+  // its turn, and produce() will be called again in the next one.
   bool may_read_piece();
   // Destroys `session`, which may be null, once its methods are no longer on the call stack.
   void retire(std::unique_ptr<StreamSession> session) {

@@ -48,8 +48,8 @@ void Http2Stream::serve_http() {
   http_->on_head(head_.method(), head_.path(), head_.fields());
 }
 
-// Rejects a request from a client that doesn't speak gRPC. Some clients (curl 7) lose an answer that arrives while they
-// still send. So the answer waits for the end of the body, within limits on size and time.
+// Rejects a request from a client that doesn't speak gRPC. Some clients (curl 7) lose a response that arrives while
+// they still send. So the response waits for the end of the body, within limits on size and time.
 void Http2Stream::refuse_behind_body(int http_status, const absl::Status& status) {
   receiver_ = Receiver::refusal;
   refusal_ = {http_status, status, kRefusedBodyMax};

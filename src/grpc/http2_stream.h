@@ -35,7 +35,7 @@ class Http2Stream {
   void drop_input();
   // Starts a request that had to wait in Http2DelayedCalls.
   void start_delayed();
-  // Has no call unless the request is one.
+  // Has no call unless the request is a gRPC request.
   GrpcStream& grpc() { return grpc_; }
 
   int32_t id() const { return id_; }

@@ -76,9 +76,12 @@ void LocalCall::deliver() {
     deliver_message(std::move(message));
   }
   if (over_ || paused_) return;
-  if (std::exchange(was_full_, false) && client_ != nullptr) client_->on_accepting();
-  if (half_closed_ && waiting_.empty() && life_.session() && !std::exchange(half_close_delivered_, true))
+  const bool was_full = std::exchange(was_full_, false);
+  if (was_full && client_ != nullptr) client_->on_accepting();
+  if (half_closed_ && waiting_.empty() && life_.session() && !half_close_delivered_) {
+    half_close_delivered_ = true;
     life_.session()->on_half_close();
+  }
 }
 
 void LocalCall::deliver_message(std::string message) {

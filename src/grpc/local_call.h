@@ -1,9 +1,9 @@
 // Calls a method of a GrpcServer in the same process, without a connection. Handlers, observer, the limit on a
 // request's size and cancellation work as in any other call. Used by the JSON gateway, and by services that are clients
-// of other services. A LocalClient receives the answers.
+// of other services. A LocalClient receives the responses.
 //
 // Threads: everything runs on the call's I/O thread. The client's messages are delivered in posted tasks, never inside
-// send(). The service's answers reach the client inside the service's write() or finish().
+// send(). The service's responses reach the client inside the service's write() or finish().
 #pragma once
 
 #include <deque>
@@ -18,23 +18,23 @@
 
 namespace holdfast::grpc {
 
-// Receives the answers of a LocalCall.
+// Receives the responses of a LocalCall.
 class LocalClient {
  public:
   virtual ~LocalClient() = default;
-  // Gets one answer. The views are valid during the call only.
+  // Gets one response. The views are valid during the call only.
   virtual void on_message(std::string_view head, std::string_view tail) = 0;
-  // The same for the answer of a unary call, which may be large: the client can keep it without a copy.
+  // The same for the response of a unary call, which may be large: the client can keep it without a copy.
   virtual void on_response(OutMessage message) { on_message(message.head, message.tail.view()); }
   // A client that returns true gets messages in pieces through on_pieces(). For others they are read at once.
   virtual bool takes_pieces() const { return false; }
   virtual void on_pieces(std::unique_ptr<Pieces> message) {}
-  // Called once at the end, also if the call was refused, but not after LocalCall::cancel(). The response headers are
+  // Called once at the end, even if the call was refused, but not after LocalCall::cancel(). The response headers are
   // complete.
   virtual void on_end(const absl::Status& status) = 0;
   // The service accepts messages again after it had stopped doing so.
   virtual void on_accepting() {}
-  // For a client that queues answers itself; see LocalCall::report_outbox().
+  // For a client that queues responses itself; see LocalCall::report_outbox().
   virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
 };
 
@@ -65,7 +65,7 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   size_t unaccepted_bytes() const { return unaccepted_bytes_; }
   // The same plus StreamSession::memory_bytes().
   size_t memory_bytes() const { return unaccepted_bytes_ + life_.session_bytes(); }
-  // Sets the service's StreamCall::outbox_bytes(), for a client that queues answers itself.
+  // Sets the service's StreamCall::outbox_bytes(), for a client that queues responses itself.
   void report_outbox(size_t bytes);
   // Response headers that the service has added so far.
   const std::vector<std::pair<std::string, std::string>>& headers() const { return headers_; }

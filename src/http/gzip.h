@@ -1,4 +1,4 @@
-// Compresses and decompresses with gzip: HTTP answers for clients that accept it, such as Prometheus (HTTP-08;
+// Compresses and decompresses with gzip: HTTP responses for clients that accept it, such as Prometheus (HTTP-08;
 // client_golang's promhttp), and gRPC messages.
 #pragma once
 

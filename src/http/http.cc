@@ -79,7 +79,7 @@ void HttpExchange::resume_body() {
 }
 
 void HttpExchange::last_reference_gone() {
-  // If the thread has ended, the task and the exchange are destroyed without an answer.
+  // If the thread has exited, the task and the exchange are destroyed without a response.
   struct Settle {
     std::unique_ptr<HttpExchange, void (*)(HttpExchange*)> exchange;
     void operator()() {

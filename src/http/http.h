@@ -46,9 +46,9 @@ struct HttpRequest {
 class HttpBodySink;
 class HttpStream;  // the connection's side of an exchange
 
-// One request and its answer. As with grpc::Call, methods must be called on the I/O thread (exchange->executor()), any
-// thread may hold handles, and answering does nothing if the client has disconnected. If all handles are dropped
-// without an answer, the client gets status 500.
+// One request and its response. As with grpc::Call, methods must be called on the I/O thread (exchange->executor()),
+// any thread may hold handles, and responding does nothing if the client has disconnected. If all handles are dropped
+// without a response, the client gets status 500.
 class HttpExchange final : public limits::Requester {
  public:
   HttpExchange(const HttpExchange&) = delete;
@@ -64,26 +64,26 @@ class HttpExchange final : public limits::Requester {
   limits::ClientId client_id() const override { return peer_->id; }
   std::string_view address() const override { return peer_->address; }
   size_t request_bytes() const override;
-  // `hook` runs once if the client disconnects before the answer is complete.
+  // `hook` runs once if the client disconnects before the response is complete.
   void on_cancel(Task hook);
 
-  // Sends a complete answer. Content-Length, Date and framing are added.
+  // Sends a complete response. Content-Length, Date and framing are added.
   void respond(int status, HttpFields fields, std::string body);
-  // Send an answer in pieces: call start(), then write() any number of times, then end(). Each piece is sent at once
+  // Send a response in pieces: call start(), then write() any number of times, then end(). Each piece is sent at once
   // (chunked on HTTP/1.1; unframed until close for HTTP/1.0 clients).
   void start(int status, HttpFields fields);
   void write(std::string piece);
   void end();
-  // Aborts an answer that was started: closes the connection, or resets the stream on HTTP/2.
+  // Aborts a response that was started: closes the connection, or resets the stream on HTTP/2.
   void abandon();
-  // Answers 101 and switches the connection to another protocol, which `fields` name. The client's bytes go to
+  // Responds with 101 and switches the connection to another protocol, which `fields` name. The client's bytes go to
   // `tunnel`; write() sends bytes unchanged; end() closes the connection after the output is sent. If the client
   // disconnects, on_cancel()'s hook runs instead of the sink's on_end() or on_abort(). Returns false and does nothing
   // on HTTP/2.
   bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel);
   // Queued bytes. on_drained()'s hook runs each time they fall to 64 KiB after having been above.
   size_t outbox_bytes() const { return outbox_bytes_; }
-  // The share of the exchange's connection; null once the exchange has ended.
+  // The memory share of the exchange's connection; null once the exchange has ended.
   const limits::MemoryShare* memory() const;
   void on_drained(Task hook) { drained_hook_ = std::move(hook); }
   // Reports how much input the handler keeps for this request: incomplete messages of a stream. It counts towards the
@@ -139,11 +139,11 @@ class HttpHandler {
   virtual ~HttpHandler() = default;
 
   // Called on the connection's I/O thread with the complete request. Bodies above HttpOptions::max_body_bytes get 413.
-  // May answer at once or keep the handle. Must not block.
+  // May respond at once or keep the handle. Must not block.
   virtual void handle(HttpExchangeRef exchange) = 0;
 
   // Called when the headers have arrived and a body follows. Return a sink to receive the body in pieces, without a
-  // limit on its length; handle() isn't called then, and the answer is given through `exchange`. Return null to have
+  // limit on its length; handle() isn't called then, and the response is sent through `exchange`. Return null to have
   // the body buffered.
   virtual std::unique_ptr<HttpBodySink> receive(const HttpExchangeRef& exchange) { return nullptr; }
 };
@@ -157,12 +157,12 @@ struct HttpOptions {
   env::Duration idle_timeout{};
   // Longest time between two reads of a request's body.
   env::Duration read_body_timeout = std::chrono::minutes(5);
-  // Limit for pipelined requests that are buffered while another one is answered. Reading stops there.
+  // Limit for pipelined requests that are buffered while another one is being served. Reading stops there.
   size_t max_pipelined_bytes = 64 * 1024;
-  bool keep_alive = true;  // false: an HTTP/1.1 connection is closed after its first answer
+  bool keep_alive = true;  // false: an HTTP/1.1 connection is closed after its first response
 };
 
-// Low-water mark of an answer's queued bytes: HttpExchange::on_drained() runs when they fall to it.
+// Low-water mark of a response's queued bytes: HttpExchange::on_drained() runs when they fall to it.
 inline constexpr size_t kHttpOutboxLowWater = 64 * 1024;
 
 // Defines the interface between an HttpExchange and its connection, for HTTP/1.1 and HTTP/2.
@@ -180,7 +180,7 @@ class HttpStream {
   virtual void end() = 0;
   // Returns false if the protocol doesn't support upgrades.
   virtual bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel) { return false; }
-  // The answer was started and will never be completed.
+  // The response was started and will never be completed.
   virtual void abandon() = 0;
   virtual void pause_body() = 0;
   virtual void resume_body() = 0;

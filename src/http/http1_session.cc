@@ -13,10 +13,10 @@ namespace {
 
 // A larger output buffer is freed when it is empty.
 constexpr size_t kOutputKept = 16 * 1024;
-// Go's maxPostHandlerReadBytes. If more than this of a request's body is still missing when the answer is ready, the
+// Go's maxPostHandlerReadBytes. If more than this of a request's body is still missing when the response is ready, the
 // connection is closed instead of reading the rest.
 constexpr size_t kSkippedBytesMax = 256 * 1024;
-// While a client hasn't read this much of the answers to its pipelined requests, or of a tunnel's output such as
+// While a client hasn't read this much of the responses to its pipelined requests, or of a tunnel's output such as
 // websocket pongs, its further input waits.
 constexpr size_t kUnreadResponsesMax = 64 * 1024;
 constexpr size_t kUnreadTunnelMax = 1024 * 1024;
@@ -167,7 +167,7 @@ void Http1Session::request_done() {
   }
 }
 
-// Answers an invalid request like Go's server and closes the connection, because the start of the next request is
+// Responds to an invalid request like Go's server and closes the connection, because the start of the next request is
 // unknown.
 void Http1Session::refuse(const HttpRequestParser::Error& error) {
   if (closing_) return;
@@ -185,7 +185,7 @@ void Http1Session::refuse(const HttpRequestParser::Error& error) {
 
 void Http1Session::write_head(int status, const HttpFields& fields, bool chunked, size_t body_size) {
   auto reason = beast_http::obsolete_reason(beast_http::int_to_status(static_cast<unsigned>(status)));
-  // The answer precedes the end of the request. The rest would be parsed as the next request.
+  // The response precedes the end of the request. The rest would be parsed as the next request.
   if (!body_done_) keep_alive_ = false;
   if (!options_.keep_alive) keep_alive_ = false;
   output_ += fmt::format("HTTP/1.1 {} {}\r\n", status, view(reason));
@@ -220,7 +220,7 @@ void Http1Session::write_early_response() {
 void Http1Session::write_response(int status, const HttpFields& fields, std::string body) {
   write_head(status, fields, false, body.size());
   if (head_request_ || !may_have_body(status)) return;
-  // Behind a large body nothing is written until the client has read most of it.
+  // After a large body, nothing is written until the client has read most of it.
   if (body.size() > kUnreadResponsesMax) {
     large_body_ = std::move(body);
   } else {
@@ -288,7 +288,7 @@ void Http1Session::end() {
 }
 
 void Http1Session::abandon() {
-  // Without the final chunk, the client sees that the answer is incomplete.
+  // Without the final chunk, the client sees that the response is incomplete.
   keep_alive_ = false;
   closing_ = true;
   forget_exchange();
@@ -368,7 +368,7 @@ void Http1Session::arm_timer(env::Duration delay) {
   connection_.thread().cancel(timer_);
   timer_ = connection_.thread().post_after(delay, [this, delay] {
     timer_ = 0;
-    // A client that still reads its answer isn't idle. The write timeout ends one that has stopped.
+    // A client that still reads its response isn't idle. The write timeout disconnects one that has stopped.
     if (options_.idle_timeout.count() > 0 && (unsent_bytes() > 0 || connection_.is_socket_full()))
       return arm_timer(delay);
     connection_.count_refused();

@@ -54,7 +54,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   void request_done();
   void next_request();
   void refuse(const HttpRequestParser::Error& error);
-  // True if the rest of the body has a known length and is short enough to be read before the answer.
+  // True if the rest of the body has a known length and is short enough to be read before the response.
   bool can_skip_body() const;
   void write_early_response();
   void write_response(int status, const HttpFields& fields, std::string body);
@@ -72,8 +72,8 @@ class Http1Session final : public net::Protocol, private HttpStream {
   const HttpOptions& options_;
   HttpRequestParser parser_;
   std::unique_ptr<HttpBodySink> sink_;
-  // An answer that was given before the whole body was read. Like Go's server, a short rest is skipped first, so that
-  // the connection can be reused.
+  // A response that was given before the whole body was read. Like Go's server, a short remainder of the body is
+  // skipped first, so that the connection can be reused.
   struct EarlyResponse {
     int status;
     HttpFields fields;
@@ -87,7 +87,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   size_t input_offset_ = 0;  // parsed bytes of it
   std::string output_;
   size_t output_offset_ = 0;
-  std::string large_body_;  // of a complete answer; follows output_ without a copy
+  std::string large_body_;  // of a complete response; follows output_ without a copy
   env::TimerId timer_ = 0;
   bool paused_ = false;
   bool keep_alive_ = true;

@@ -38,10 +38,10 @@ class HttpClient::Session final : public net::Protocol {
   void end();
   size_t outbox_bytes() const { return output_.size() - offset_; }
   void pause(bool paused);
-  // Drops the exchange. If more of its answer arrives, the connection is closed.
+  // Drops the exchange. If more of its response arrives, the connection is closed.
   void forget();
   bool usable() const { return !failed_; }
-  // True if the connection has carried an answer before.
+  // True if the connection has carried a response before.
   bool kept() const { return kept_; }
 
   bool wants_input() const override { return !paused_; }
@@ -204,7 +204,8 @@ void HttpClient::Core::session_lost(Session& session, bool response_begun) {
   if (const std::string& error = link_.tls_error(); !error.empty())
     return fail_first(make_status(absl::StatusCode::kUnavailable, error));
   const bool safe = first.request.method == "GET" || first.request.method == "HEAD";
-  if (safe && session.kept() && !response_begun && !std::exchange(first.retried, true)) {
+  if (safe && session.kept() && !response_begun && !first.retried) {
+    first.retried = true;
     next();
     return;
   }
@@ -364,19 +365,22 @@ void HttpClient::Session::write(const std::string& piece) {
 }
 
 void HttpClient::Session::end() {
-  if (!std::exchange(uploading_, false) || failed_) return;
+  if (!uploading_) return;
+  uploading_ = false;
+  if (failed_) return;
   output_ += "0\r\n\r\n";
   connection_.flush_soon();
 }
 
 void HttpClient::Session::pause(bool paused) {
-  if (std::exchange(paused_, paused) && !paused) connection_.flush_soon();
+  const bool was_paused = std::exchange(paused_, paused);
+  if (was_paused && !paused) connection_.flush_soon();
 }
 
 void HttpClient::Session::on_input(std::string_view bytes) {
   if (failed_) return;
   if (!parser_) {
-    failed_ = true;  // an answer without a request
+    failed_ = true;  // a response without a request
     return;
   }
   begun_ = true;
@@ -430,7 +434,7 @@ void HttpClient::Session::forget() {
 
 void HttpClient::Session::finish_response() {
   kept_ = true;
-  // Skip 1xx responses, which precede the answer.
+  // Skip 1xx responses, which precede the response.
   int status = parser_->response.status;
   if (status >= 100 && status < 200) {
     parser_ = std::make_unique<Parser>(*exchange_, core_.options());

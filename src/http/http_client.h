@@ -28,7 +28,7 @@ struct HttpClientOptions {
   // Closes the connection if the server accepts no output for this long (0: never).
   env::Duration write_timeout{};
   size_t max_header_bytes = 64 * 1024;
-  // Limit for buffered answers. Answers in pieces may have any length.
+  // Limit for buffered responses. Responses in pieces may have any length.
   size_t max_body_bytes = 64 * 1024 * 1024;
   // Maximum number of queued requests. Further ones fail with RESOURCE_EXHAUSTED.
   size_t max_waiting = 1024;
@@ -39,7 +39,7 @@ struct HttpClientRequest {
   std::string target = "/";
   HttpFields fields;  // Host and Content-Length are added
   std::string body;
-  std::optional<env::Duration> timeout;  // from sending (or connecting) to the answer's end
+  std::optional<env::Duration> timeout;  // from sending (or connecting) to the response's end
 };
 
 struct HttpResponse {
@@ -57,13 +57,13 @@ class HttpClient {
   // Any thread. Pending and queued requests end without a call of `done`.
   ~HttpClient();
 
-  // `done` gets OK with the complete answer, whatever its status code, or UNAVAILABLE (connection), DEADLINE_EXCEEDED,
-  // RESOURCE_EXHAUSTED. If a kept-alive connection closes before the first byte of an answer, a GET or HEAD is sent
-  // once more on a new connection.
+  // `done` gets OK with the complete response, whatever its status code, or UNAVAILABLE (connection),
+  // DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. If a kept-alive connection closes before the first byte of a response, a GET
+  // or HEAD is sent once more on a new connection.
   using Done = UniqueFunction<void(const absl::Status&, HttpResponse)>;
   void send(HttpClientRequest request, Done done);
 
-  // Receives a 2xx answer in pieces: the headers, then the pieces of the body. `done` gets an empty body after that.
+  // Receives a 2xx response in pieces: the headers, then the pieces of the body. `done` gets an empty body after that.
   class Sink {
    public:
     virtual ~Sink() = default;
@@ -71,13 +71,13 @@ class HttpClient {
     virtual void on_piece(std::string_view piece) = 0;
   };
   void send(HttpClientRequest request, std::unique_ptr<Sink> sink, Done done);
-  // Pause and resume the delivery of the current answer. Flow control slows the server down. I/O thread only.
+  // Pause and resume the delivery of the current response. Flow control slows the server down. I/O thread only.
   void pause();
   void resume();
 
   // Sends a request with a chunked body, which the caller passes to write() and end(). `request.body` must be empty.
   // on_open runs when the headers are sent, on_drained each time the queued bytes fall to 64 KiB after having been
-  // above. If the answer comes before end(), the connection isn't reused. I/O thread only.
+  // above. If the response comes before end(), the connection isn't reused. I/O thread only.
   struct Upload {
     Task on_open;
     Task on_drained;

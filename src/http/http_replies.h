@@ -1,4 +1,5 @@
-// Writes HTTP answers in the exact format of Go's net/http, because probes and scripts compare them literally (TRP-62).
+// Writes HTTP responses in the exact format of Go's net/http, because probes and scripts compare them literally
+// (TRP-62).
 //
 // Free functions parse query strings, decode and clean paths, and redirect a request to its clean path, as Go does.
 #pragma once
@@ -13,7 +14,7 @@
 
 namespace holdfast::http {
 
-// An exchange, and the fields that are added to each answer (CORS).
+// An exchange, and the fields that are added to each response (CORS).
 class HttpReply {
  public:
   HttpReply(HttpExchangeRef exchange, HttpFields common) : exchange_(std::move(exchange)), common_(std::move(common)) {}
@@ -22,12 +23,12 @@ class HttpReply {
   HttpExchange& exchange() const { return *exchange_; }
 
   void respond(int status, HttpFields fields, std::string body) const;
-  // Answers like Go's http.Error: text/plain, nosniff, and a newline after `text`.
+  // Responds like Go's http.Error: text/plain, nosniff, and a newline after `text`.
   void error(int status, std::string_view text) const;
   void not_found() const { error(404, "404 page not found"); }
-  // If the request's method isn't `wanted`, answers 405 with Allow and returns false.
+  // Unless the request's method is `wanted`, sends 405 with an Allow header and returns false.
   bool require_method(std::string_view wanted) const;
-  // Answers 405 with Allow and `text`.
+  // Sends 405 with an Allow header and `text`.
   void refuse_method(std::string_view wanted, std::string_view text) const;
 
  private:
@@ -53,7 +54,7 @@ std::string clean_path(std::string_view path);
 // Returns the target for a redirect, or nothing if the path is clean. Like Go, it escapes existing escapes again.
 std::optional<std::string> clean_target(const HttpRequest& request);
 
-// Answers 307, so that the client repeats the request with the same method and body.
+// Responds with 307, so that the client repeats the request with the same method and body.
 void redirect(const HttpReply& reply, std::string_view target);
 
 }  // namespace holdfast::http

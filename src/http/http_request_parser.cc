@@ -253,7 +253,7 @@ Event HttpRequestParser::finish_head() {
   return Event::head;
 }
 
-// Reads the line before a chunk, or the line break behind it.
+// Reads the line before a chunk, or the line break after it.
 Event HttpRequestParser::read_chunk_size(std::string_view line) {
   section_bytes_ = 0;
   if (!ends_with_crlf(line)) return bad_request();

@@ -1,7 +1,7 @@
 // Parses HTTP/1.1 requests from a byte stream. No I/O. Accepts what Go's net/http accepts, because etcd does.
 //
-// The length of each body is certain: a request whose length could be read in two ways is rejected, because a proxy in
-// front may read it in the other way and pass on a hidden request (request smuggling, RFC 9112 section 11.2).
+// A request with an ambiguous body length is rejected, because a reverse proxy may interpret it differently and forward
+// a hidden request (request smuggling, RFC 9112 section 11.2).
 #pragma once
 
 #include <cstddef>
@@ -25,7 +25,7 @@ class HttpRequestParser {
     head,    // request() is complete, except for its body
     piece,   // piece() has the next bytes of the body
     end,     // the request is complete; the next call starts the next request
-    failed,  // error() has the answer; the connection can't be used any more
+    failed,  // error() has the response; the connection can't be used any more
   };
   // Consumes bytes from the front of `input`, up to the next event. Time and memory grow with the consumed bytes.
   Event consume(std::string_view& input);
@@ -40,7 +40,7 @@ class HttpRequestParser {
   // After Event::piece, until the next call. Part of the input.
   std::string_view piece() const { return piece_; }
 
-  // Go's answer to an invalid request.
+  // Go's response to an invalid request.
   struct Error {
     int status;
     std::string_view reason;  // "Bad Request", possibly with details

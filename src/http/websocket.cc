@@ -21,7 +21,7 @@ char lower(char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c + 32) : c
 
 }  // namespace
 
-// Parses a frame's header. Returns need_more if it is incomplete, and also if it is complete (in_frame_ is true then).
+// Parses a frame's header. Returns need_more if it is incomplete, and even if it is complete (in_frame_ is true then).
 WsReader::Event WsReader::read_head() {
   const unsigned length = byte(head_, 1) & 0x7f;
   const size_t length_bytes = length == 126 ? 2 : length == 127 ? 8 : 0;

@@ -16,10 +16,10 @@ namespace {
 
 constexpr env::Duration kRoundInterval = std::chrono::milliseconds(500);
 constexpr env::Duration kResponseTimeoutMin = std::chrono::seconds(2);
-// A learner that is silent for so long gives its place to a machine that waits.
+// A learner that is unresponsive for this long gives its place to a waiting machine.
 constexpr env::Duration kLearnerSilenceMax = std::chrono::seconds(15);
 constexpr env::Duration kTakeoverPause = std::chrono::seconds(10);
-constexpr int kRoundsOfAProbe = 5;  // for which it counts, if each round waits for a silent machine
+constexpr int kRoundsOfAProbe = 5;  // how long a probe stays valid, if each round waits for a timeout
 
 raft::ConfChange conf_change_for(const cluster::MembershipStep& step) {
   using enum cluster::MembershipStep::Action;
@@ -45,7 +45,7 @@ std::string_view log_text(cluster::MembershipStep::Action action) {
                                : "handing leadership over";
 }
 
-// A forced cluster keeps only one of the former members. So one that keeps two has really removed this member.
+// --force-new-cluster keeps only one of the former members. So a cluster that keeps two has really removed this member.
 bool is_removal_confirmed(const cluster::PlanInput& input) {
   const auto is_known = [&](const membership::MemberRecord& member) {
     return std::ranges::count(input.self.members, member.id, &membership::MemberRecord::id) != 0;
@@ -91,7 +91,8 @@ void AutoMembership::on_removed_by_peers() {
 }
 
 void AutoMembership::reload() {
-  if (!parts_.config.read_members_file || std::exchange(is_reloading_, true)) return;
+  if (!parts_.config.read_members_file || is_reloading_) return;
+  is_reloading_ = true;
   parts_.bulk.post([this] {
     wanted_.reload();
     parts_.executor.post([this] { is_reloading_ = false; });
@@ -127,7 +128,7 @@ void AutoMembership::run() {
   });
 }
 
-// An answer that comes after this round counts in the next one.
+// A response that comes after this round counts in the next one.
 void AutoMembership::follow_probe(const cluster::MemberStatus& self) {
   if (probe_ && parts_.executor.now() > probe_->expires) probe_.reset();
   if (!probe_) return;
@@ -159,8 +160,8 @@ void AutoMembership::query(bool is_current_leader) {
                });
 }
 
-// A founder's cluster never gets a leader if the others have founded another one, because a disk was replaced meanwhile.
-// One that was restored from a snapshot looks the same, but has revisions.
+// An initial member's cluster never gets a leader if the others have bootstrapped another one, because a disk was
+// replaced meanwhile. One that was restored from a snapshot looks the same, but has revisions.
 bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
   const cluster::MemberStatus& self = input.self;
   const bool is_unborn =
@@ -187,7 +188,7 @@ bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
 void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
   if (is_obsolete(input) || is_forgotten(input)) return retire_unless_needed();
-  // The answers say nothing about members that were added since, or about another term.
+  // The responses say nothing about members that were added since, or about another term.
   const cluster::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
       now.wanted != input.self.wanted)
@@ -205,8 +206,8 @@ void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) 
   if (step.action != cluster::MembershipStep::Action::none) take(step);
 }
 
-// A learner has caught up when it needs little time for the entries that were committed since its last round (Raft paper
-// 4.2.1).
+// A learner has caught up when it needs little time for the entries that were committed since its last round (Raft
+// paper 4.2.1).
 void AutoMembership::measure_learners(cluster::PlanInput& input) {
   const env::Instant now = parts_.executor.now();
   // A round takes as long as the timeout while a machine is silent.
@@ -230,7 +231,7 @@ void AutoMembership::measure_learners(cluster::PlanInput& input) {
   learners_ = std::move(learners);
 }
 
-// A leader of etcd, or one without the flag, changes no members by itself.
+// A leader that runs etcd, or lacks --initial-cluster-state=auto, doesn't change the membership by itself.
 void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
   const cluster::MemberStatus self = input.self;
   const auto leader = std::ranges::find(input.participants, self.leader, &cluster::Participant::member);
@@ -286,7 +287,8 @@ void AutoMembership::retire_unless_needed() {
   const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
   if (is_removed()) return retire();
   if (is_wrongly_removed_) return warn_of_forced_member();
-  if (stopped() || std::exchange(is_in_doubt_, true)) return;
+  if (stopped() || is_in_doubt_) return;
+  is_in_doubt_ = true;
   const uint64_t doubt = ++doubts_;
   parts_.executor.post_after(kGraceTimeouts * parts_.config.election_timeout(), [this, doubt] {
     if (is_in_doubt_ && doubts_ == doubt) retire();
@@ -299,7 +301,8 @@ void AutoMembership::retire_unless_needed() {
 }
 
 void AutoMembership::set_wrongly_removed(bool value) {
-  if (stopped() || std::exchange(is_wrongly_removed_, value) == value) return;
+  if (stopped() || is_wrongly_removed_ == value) return;
+  is_wrongly_removed_ = value;
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value] {
     const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::wrongly_removed, value);
     if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
@@ -316,7 +319,8 @@ void AutoMembership::warn_of_forced_member() {
 }
 
 void AutoMembership::retire() {
-  if (stopped() || std::exchange(is_retiring_, true)) return;
+  if (stopped() || is_retiring_) return;
+  is_retiring_ = true;
   coverage_probe<"jobs.member_retires">();
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
     const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::retired, true);

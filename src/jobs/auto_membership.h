@@ -1,9 +1,10 @@
-// AutoMembership makes the cluster follow the list of wanted members (--initial-cluster-state=auto;
+// AutoMembership reconciles the cluster's membership with the list of desired members (--initial-cluster-state=auto;
 // docs/decisions/0100).
 //
-// While the cluster differs from the list, or a member isn't connected, it asks all of them for their status. As the
-// leader, it then proposes what plan_next_step() says. As a follower, it takes over from a leader that wouldn't. When it
-// learns that the cluster has removed this member, it restarts the process, which then waits for a new ID.
+// While the cluster differs from the list, or a member isn't connected, it queries the status of all members. As the
+// leader, it then proposes the change that plan_next_step() chooses. As a follower, it requests leadership if the
+// leader doesn't reconcile the membership. When it learns that the cluster has removed this member, it restarts the
+// process, which then waits for a new ID.
 #pragma once
 
 #include <functional>
@@ -74,8 +75,8 @@ class AutoMembership final : public PeriodicJob {
 
   const Parts parts_;
   cluster::DesiredMembers wanted_;
-  env::Instant in_contact_;  // when it last had a leader, or somebody to ask
-  bool is_wrongly_removed_;  // as the marker
+  env::Instant in_contact_;  // when it last had a leader, or a peer to query
+  bool is_wrongly_removed_;  // mirrors the marker file
   bool is_reloading_ = false, is_busy_ = false, is_retiring_ = false;
   std::map<MemberId, Learner> learners_;
   std::optional<Probe> probe_;

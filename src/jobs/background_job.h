@@ -51,7 +51,9 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
   virtual void on_replayed() = 0;  // called once
   void check_replayed() {
     reached_ = reached_ || applied() >= awaited_;
-    if (started_ && reached_ && !std::exchange(replayed_, true)) on_replayed();
+    if (!started_ || !reached_ || replayed_) return;
+    replayed_ = true;
+    on_replayed();
   }
 
  private:

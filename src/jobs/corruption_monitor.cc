@@ -119,7 +119,7 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
                   {{"local-member-id", self}, {"timeout", go_duration(request_timeout_)}});
   parts_.operations.hash_kv(
       parts_.executor, Revision(0), [this, self, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
-        // The member must start to be repaired.
+        // The member must start so that it can be repaired.
         if (backend::is_corrupt_read(own.status())) {
           parts_.log.warn("skipping the initial corruption check, because the database has damaged records");
           return done(absl::OkStatus());
@@ -165,7 +165,7 @@ void CorruptionMonitor::check_data() {
     query_others(before.hash_revision, [this, before](PeerHashes others) {
       if (stopped()) return;
       // After this linearizable read, this member has applied everything that the others had applied when they
-      // answered.
+      // responded.
       parts_.reader.wait_read({.reply_on = &parts_.executor, .deadline = parts_.executor.now() + request_timeout_},
                               [this, before, others = std::move(others)](const absl::Status& read) mutable {
                                 if (stopped()) return;

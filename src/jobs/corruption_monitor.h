@@ -1,7 +1,7 @@
 // Detects corrupted data by comparing this member's hashes with those of the other members (etcd
 // server/etcdserver/corrupt.go; OPS-14). A restarted member checks once before it rejoins the cluster. The leader
 // checks periodically: the current data, and the hashes that all members compute at each compaction. If a member's data
-// differ, the leader raises the alarm CORRUPT for it, which stops writes.
+// differ, the leader raises the CORRUPT alarm for it, which stops writes.
 //
 // Free functions compare the hashes. raise_alarm() and clear_alarm() change a member's alarms, including NOSPACE,
 // through raft.
@@ -29,7 +29,7 @@ namespace holdfast::jobs {
 // PURE.
 
 // Another member's hash at the requested revision. The member itself returned the errors compacted, future_rev and
-// cluster_id_mismatch; any other error means that it didn't answer.
+// cluster_id_mismatch; any other error means that it didn't respond.
 struct PeerHash {
   MemberId member;
   absl::StatusOr<mvcc::HashResult> hash;
@@ -41,7 +41,7 @@ std::vector<MemberId> members_that_differ(const mvcc::HashResult& own, const std
 
 // For the leader: returns the members whose data can't result from the leader's log. `before` is the leader's hash
 // before it requested those of the others. `after` is its hash after a linearizable read that began when they had
-// answered. Returns the leader itself (`self`) if its hash at one revision has changed, and each member that is ahead
+// responded. Returns the leader itself (`self`) if its hash at one revision has changed, and each member that is ahead
 // of the leader or has different data. Each member appears once: `self` first, then in the order of `others`.
 std::vector<MemberId> members_off_the_log(MemberId self, const mvcc::HashResult& before, const mvcc::HashResult& after,
                                           const std::vector<PeerHash>& others);
@@ -74,7 +74,7 @@ class CorruptionMonitor : public BackgroundJob {
   CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout);
 
   // Thread-safe; must be called before start(). Returns DataLoss if another member has different data at the same
-  // revision. Returns OK if no other member answers, for example when the whole cluster starts. `done` runs on the
+  // revision. Returns OK if no other member responds, for example when the whole cluster starts. `done` runs on the
   // executor.
   void check_initially(UniqueFunction<void(absl::Status)> done);
 
@@ -93,7 +93,7 @@ class CorruptionMonitor : public BackgroundJob {
   void check_compaction(std::vector<mvcc::CompactionHash> newest_first, size_t next);
   // Returns true if older compactions needn't be checked.
   bool check_compaction_hash(const mvcc::CompactionHash& own, const PeerHashes& others);
-  void report(MemberId member);  // raises the alarm CORRUPT
+  void report(MemberId member);  // raises the CORRUPT alarm
   void own_hash(WithHash then);
   bool stopped() const { return data_checks_.stopped(); }
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
@@ -107,12 +107,11 @@ class CorruptionMonitor : public BackgroundJob {
   PeriodicTask data_checks_, compaction_checks_;
 };
 
-// raise_alarm() raises an alarm for a member through raft: out of space, or corrupt data (etcd server.go, corrupt.go;
-// GEN-15, OPS-14). clear_alarm() clears it. Proposes `alarm` for `member`. `done` runs on `reply_on`, with OK if the
-// alarm is active.
+// Raises `alarm` (NOSPACE or CORRUPT) for `member` through raft (etcd server.go, corrupt.go; GEN-15, OPS-14). `done`
+// runs on `reply_on`, with OK if the alarm is active.
 void raise_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
                  UniqueFunction<void(const absl::Status&)> done);
-// The same, with OK if the alarm isn't active any more.
+// Clears the alarm in the same way. `done` gets OK if the alarm isn't active any more.
 void clear_alarm(consensus::Proposer& proposer, env::Executor& reply_on, MemberId member, etcdserverpb::AlarmType alarm,
                  UniqueFunction<void(const absl::Status&)> done);
 

@@ -56,7 +56,9 @@ void DatabaseRepair::run() {
 }
 
 void DatabaseRepair::report(const absl::Status& structure, const std::vector<std::string>& records) {
-  if (!std::exchange(has_reported_structure_, !structure.ok()) && !structure.ok())
+  const bool was_reported = has_reported_structure_;
+  has_reported_structure_ = !structure.ok();
+  if (!was_reported && !structure.ok())
     parts_.log.error("the database is damaged; calls that need the damaged part fail", {{"error", message(structure)}});
   std::erase_if(reported_, [&](const std::string& key) { return !std::ranges::binary_search(records, key); });
   for (const std::string& key : records)
@@ -70,7 +72,7 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
   if (!next_advice_) next_advice_ = is_alone ? now : now + kAdviceDelay;
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
-  // It can't send snapshots. But the others may be damaged too, and each change of the leader extends all leases.
+  // It can't send snapshots. But the others may be corrupt too, and each change of the leader extends all leases.
   if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_transferred_leadership_)
     parts_.step_down(cluster::StepDownReason::corruption,
                      [this](const absl::Status& status) { has_transferred_leadership_ = status.ok(); });
@@ -92,7 +94,8 @@ void DatabaseRepair::report_record(const std::string& key) {
   });
 }
 
-// While it fetches a database, this member can neither vote nor help others. So the other one must have it ready.
+// While it fetches a database, this member can neither vote nor help others. So the source member must have its
+// database ready.
 void DatabaseRepair::restart_if_a_member_can_help(absl::Status corruption) {
   const std::vector<membership::MemberRecord> members = others();
   const size_t turn = database_turns_++;
@@ -126,7 +129,7 @@ void DatabaseRepair::fetch_records(std::vector<std::string> keys) {
   if (members.empty()) return void(busy_ = false);
   const membership::MemberRecord& member = members[turn % members.size()];
   const size_t round = turn / members.size();
-  // Records that nobody has must not keep the others waiting.
+  // Records that no peer has must not block the repair of the others.
   std::ranges::rotate(keys,
                       keys.begin() + static_cast<ptrdiff_t>(round * cluster::RepairRequest::kKeysMax % keys.size()));
   keys.resize(std::min(keys.size(), cluster::RepairRequest::kKeysMax));

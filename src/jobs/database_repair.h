@@ -1,8 +1,9 @@
-// DatabaseRepair acts on the damage that reads and the scrubber have found in the database (docs/decisions/0096).
-//  - It replaces a damaged record by another member's copy, while the member goes on.
-//  - After other damage, it restarts the process as soon as another member has its database ready to send. The start fetches
-//    that (startup::DatabaseFetcher).
-//  - While nobody can help, the member serves what is sound and gives up leadership, and the log says what is damaged and what to do.
+// DatabaseRepair repairs the corruption that reads and the scrubber have found in the database (docs/decisions/0096).
+//  - It replaces a corrupt record with another member's copy, while the member keeps running.
+//  - After other corruption, it restarts the process as soon as another member has its database ready to send. Startup
+//    then fetches that database (startup::DatabaseFetcher).
+//  - While no peer can supply a copy, the member serves the intact data and gives up leadership, and the server log
+//    says what is corrupt and what to do.
 #pragma once
 
 #include <functional>
@@ -24,12 +25,12 @@ class DatabaseRepair : public PeriodicJob {
     env::Executor& executor;
     env::Executor& bulk;
     const consensus::MemberView& member;
-    cluster::RemoteCluster* remote;  // null: no member answers
+    cluster::RemoteCluster* remote;  // null: no member responds
     server::StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
   };
-  // `advice` is for a member without others.
+  // `advice` is for a member without peers.
   DatabaseRepair(Parts parts, std::string advice);
 
  private:
@@ -48,13 +49,13 @@ class DatabaseRepair : public PeriodicJob {
   env::Counter& repaired_records_;
   bool busy_ = false;
   bool requests_records_ = false;  // in the last attempt
-  size_t record_turns_ = 0;        // selects the member and the records to ask for
+  size_t record_turns_ = 0;        // selects the member and the records to request
   size_t database_turns_ = 0;
   Index applied_before_;  // at the last request for a database
   std::set<std::string> reported_;
   bool has_reported_structure_ = false;
-  bool has_transferred_leadership_ = false;  // because of the present damage
-  std::optional<env::Instant> next_advice_;  // while there is damage
+  bool has_transferred_leadership_ = false;  // because of the present corruption
+  std::optional<env::Instant> next_advice_;  // while there is corruption
 };
 
 }  // namespace holdfast::jobs

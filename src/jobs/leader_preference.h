@@ -1,6 +1,6 @@
-// LeaderPreference moves leadership according to --leader-priority. A member with priority 0 hands over as soon as it
-// leads. One with more than the default asks a leader with less to hand over, once it has followed it for a while. So
-// members with the default do nothing, and may run etcd.
+// LeaderPreference transfers leadership according to --leader-priority. A member with priority 0 steps down as soon as
+// it becomes leader. A member with more than the default priority requests leadership from a lower-priority leader,
+// once it has been its follower for a while. Members with the default priority do nothing, so they may run etcd.
 #pragma once
 
 #include <functional>

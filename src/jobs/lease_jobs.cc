@@ -67,7 +67,9 @@ LeaseExpirer::LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases
 
 void LeaseExpirer::resume() {
   executor_.post([this] {
-    if (std::exchange(is_suspended_, false) && is_leading_) leases_.promote(election_timeout_, executor_.now());
+    if (!is_suspended_) return;
+    is_suspended_ = false;
+    if (is_leading_) leases_.promote(election_timeout_, executor_.now());
   });
 }
 

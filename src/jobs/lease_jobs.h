@@ -17,9 +17,9 @@
 
 namespace holdfast::jobs {
 
-// Writes the remaining TTL of long leases to the log periodically, so that a new leader doesn't restart them with their
-// full TTL (etcd checkpointScheduledLeases; LEA-15). Only the leader does this, and only with the gate LeaseCheckpoint;
-// otherwise the lessor returns no checkpoints. Runs on the apply owner's executor.
+// Writes the remaining TTL of long leases to the Raft log periodically, so that a new leader doesn't restart them with
+// their full TTL (etcd checkpointScheduledLeases; LEA-15). Only the leader does this, and only with the LeaseCheckpoint
+// feature gate; otherwise the lessor returns no checkpoints. Runs on the apply owner's executor.
 class LeaseCheckpointer : public PeriodicJob {
  public:
   struct Parts {
@@ -40,16 +40,16 @@ class LeaseCheckpointer : public PeriodicJob {
 };
 
 // Revokes expired leases while this member is the leader (etcd revokeExpiredLeases; LEA-13, LEA-14, TRP-25). It
-// proposes a LeaseRevoke through the log, so that all members delete the lease and its keys at the same revision. It
-// also promotes the lessor when this member becomes leader, and demotes it when it loses leadership. Runs on the apply
-// owner's executor.
+// proposes a LeaseRevoke through the Raft log, so that all members delete the lease and its keys at the same revision.
+// It also promotes the lessor when this member becomes leader, and demotes it when it loses leadership. Runs on the
+// apply owner's executor.
 class LeaseExpirer : public PeriodicJob, public consensus::ApplyListener, public consensus::LeadershipListener {
  public:
   LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,
                const consensus::Leadership& leadership, consensus::Proposer& proposer, Logger& log,
                env::Metrics& metrics, env::Duration election_timeout, const Thresholds& thresholds = {});
 
-  // Between these two calls the lessor isn't promoted, so the time of leases doesn't run. Call suspend() before the
+  // Between these two calls the lessor isn't promoted, so lease TTLs don't count down. Call suspend() before the
   // consensus starts, and resume() on any thread.
   void suspend() { is_suspended_ = true; }
   void resume();

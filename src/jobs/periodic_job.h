@@ -40,7 +40,7 @@ class PeriodicJob : public BackgroundJob {
   virtual void run() = 0;
   virtual void on_stop() {}
 
-  // These replace the run that was planned next. The interval counts from the new one.
+  // These replace the next scheduled run. The interval counts from the new one.
   void run_now() {
     if (stopped_) return;
     run_in_about(interval_);
@@ -57,7 +57,7 @@ class PeriodicJob : public BackgroundJob {
       run_now();
     });
   }
-  // Plans no further run.
+  // Schedules no further run.
   void finish() {
     stopped_ = true;
     executor_.cancel(std::exchange(timer_, 0));

@@ -58,10 +58,14 @@ void PrefixQuotas::run() {
   next_measurement_ = began + std::max(kMeasurementInterval, kMeasurementPauseFactor * (parts_.executor.now() - began));
 }
 
-// A text counts when it was read twice, because a program may be writing the file.
+// New contents take effect once they have been read twice, because another process may be writing the file.
 void PrefixQuotas::reload() {
   const absl::StatusOr<std::string> text = parts_.config.read_prefix_rules();
-  if (std::exchange(last_read_, text) == text && std::exchange(last_used_, text) != text) enforce(text);
+  const bool is_stable = last_read_ == text;
+  last_read_ = text;
+  if (!is_stable || last_used_ == text) return;
+  last_used_ = text;
+  enforce(text);
 }
 
 void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {

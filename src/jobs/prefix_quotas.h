@@ -1,5 +1,5 @@
-// PrefixQuotas follows the changes of --prefix-quotas-file, gives its rules to the raft owner's PrefixGate, and measures
-// how full their prefixes are (docs/quotas.md).
+// PrefixQuotas reloads --prefix-quotas-file when it changes, passes its rules to the raft owner's PrefixGate, and
+// measures the usage of their prefixes (docs/quotas.md).
 #pragma once
 
 #include <map>
@@ -32,7 +32,7 @@ class PrefixQuotas final : public PeriodicJob {
   explicit PrefixQuotas(Parts parts);
 
   struct RuleState {
-    std::string fullest;  // of its prefixes; may be cut
+    std::string fullest;  // of its prefixes; may be truncated
     int64_t bytes = 0;    // of that one, a few seconds ago
     uint64_t refusals = 0;
     std::optional<env::Instant> warned_at;  // of a refusal; at most once a minute
@@ -45,8 +45,8 @@ class PrefixQuotas final : public PeriodicJob {
   // Any thread.
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
-  // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each page.
-  // Unless `names_prefixes`, the label of a rule is its line.
+  // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
+  // Unless `names_prefixes`, the label of a rule is its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;
 
  private:

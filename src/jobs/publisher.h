@@ -1,7 +1,7 @@
 // Publisher announces this member's name and client URLs to the cluster through raft, and retries until it succeeds
 // (etcd publishV3; MEM-08). Only then does the member count as started and serve clients (TRP-65).
 //
-// A member that joins late may receive its own announcement inside a snapshot, and its proposal then gets no answer.
+// A member that joins late may receive its own announcement inside a snapshot, and its proposal then gets no response.
 // etcd waits for the request's timeout (7 s) and proposes again. Publisher looks for the announcement in the snapshot
 // instead.
 #pragma once

@@ -9,10 +9,10 @@
 namespace holdfast::jobs {
 
 namespace {
-// It looks at the disk more often than it usually purges, because the log can grow by gigabytes in 30 s.
+// The purger checks the disk more often than it usually purges, because the WAL can grow by gigabytes in 30 s.
 constexpr env::Duration kCheckInterval = std::chrono::seconds(2);
 constexpr int kChecksPerPurge = 15;
-// For a follower that doesn't answer, it keeps as much as the database has, but at least this much.
+// For a follower that doesn't respond, keep as many WAL bytes as the database's size, but at least this much.
 constexpr uint64_t kKeptBytesMin = uint64_t{2} << 30;
 }  // namespace
 
@@ -23,8 +23,7 @@ Purger::Purger(env::Executor& executor, env::FileSystem& files, env::Process& pr
       log_(log),
       options_(std::move(options)) {}
 
-// The segments get at most half of the space that they share with the free one, and never bring about the alarm
-// NOSPACE.
+// The segments may use at most half of their own size plus the free space, and never trigger the NOSPACE alarm.
 size_t Purger::segments_for_followers(const absl::StatusOr<env::DiskSpace>& space) const {
   const std::vector<consensus::RetentionRequest> needs =
       options_.needs ? options_.needs() : std::vector<consensus::RetentionRequest>();
@@ -57,7 +56,8 @@ void Purger::run() {
   if (is_due) purge(options_.snap_dir, {".snap", options_.keep_snaps, wal::Locks::ignored});
   const absl::StatusOr<env::DiskSpace> space = files_.disk_space(options_.wal_dir);
   const bool is_short = space.ok() && space->available_bytes < 4 * space->low_bytes();
-  if (options_.keep_wals == 0 || (!is_due && !is_short && !std::exchange(keeps_more_, false))) return;
+  if (options_.keep_wals == 0) return;
+  if (!is_due && !is_short && !keeps_more_) return;
   const size_t needed = segments_for_followers(space);
   keeps_more_ = needed > options_.keep_wals;
   if (keeps_more_) coverage_probe<"jobs.segments_kept_for_follower">();

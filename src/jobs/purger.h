@@ -1,7 +1,7 @@
-// Purger deletes the oldest log and snapshot files every 30 seconds, except for the configured number to keep (DIR-04).
-// It keeps more segments while followers or the backup need them, and fewer on a full disk (docs/decisions/0098). Log files that are
-// still in use are locked, and stay. wal::Snapshotter deletes received databases. An I/O error ends the process. Runs
-// on the bulk executor.
+// Purger deletes the oldest WAL segments and snapshot files every 30 seconds, except for the configured number to keep
+// (DIR-04). It keeps more segments while followers or the backup need them, and fewer on a full disk
+// (docs/decisions/0098). Segments that are still in use are locked, and stay. wal::Snapshotter deletes received
+// databases. An I/O error terminates the process. Runs on the bulk executor.
 #pragma once
 
 #include <functional>

@@ -13,14 +13,14 @@ namespace holdfast::jobs {
 
 namespace {
 
-// Writes are accepted again when this part of the quota is free, and a large request fits. Otherwise the alarm would
-// come back with the next writes. For a tiny quota, half of it is enough.
+// Writes are accepted again when this fraction of the quota is free, and a large request fits. Otherwise the alarm
+// would come back with the next writes. For a tiny quota, half of it is enough.
 constexpr double kFreePartAgain = 0.05;
 constexpr double kFreePartOfTinyQuota = 0.5;
 constexpr double kLargeRequestBytes = 2 << 20;
-// How often to look whether the members of etcd are gone.
+// How often to check whether the etcd members are gone.
 constexpr env::Duration kQueryInterval = std::chrono::seconds(5);
-// How often a member with a full disk looks whether the others can still go on without it.
+// How often a member with a full disk checks whether the others can still continue without it.
 constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
 }  // namespace
@@ -57,7 +57,7 @@ void SpaceMonitor::run() {
   }
 }
 
-// Each member publishes its own state before it asks, so two of them can't both count on the other.
+// Each member publishes its own state before it queries the others, so two of them can't both count on the other.
 void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuses) {
   const std::vector<MemberId> voters = parts_.member.cluster()->voters();
   size_t holdfast_with_space = 0, etcd = 0, silent = 0;
@@ -71,9 +71,11 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
       ++holdfast_with_space;
   }
   const size_t with_space = holdfast_with_space + etcd;
-  // One late answer must not stop the whole cluster.
+  // One late response must not stop the whole cluster.
   const bool depends_on_silent = with_space <= voters.size() / 2 && with_space + silent > voters.size() / 2;
-  if (!std::exchange(has_missed_responses_, depends_on_silent) && depends_on_silent) return;
+  const bool had_missed_responses = has_missed_responses_;
+  has_missed_responses_ = depends_on_silent;
+  if (!had_missed_responses && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
   // If this member leads again, the others may have no space either, but run etcd and not say so.
   const bool doubts_etcd = leads() && gave_up_leadership_ && holdfast_with_space <= voters.size() / 2 && etcd > 0;
@@ -135,7 +137,7 @@ bool SpaceMonitor::is_disk_full() {
   for (const std::string& directory : options_.directories) {
     const absl::StatusOr<env::DiskSpace> space = parts_.files.disk_space(directory);
     if (!space.ok()) continue;
-    // Once full, a disk must have twice as much free space. The log and the database have reserved some space of their
+    // Once full, a disk must have twice as much free space. The WAL and the database have reserved some space of their
     // own for deletes and compactions (wal::SegmentPreparer, backend::LmdbEngine).
     const uint64_t wanted = space->low_bytes() * (disk_was_full_ ? 2 : 1);
     if (space->available_bytes >= wanted) continue;
@@ -160,7 +162,7 @@ void SpaceMonitor::clear_alarm_without_etcd() {
   parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
     busy_ = false;
     if (stopped()) return;
-    // A member that doesn't answer stays what it was.
+    // A member that doesn't respond keeps its previous classification.
     for (const auto& [id, status] : statuses)
       if (status.ok())
         etcd_members_.erase(id);

@@ -1,10 +1,10 @@
-// SpaceMonitor monitors the database quota and the free disk space, and raises and clears the alarm NOSPACE.
-//  - It warns from 80 % of the quota on.
-//  - It raises the alarm NOSPACE shortly before a disk is full, so that reads, deletes and compactions go on. But if
-//    other members with space are a majority, the cluster continues to write without this one. It gives up leadership, and
-//    ends when it can't store anything more, so that its clients go to the others.
-//  - It clears this member's own alarm when there is room again. etcd leaves that to the operator. So the alarm stays
-//    while etcd members are in the cluster, and with --quota-like-etcd.
+// SpaceMonitor monitors the database quota and the free disk space, and raises and clears the NOSPACE alarm.
+//  - It warns once 80 % of the quota is used.
+//  - It raises the NOSPACE alarm shortly before a disk is full, so that reads, deletes and compactions continue. But if
+//    other members with space form a quorum, the cluster continues to write without this one. It gives up leadership,
+//    and exits when it can't store anything more, so that its clients fail over to the others.
+//  - It clears this member's own alarm when there is free space again. etcd leaves that to the operator. So the alarm
+//    stays while etcd members are in the cluster, and with --quota-like-etcd.
 #pragma once
 
 #include <cstdint>
@@ -37,8 +37,8 @@ class SpaceMonitor : public PeriodicJob {
     env::Process& process;
     // Gets the status of all other members. The callback runs on the executor.
     std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)> get_statuses;
-    // For the other members, and for this one's clients: their puts would use up the reserve as soon as the alarm is
-    // disarmed.
+    // Publishes the disk state to the other members, and stops this member's client puts, which would use up the
+    // reserve as soon as the alarm is disarmed.
     std::function<void(bool has_low_disk, bool stops_puts)> publish;
     env::Metrics& metrics;
     Logger& log;
@@ -47,7 +47,7 @@ class SpaceMonitor : public PeriodicJob {
     env::Duration interval;
     int64_t quota_backend_bytes;
     bool quota_like_etcd;
-    std::vector<std::string> directories;  // of the database and of the log
+    std::vector<std::string> directories;  // of the database and of the WAL
   };
   SpaceMonitor(Parts parts, Options options);
 
@@ -73,12 +73,12 @@ class SpaceMonitor : public PeriodicJob {
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
   bool stops_puts_ = false;
-  bool gave_up_leadership_ = false;    // since the disk is full
+  bool gave_up_leadership_ = false;    // since the disk became full
   bool has_missed_responses_ = false;  // at the last decision
   env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
-  env::Instant next_query_at_;       // when to look for members of etcd again
-  std::set<MemberId> etcd_members_;  // as far as they have answered
+  env::Instant next_query_at_;       // when to look for etcd members again
+  std::set<MemberId> etcd_members_;  // among those that have responded
 };
 
 }  // namespace holdfast::jobs

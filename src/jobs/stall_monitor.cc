@@ -10,7 +10,7 @@ namespace holdfast::jobs {
 
 namespace {
 
-// In multiples of Options::patience: how long a disk counts as slow, and the pause after a transfer.
+// In multiples of Options::stall_timeout: how long a disk counts as slow, and the pause after a transfer.
 constexpr int kCooldownTimeouts = 5;
 
 }  // namespace
@@ -44,12 +44,12 @@ env::Duration StallMonitor::probe_disks() {
 
 void StallMonitor::run() {
   const env::Instant now = parts_.executor.now();
-  // A member without peers can't hand over, so it needn't wake as often.
+  // A member without peers can't transfer leadership, so it needn't wake as often.
   if (parts_.member.cluster()->members().size() == 1)
     run_in_about(consensus::kSingleMemberTickIntervals * options_.interval);
   const env::Duration disk_wait = probe_disks();
   const bool is_apply_stalled = is_stalled();
-  // Half the leader's patience, so that a follower on the same slow storage knows it by the time it is asked.
+  // Half the leader's stall timeout, so that a follower on the same slow storage knows it by the time it is queried.
   if (is_apply_stalled || disk_wait >= options_.stall_timeout / 2)
     slow_until_ = now + kCooldownTimeouts * options_.stall_timeout;
   parts_.publish_slow_disk(now < slow_until_);

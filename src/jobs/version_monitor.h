@@ -1,9 +1,9 @@
 // VersionMonitor keeps the cluster version up to date: the lowest "major.minor" that all members run, or the target of
 // an enabled downgrade (etcd es/version/monitor.go; VER-01, VER-08, TRP-51). Only the leader does this, every four
-// seconds and when it has applied the first entry of its term. If a member doesn't answer, the version stays as it is.
+// seconds and when it has applied the first entry of its term. If a member doesn't respond, the version stays as it is.
 // A cluster that has no version yet then gets 3.0.0.
 //
-// Free functions ask the members for their versions, and compute the next cluster version.
+// Free functions query the members' versions, and compute the next cluster version.
 #pragma once
 
 #include <functional>
@@ -60,7 +60,8 @@ std::optional<membership::Version> lowest_version(const cluster::MemberVersions&
 absl::StatusOr<std::optional<membership::Version>> next_cluster_version(
     const membership::RaftCluster& cluster, const std::optional<membership::Version>& lowest);
 
-// ReleaseMonitor lets apply follow newer rules once the oldest member has been upgraded or has left.
+// ReleaseMonitor switches apply to a newer etcd release's behaviour once the oldest member has been upgraded or has
+// left.
 class ReleaseMonitor final : public PeriodicJob {
  public:
   struct Parts {

@@ -21,9 +21,9 @@ class Cursor {
     peek();
     return at_;
   }
-  // Consumes the next token if it is this mark: one of {}[]:,
+  // Consumes the next token if it is this punctuation mark: one of {}[]:,
   bool take(char mark);
-  // Consumes a mark, string, number or literal and returns its text.
+  // Consumes a punctuation mark, string, number or literal and returns its text.
   std::string_view take_token();
   // Consumes a whole value and returns its text.
   std::string_view take_value();

@@ -45,7 +45,9 @@ bool JsonReader::take_null() { return ok_ && cursor_.peek() == 'n' && skip(); }
 
 bool JsonReader::sequence(char begin, char end, absl::FunctionRef<bool()> read_one) {
   if (take_null()) return true;
-  if (!ok_ || !cursor_.take(begin) || ++depth_ > kDepthMax) return fail();
+  if (!ok_ || !cursor_.take(begin)) return fail();
+  ++depth_;
+  if (depth_ > kDepthMax) return fail();
   if (!cursor_.take(end)) {
     do {
       if (!read_one()) return fail();

@@ -104,7 +104,7 @@ inline env::Duration seconds(int64_t count) {
   return env::Duration(product);
 }
 
-// The replicated part of the Lessor: leases and their keys. The time-dependent part is in lessor.cc.
+// The replicated part of the Lessor: leases and their keys. The time-dependent part follows below.
 
 size_t Lessor::ItemHash::operator()(const Item* item) const { return (*this)(item->key()); }
 size_t Lessor::ItemHash::operator()(std::string_view key) const { return absl::Hash<std::string_view>()(key); }

@@ -4,11 +4,11 @@
 //
 // The leases' ids, TTLs, checkpoints and keys are replicated, so they are the same on every member. Expiry is not
 // replicated: only the *primary* (the leader's lessor) measures time, with its own monotonic clock. On other members
-// leases never expire. An expired lease stays until its revocation is applied from the log.
+// leases never expire. An expired lease stays until its revocation is applied from the Raft log.
 //
-// Threads: the class has no lock of its own. apply::GuardedLessor protects it with one, for two kinds of callers. The
-// apply owner alone changes leases and keys. Background jobs and RPCs renew, promote, demote and read. Since only the
-// apply owner changes keys, it may call lease_of() without the lock.
+// Threads: the class has no lock of its own. apply::GuardedLessor protects it with one, for two kinds of callers. Only
+// the apply owner (the executor that applies committed entries) changes leases and keys. Background jobs and RPCs
+// renew, promote, demote and read. Since only the apply owner changes keys, it may call lease_of() without the lock.
 #pragma once
 
 #include <cstdint>
@@ -120,7 +120,8 @@ class Lessor {
     not_found,
     // It may be about to be revoked. The caller should retry when it is revoked or this lessor is demoted (LEA-08).
     expired,
-    // It has a checkpoint, which must first be reset to 0 through the log. Then call renew_after_checkpoint() (LEA-08).
+    // It has a checkpoint, which must first be reset to 0 through the Raft log. Then call renew_after_checkpoint()
+    // (LEA-08).
     checkpointed
   };
   struct Renewal {

@@ -69,7 +69,7 @@ bool ClientQuota::borrow() {
 }
 
 bool ClientQuota::take_back(size_t least) {
-  // The things in use exceed the limit by this many at most, until their holders have given them up.
+  // Usage may exceed the limit by this many slots, until the holders of revoked tickets release them.
   constexpr size_t kReturningMax = 8;
   if (by_count_.empty() || returning_ >= kReturningMax) return false;
   const auto [most, richest] = *by_count_.rbegin();

@@ -1,5 +1,6 @@
-// A ClientQuota shares a number of things, such as connections, among hosts. One host may have all of them while no other
-// wants any. If none is left, a host that has fewer gets one from the host that has most.
+// ClientQuota divides a fixed number of slots, such as connections, fairly among client hosts. One host may use all
+// slots while there is no contention. When none is free, a slot is revoked ("taken back") from the host that holds the
+// most and given to a host that holds fewer. A Ticket is a client's revocable slot; a Loan is an irrevocable one.
 //
 // Thread-safe. It must outlive its tickets and loans.
 #pragma once
@@ -21,22 +22,22 @@ namespace holdfast::limits {
 
 class ClientQuota {
  public:
-  // If it has none left, the quota borrows up to `loans_max` things from `lender`, which must outlive it. The
-  // lender takes them back from its own hosts if it must.
+  // If it has none left, the quota borrows up to `loans_max` slots from `lender`, which must outlive it. The
+  // lender revokes them from its own hosts if it must.
   explicit ClientQuota(Limit limit, ClientQuota* lender = nullptr, size_t loans_max = 0)
       : limit_(limit), lender_(lender), loans_max_(loans_max) {}
 
-  // The right to hold one thing, until the ticket is destroyed or taken back.
+  // The right to hold one slot, until the ticket is destroyed or revoked.
   class Ticket {
    public:
     Ticket(ClientQuota& quota, HostId host) : quota_(quota), host_(host) {}
     Ticket(const Ticket&) = delete;
     ~Ticket();
 
-    // True if the holder must give the thing up.
+    // True if the holder must release the slot.
     bool is_taken_back() const;
-    // `notify` runs once that is so, perhaps inside this call. It runs on any thread and under the quota's lock, so it
-    // should only post a task.
+    // `notify` runs once the ticket is revoked, perhaps inside this call. It runs on any thread and under the quota's
+    // lock, so it should only post a task.
     void on_taken_back(Task notify);
 
    private:
@@ -55,14 +56,14 @@ class ClientQuota {
     void operator()(ClientQuota* quota) const;
   };
   using Loan = std::unique_ptr<ClientQuota, Repay>;
-  // Returns a thing for the server's own use, which is never taken back; null if none is left.
+  // Returns a slot for the server's own use, which is never revoked; null if none is left.
   Loan lend();
 
  private:
   bool has_capacity() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return used_ < limit_.value + loans_.size(); }
   bool borrow() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   Loan lend_or_take_back();
-  // Takes a thing back from the host that has most, if that has at least `least`.
+  // Revokes a slot from the host that holds the most, provided that it holds at least `least`.
   bool take_back(size_t least) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void add(Ticket& ticket) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void remove(Ticket& ticket) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -72,8 +73,8 @@ class ClientQuota {
   const size_t loans_max_;
 
   mutable Mutex mutex_;
-  size_t used_ ABSL_GUARDED_BY(mutex_) = 0;       // by tickets that aren't taken back, and by borrowers
-  size_t returning_ ABSL_GUARDED_BY(mutex_) = 0;  // tickets that are taken back, but still exist
+  size_t used_ ABSL_GUARDED_BY(mutex_) = 0;       // by tickets that aren't revoked, and by borrowers
+  size_t returning_ ABSL_GUARDED_BY(mutex_) = 0;  // tickets that are revoked, but still exist
   std::vector<Loan> loans_ ABSL_GUARDED_BY(mutex_);
   std::map<HostId, std::list<Ticket*>> tickets_ ABSL_GUARDED_BY(mutex_);  // the newest last; no list is empty
   std::set<std::pair<size_t, HostId>> by_count_ ABSL_GUARDED_BY(mutex_);

@@ -36,7 +36,7 @@ class FairQueue {
     hosts_.next_queue().skip_to_affordable(cost);
     return pop(Turn::continues);
   }
-  // Removes the largest item of whoever holds most bytes; of equal ones, the oldest. Takes linear time.
+  // Removes the largest item of the client that holds the most bytes; ties go to the oldest item. Takes linear time.
   Item take_back() { return hosts_.take_back().item; }
 
   // Returns the number of items of the client's connection in group 0.

@@ -1,5 +1,6 @@
 // Limits holds the limits that an operator can set, and kLimitTable describes them. The flags, the metrics and the
-// table in docs/security.md are made from it (docs/decisions/0087). The class that enforces a limit gets it as a Limit.
+// table in docs/security.md are generated from it (docs/decisions/0087). The class that enforces a limit gets it as a
+// Limit.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +12,7 @@
 
 namespace holdfast::limits {
 
-// The value of a limit, and the counter of how often it has acted. Thread-safe.
+// The value of a limit, and the counter of how often it was enforced. Thread-safe.
 struct Limit {
   uint64_t value = 0;
   env::Counter* actions = nullptr;  // null: they aren't counted

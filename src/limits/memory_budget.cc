@@ -60,7 +60,7 @@ void MemoryBudget::add(Host& host, int64_t bytes) {
   if (before + bytes == 0) holding_hosts_.fetch_sub(1, std::memory_order_relaxed);
 }
 
-// Hosts with less than an equal share continue until the whole budget is used.
+// Hosts with less than a fair share continue until the whole budget is used.
 bool MemoryBudget::admits_above_limit(HostId host, size_t size_class) {
   const MutexLock lock(mutex_);
   const std::map<HostId, int64_t>& hosts = abandoned_by_host_[size_class];
@@ -146,9 +146,14 @@ bool MemoryShare::overdrawn() const {
 size_t MemoryShare::pass_bytes() const { return std::max<uint64_t>(limits().total.value / 8 / kPassesMax, 4 << 20); }
 
 bool MemoryShare::try_take_pass() {
-  if (budget_ == nullptr || std::exchange(had_turn_, false)) return false;
+  if (budget_ == nullptr) return false;
+  if (had_turn_) {
+    had_turn_ = false;
+    return false;
+  }
   if (pass_) {
-    if (pass_->is_large || budget_->large_pass_taken_.exchange(true)) return false;
+    if (pass_->is_large) return false;
+    if (budget_->large_pass_taken_.exchange(true)) return false;
     pass_->is_large = true;
     input_allowed_ += kPassesMax * pass_bytes();
     return true;
@@ -194,7 +199,7 @@ bool MemoryShare::end_interval(const Output& output, size_t sent) {
   // It is small and stays open, so it must not keep the others waiting.
   if (!holds_much()) return_pass();
   const size_t unsent = output.unsent + shared_bytes();
-  // Requests are cheap for a client. Far above the budget, they don't make up for unread answers.
+  // Requests are cheap for a client. Far above the budget, they don't make up for unread responses.
   const size_t moved = sent + (far_above && unsent > input_ ? 0 : finished_ - interval_.finished);
   const bool has_progress = moved >= (far_above ? (input_ + unsent) / 8 : kProgressBytesMin);
   // If the connection isn't read, its window updates don't arrive.

@@ -1,6 +1,6 @@
-// A MemoryBudget limits the memory that connections make the process hold: input that isn't processed yet, and output
-// that the peer hasn't read. A MemoryShare accounts for one connection. A SharedCharge accounts for bytes that several
-// streams send, so that they count only once. kLimitTable says what happens at the limits.
+// A MemoryBudget limits the memory that the process holds on behalf of connections: input that isn't processed yet, and
+// output that the peer hasn't read. A MemoryShare accounts for one connection. A SharedCharge accounts for bytes that
+// several streams send, so that they count only once. kLimitTable says what happens at the limits.
 #pragma once
 
 #include <array>
@@ -34,9 +34,10 @@ class MemoryBudget {
   MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports);
 
   int64_t held() const { return held_.load(std::memory_order_relaxed); }
-  // True if all connections together hold less than a quarter of the total. They may then keep what they could do without.
+  // True if all connections together hold less than a quarter of the total. They may then keep memory that they don't
+  // strictly need.
   bool plentiful() const { return held() < static_cast<int64_t>(limits_.total.value / 4); }
-  // Returns how many bytes less are held than at the highest point since the last call.
+  // Returns how many bytes usage is below its peak since the last call.
   int64_t take_released() {
     const int64_t now = held();
     return highest_.exchange(now, std::memory_order_relaxed) - now;
@@ -161,7 +162,7 @@ class MemoryShare {
     if (is_large() || pass_) return update_allowance();
     input_allowed_ = input + kGrowthBytes;
   }
-  // The different bytes that its SharedCharges stand for.
+  // The distinct bytes that its SharedCharges account for.
   size_t shared_bytes() const { return static_cast<size_t>(shared_); }
 
   // A connection that isn't large isn't affected by the others. Above the budget, only tiny ones aren't large.
@@ -173,20 +174,21 @@ class MemoryShare {
     return budget_ != nullptr &&
            budget_->held() + static_cast<int64_t>(promised) > static_cast<int64_t>(limits().total.value / 2);
   }
-  // True if memory must be taken back, and this connection is among those that hold most.
+  // True if memory must be reclaimed, and this connection is among those that hold the most.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
-  // True if memory is nearly exhausted for this connection's host. Large answers should then wait.
+  // True if memory is nearly exhausted for this connection's host. Large responses should then wait.
   bool is_nearly_exhausted() const { return budget_ != nullptr && holds_more_than_its_share(5); }
 
-  // True if memory is exhausted so far that even connections that wait for the server must give it back.
+  // True if memory is exhausted so far that even connections that wait for the server must release it.
   bool overdrawn() const;
 
   // While memory is exhausted, a connection's input may hardly grow. It is still read, because the client's window
-  // updates let answers leave.
+  // updates allow responses to be sent.
   bool may_read() const { return input_ < input_allowed_ || !exhausted(); }
-  // Lets the input grow by a few large requests, until as many are finished. Only a few connections can have
-  // a pass. Without passes, unfinished requests could fill the budget, and none of them would ever finish. One of them
-  // can have a second, larger pass, which suffices for all the requests that it interleaves.
+  // Tries to take a pass: an exemption that lets the input grow by a few large requests, until as many are finished.
+  // Only a few connections can have a pass. Without passes, unfinished requests could fill the budget, and none of them
+  // would ever finish. One of them can have a second, larger pass, which suffices for all the requests that it
+  // interleaves.
   bool try_take_pass();
 
   // A large connection must be checked at the end of each interval of this length.
@@ -196,8 +198,8 @@ class MemoryShare {
     bool socket_is_full = false;
   };
   void begin_interval(const Output& output);
-  // Returns true if the connection must be closed, because memory is exhausted and it hardly moves any. `sent` is the
-  // payload that has left in the interval.
+  // Returns true if the connection must be closed, because memory is exhausted and it makes almost no progress. `sent`
+  // is the payload that was sent in the interval.
   bool end_interval(const Output& output, size_t sent);
 
   // True if the connection must be closed, because it keeps too many `bytes` of requests and watchers. A proxy's

@@ -1,5 +1,5 @@
-// PrefixRules parses the rules of --prefix-quotas-file, and finds those of a key (docs/quotas.md). It is immutable, and so
-// thread-safe.
+// PrefixRules parses the rules of --prefix-quotas-file, and finds the rules that match a key (docs/quotas.md). It is
+// immutable, and so thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +27,7 @@ struct PrefixRule {
 
 class PrefixRules {
  public:
-  // InvalidArgument with the number of the line.
+  // Errors: InvalidArgument with the line number.
   static absl::StatusOr<PrefixRules> parse(std::string_view text);
 
   const std::vector<PrefixRule>& all() const { return rules_; }
@@ -38,8 +38,8 @@ class PrefixRules {
     uint32_t rule;  // in all()
     uint32_t prefix_bytes;
   };
-  // Returns each prefix of the key that has a rule, the shortest first. Of several rules for one prefix, a name beats
-  // a wildcard where they first differ.
+  // Returns each prefix of the key that has a rule, the shortest first. If several rules match one prefix, the more
+  // specific wins: at the first difference, a literal overrides a wildcard.
   using Matches = absl::InlinedVector<Match, 4>;
   Matches match(std::string_view key) const;
   // Returns null unless a rule is for exactly this prefix.

@@ -13,12 +13,12 @@ namespace holdfast::limits {
 enum class StopReason : uint8_t {
   none,
   gone,          // the client has cancelled the call, or its deadline has passed
-  held_back,     // the client has too many unread answers; the read is repeated later
-  budget_spent,  // the read takes too long for this thread; it is repeated on another one
-  enough,        // whoever visits the pairs needs no further ones
+  held_back,     // the client has too many unread responses; the read is retried later
+  budget_spent,  // the read takes too long for this thread; it is retried on another one
+  enough,        // the visitor needs no more pairs
 };
 
-// Thread-safe. Must exist until its request is answered.
+// Thread-safe. Must exist until its request has completed.
 class Requester {
  public:
   // Returns none, gone or held_back.
@@ -26,7 +26,7 @@ class Requester {
   virtual ClientId client_id() const = 0;
   // For logs: "10.0.0.1:40312".
   virtual std::string_view address() const = 0;
-  // The memory of the request, which stays until it is answered, even if the client has gone. 0: it is small.
+  // The memory of the request, which stays until it completes, even if the client has disconnected. 0: it is small.
   virtual size_t request_bytes() const { return 0; }
 
   bool gone() const { return stop_reason() == StopReason::gone; }
@@ -35,7 +35,7 @@ class Requester {
   ~Requester() = default;
 };
 
-// The requester of the member's own work. It always waits.
+// The requester of the member's own work. It never cancels.
 class OwnRequest final : public Requester {
  public:
   StopReason stop_reason() const override { return StopReason::none; }

@@ -1,5 +1,5 @@
-// A StopToken tells a read when to stop, and remembers why (KV-15). The read reports its progress in steps of about a
-// microsecond. One thread at a time may use it.
+// A StopToken provides cooperative cancellation for a read, and records why it was stopped (KV-15). The read reports
+// its progress in steps of about a microsecond. One thread at a time may use it.
 #pragma once
 
 #include <cstddef>

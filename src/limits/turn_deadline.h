@@ -1,5 +1,6 @@
-// A TurnDeadline tells work on an event loop when it must let other work run. All layers that take part in a turn, from
-// the socket to the call, ask the same deadline, so their times don't add up. Not thread-safe.
+// TurnDeadline limits the length of a turn: the time slice for which work may run on an event loop before it must
+// yield. All layers, from the socket to the call, check the same deadline, so they share one time slice. Not
+// thread-safe.
 #pragma once
 
 #include <chrono>
@@ -17,7 +18,7 @@ class TurnDeadline {
 
   // Begins the next turn. Its time counts from the first start() or has_passed(), so most turns don't read the clock.
   void reset() { end_ = {}; }
-  // Does nothing if the time of this turn counts already.
+  // Does nothing if this turn's timer is already running.
   void start() {
     if (end_ == env::Instant()) end_ = clock_.now() + kTurnTime;
   }

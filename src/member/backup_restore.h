@@ -1,5 +1,6 @@
-// BackupRestore restores the continuous backup into an empty data directory, for --restore-from-backup. It has two steps,
-// so that Boot can confirm between them that the other members are still empty. All methods block. Not thread-safe.
+// BackupRestore restores the continuous backup into an empty data directory, for --restore-from-backup. It has two
+// steps, so that Boot can confirm between them that the other members are still empty. All methods block. Not
+// thread-safe.
 #pragma once
 
 #include <optional>

@@ -60,7 +60,8 @@ class Boot {
 
   // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
   void open(UniqueFunction<void(absl::Status)> done);
-  // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once; the callbacks for `waiting_for_leader` run inside the call.
+  // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once; the
+  // callbacks for `waiting_for_leader` run inside the call.
   void start(Member::Events events);
   // Prevents all further transitions and callbacks of open(). Returns false and does nothing while the member is being
   // opened or verified, because it must then be stopped properly. Any thread.

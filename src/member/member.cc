@@ -137,7 +137,7 @@ std::shared_ptr<backend::Backend> Member::backend() const { return parts_->share
 consensus::RepairSource& Member::repair_source() { return *parts_->consensus.repair_source; }
 consensus::ProposalTimer* Member::proposal_timer() { return parts_->consensus.proposal_timer.get(); }
 
-// Only before start(), because it reads the log.
+// Only before start(), because it reads the Raft log.
 consensus::BackupSource Member::backup_source() {
   Parts& p = *parts_;
   return {p.dependencies.executors.apply,
@@ -165,7 +165,7 @@ void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.environment.log;
   std::erase_if(messages, [&](raft::Message& m) {
     if (m.type == raft::MessageType::prop) return !apply::keep_valid_entries(m, log);
-    // Without its database, a snapshot would get into the log but could never be installed.
+    // Without its database, a snapshot would get into the WAL but could never be installed.
     return m.type == raft::MessageType::snap;
   });
   parts_->consensus.raft->post_messages(std::move(messages), std::move(taken));

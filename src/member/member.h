@@ -51,7 +51,7 @@ class Member final : public consensus::PeerListener {
 
   // Creates a new member or reopens an existing one. Call it on the apply executor. Nothing runs before start().
   // `origin` is what a ClusterFinder found for a new member; without it, the flags alone must describe a new cluster.
-  // It is ignored if the member already has a log.
+  // It is ignored if the member already has a WAL.
   static absl::StatusOr<std::unique_ptr<Member>> open(const cluster::MemberConfig& config,
                                                       const cluster::Environment& environment,
                                                       const Executors& executors,
@@ -75,15 +75,15 @@ class Member final : public consensus::PeerListener {
   // `suspended` is for a member that may lead before clients can reach the cluster to renew their leases.
   enum class LeaseExpiry : uint8_t { running, suspended };
   void start(Events events, LeaseExpiry expiry = LeaseExpiry::running);
-  // Any thread; only before stop(). The leases then get their time as under a new leader (LEA-13).
+  // Any thread; only before stop(). Lease TTLs then restart as under a new leader (LEA-13).
   void resume_lease_expiry();
   // Any thread. From now on, status() tells a leader not to choose this member as its successor.
   void announce_stop();
   // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
   // timed out before. `done` runs on the timers' executor.
   void transfer_leadership(Task done);
-  // Any thread; call it once. It begins with transfer_leadership(). Pending requests fail with `stopped`. Everything applied is
-  // committed to the backend, and the files are closed. `stopped` runs on one of the member's executors.
+  // Any thread; call it once. It begins with transfer_leadership(). Pending requests fail with `stopped`. Everything
+  // applied is committed to the backend, and the files are closed. `stopped` runs on one of the member's executors.
   void stop(Task stopped);
 
   api::Services services();

@@ -35,7 +35,7 @@ class SingleVoterElection : public jobs::AfterReplayJob {
   void stop() override {}
 
  private:
-  // Raft hears of it a moment after the other threads.
+  // Raft learns the applied index shortly after the other threads.
   Index applied() const override { return raft_.node().raft().log().applied(); }
   void on_replayed() override { raft_.advance_ticks(2 * election_ticks_ - 1); }
 
@@ -81,7 +81,10 @@ void TickAdvance::run() {
                      {"active-remote-members", static_cast<int64_t>(active)}});
     parts_.raft.advance_ticks(ticks);
   }
-  if (active > 1 || runs_left_-- == 0) finish();
+  if (active > 1) return finish();
+  const bool is_last_run = runs_left_ == 0;
+  --runs_left_;
+  if (is_last_run) finish();
 }
 
 namespace {
@@ -140,7 +143,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       services.transfer, leadership_request()}));
 }
 
-// A follower forwards the request to its leader, also to one of etcd (RAL-10).
+// A follower forwards the request to its leader, even to an etcd member (RAL-10).
 std::function<void()> MemberJobs::leadership_request() const {
   return [&raft = *consensus_.raft, self = dependencies_.log.member] {
     raft.executor().post([&raft, self] { raft.transfer_leader(self); });
@@ -168,7 +171,7 @@ cluster::MemberStatus MemberJobs::status() const {
                                .has_corruption = !view.backend()->corruption().empty(),
                                .is_stopping = is_stopping_};
   const auto cluster = view.cluster();
-  status.term = view.term();  // after the members: with term 1, they must be the founders
+  status.term = view.term();  // after the members: with term 1, they must be the initial members
   for (const auto& [id, member] : cluster->members()) {
     status.members.push_back(member);
     if (id != status.id && dependencies_.peers.active_since(id) != env::Instant{}) status.connected.insert(id);

@@ -304,7 +304,7 @@ absl::Status RaftCluster::validate(const raft::ConfChange& change, int max_learn
     case ConfChangeType::add_learner_node: {
       const auto context = parse_conf_change_context(change.context.view());
       if (!context || context->member.id != id) return invalid_context();
-      // Raft goes by the type, and the records by the context. Both must have the same voters.
+      // Raft uses the type, and the records use the context. Both must have the same voters.
       const bool is_learner = context->member.is_learner && !context->is_promote;
       if (is_learner != (change.type == ConfChangeType::add_learner_node)) return invalid_context();
       if (context->is_promote) {

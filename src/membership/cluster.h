@@ -113,10 +113,10 @@ inline constexpr std::string_view kDowngradeKey = "downgrade";
 class RaftCluster {
  public:
   RaftCluster() = default;
-  // Creates a cluster whose members are known from flags or from other members, but not yet from the log. They are
+  // Creates a cluster whose members are known from flags or from other members, but not yet from the Raft log. They are
   // listed like others, but don't conflict with the conf changes that add them.
   static RaftCluster provisional(ClusterId id, const std::vector<MemberRecord>& members);
-  // Creates the cluster from stored records. Returns DataLoss if one is damaged.
+  // Creates the cluster from stored records. Returns DataLoss if one is corrupt.
   static absl::StatusOr<RaftCluster> from_records(ClusterId id, const StoredRecords& records);
 
   ClusterId id() const { return id_; }
@@ -124,7 +124,7 @@ class RaftCluster {
   const MemberRecord* find(MemberId id) const;
   bool is_removed(MemberId id) const { return removed_.contains(id); }
   const std::set<MemberId>& removed() const { return removed_; }
-  // Returns true if at least one member came from the log or the backend, or if a member was removed.
+  // Returns true if at least one member came from the Raft log or the backend, or if a member was removed.
   bool is_established() const;
   const std::optional<Version>& version() const { return version_; }  // none: not decided yet
   const DowngradeInfo& downgrade() const { return downgrade_; }

@@ -1,6 +1,6 @@
 // Parses --initial-cluster, the list of members of a new cluster (etcd types.URLsMap, membership.NewClusterFromURLsMap;
-// MEM-01..03, RAL-15, TRP-40). Also validates URL lists, and derives the founding members and the entries with which
-// their logs begin.
+// MEM-01..03, RAL-15, TRP-40). Also validates URL lists, and derives the initial members and the entries with which
+// their Raft logs begin.
 #pragma once
 
 #include <map>
@@ -29,10 +29,10 @@ absl::StatusOr<std::vector<std::string>> parse_urls(const std::vector<std::strin
 // Returns the members ordered by id. As in etcd, two members with the same id and an id of 0 are errors.
 absl::StatusOr<std::vector<MemberRecord>> bootstrap_members(const InitialCluster& cluster, std::string_view token);
 
-// Returns the ID of the cluster that these members found (MEM-02).
+// Returns the ID of the cluster that these members bootstrap (MEM-02).
 ClusterId bootstrap_cluster_id(const std::vector<MemberRecord>& members);
 
-// Returns the entries with which the log of each founding member begins: one conf change of term 1 for each member,
+// Returns the entries with which the Raft log of each initial member begins: one conf change of term 1 for each member,
 // ordered by id, with the member's JSON. They count as committed (RAL-15).
 std::vector<raft::Entry> bootstrap_entries(std::vector<MemberRecord> members);
 

@@ -1,5 +1,5 @@
 // Reads and writes the parts of etcd's v2 store that members before 3.7 still use for the membership. Members up to 3.5
-// write it to the log as v2 requests. Members up to 3.6 expect it in a raft snapshot. (MEM-10, RAFT-19, RAFT-20,
+// write it to the Raft log as v2 requests. Members up to 3.6 expect it in a raft snapshot. (MEM-10, RAFT-19, RAFT-20,
 // TRP-46; etcd api/v2store, api/membership/storev2.go)
 //
 // Other functions detect v2 clients' data in a store or a request.

@@ -13,7 +13,7 @@ namespace {
 
 constexpr env::Duration kSampleInterval = std::chrono::seconds(10), kHistorySpan = std::chrono::hours(1);
 constexpr env::Duration kStatusTimeout = std::chrono::seconds(2);
-// A member that starts learns the members from its log. Those are no events.
+// At startup, a member replays the membership from its Raft log. Those changes aren't reported as events.
 constexpr env::Duration kSettling = std::chrono::seconds(3);
 constexpr size_t kEventsMax = 200;
 
@@ -56,8 +56,8 @@ void ClusterHistory::note_members(const cluster::MemberStatus& self) {
     Series& series = series_[member.id];
     series.name = member.name.empty() ? fmt::format("{:x}", member.id.value) : member.name;
     if (is_new && has_settled) note(false, series.name + " was added.");
-    if (std::exchange(series.is_learner, member.is_learner) && !member.is_learner)
-      note(false, series.name + " was promoted.");
+    const bool was_learner = std::exchange(series.is_learner, member.is_learner);
+    if (was_learner && !member.is_learner) note(false, series.name + " was promoted.");
     if (member.id == self.id || self.connected.contains(member.id)) {
       series.down_since.reset();
       series.was_connected = true;
@@ -65,8 +65,10 @@ void ClusterHistory::note_members(const cluster::MemberStatus& self) {
     } else {
       const env::Instant since = series.down_since.emplace(series.down_since.value_or(now));
       if (now - since >= (series.was_connected ? env::Duration() : kSampleInterval) && member.is_started() &&
-          !std::exchange(series.was_reported_down, true))
+          !series.was_reported_down) {
+        series.was_reported_down = true;
         note(true, series.name + " is disconnected.");
+      }
     }
   }
   for (const MemberId id : self.removed)
@@ -102,7 +104,7 @@ cluster::MemberLoad ClusterHistory::measure_load() {
           static_cast<uint64_t>(p99 / std::chrono::microseconds(1)), take_mean_us(syncs_, parts_.syncs())};
 }
 
-// Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
+// Each member is compared with an index that was committed before it responded, so that load doesn't look like lag.
 void ClusterHistory::sample(const cluster::MemberStatus& self) {
   parts_.publish_load(measure_load());
   std::vector<std::vector<std::string>> urls;

@@ -1,5 +1,6 @@
-// ClusterHistory records what one member sees of all members, for the last hour: their load, their lag, and events such as
-// elections. It asks the connected ones for their status every ten seconds, so a member's past outlives it. Thread-safe.
+// ClusterHistory keeps the last hour of monitoring data for all members, as seen by this member: load, replication lag,
+// and events such as elections. It polls the connected members for their status every ten seconds, so a member's
+// history stays available when that member goes down. Thread-safe.
 #pragma once
 
 #include <deque>
@@ -21,7 +22,7 @@ namespace holdfast::monitor {
 
 class ClusterHistory {
  public:
-  // Of a histogram, since the start.
+  // Sum and count of a histogram since startup.
   struct Durations {
     double seconds = 0;
     uint64_t count = 0;

@@ -52,7 +52,7 @@ struct RequestCounts {
   env::Duration quantile(double fraction) const;
 };
 
-// Numbers of things that exist at the moment.
+// Current numbers of watchers and leases.
 struct TrafficGauges {
   uint32_t watchers = 0;
   uint32_t slow_watchers = 0;

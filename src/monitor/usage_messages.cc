@@ -16,7 +16,7 @@ absl::StatusOr<holdfastpb::UsageResponse> build_usage_response(const mvcc::KeyIn
                           std::min(request.revised_keys(), kUsageRowsMax)},
                          stop);
   RETURN_IF_ERROR(report.status());
-  // People leave out the last slash.
+  // Users often omit the trailing slash.
   if (const std::string key_prefix = request.prefix() + '/'; !request.prefix().ends_with('/') &&
                                                              report->rows.size() == 1 && report->other_rows == 0 &&
                                                              report->rows[0].name == key_prefix) {

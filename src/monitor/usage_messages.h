@@ -1,4 +1,5 @@
-// build_usage_response() reports the keys and bytes under each prefix, for a member and for `holdfastutl du`. Any thread.
+// build_usage_response() reports the keys and bytes under each prefix, for a member and for `holdfastutl du`. Any
+// thread.
 #pragma once
 
 #include "limits/prefix_rules.h"

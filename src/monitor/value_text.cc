@@ -118,7 +118,7 @@ wire::Field field_of(std::string_view message, uint32_t number) {
   return {};
 }
 
-// Kubernetes uses only numbers and bytes, in ascending fields. That tells most texts from messages.
+// Kubernetes uses only numbers and bytes, in ascending fields. That distinguishes most strings from messages.
 bool is_message(std::string_view bytes) {
   constexpr uint32_t kNumberMax = 200;
   wire::Reader reader(bytes);
@@ -138,7 +138,7 @@ std::string time_text(std::string_view time) {
   return nanoseconds != 0 ? text : text.substr(0, text.find('.')) + 'Z';
 }
 
-// Leaves out empty texts and messages, which Kubernetes writes for all fields that aren't set.
+// Omits empty strings and messages, which Kubernetes writes for all fields that aren't set.
 void outline_message(std::string_view bytes, std::string_view message, size_t depth, Outline& out) {
   wire::Reader reader(bytes);
   uint32_t last = 0;

@@ -15,9 +15,9 @@ struct DecodedValue {
   bool is_hidden = false;
 };
 
-// A secret is a value of the kind Secret, or one whose key has a folder "secrets".
+// A secret is a value of the kind Secret, or one whose key has a path segment "secrets".
 enum class Secrets : uint8_t { hidden, shown };
-// A text that exceeds `text_bytes_max` is cut, and says so.
+// Text that exceeds `text_bytes_max` is truncated and marked as such.
 DecodedValue decode_value(std::string_view key, std::string_view value, Secrets secrets, size_t text_bytes_max);
 
 }  // namespace holdfast::monitor

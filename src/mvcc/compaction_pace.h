@@ -1,5 +1,5 @@
-// CompactionPace sizes the steps of a compaction, so that it removes records three times as fast as they were written
-// at the busiest time (docs/decisions/0106). Smaller steps disturb the writes less, so it goes no faster.
+// CompactionPace sizes the steps of a compaction so that it removes records at three times the peak write rate
+// (docs/decisions/0106). It goes no faster, because larger steps interfere more with writes.
 #pragma once
 
 #include <algorithm>

@@ -14,9 +14,9 @@ namespace {
 
 // How often to check whether the old readers are done. A reader exists as long as one request.
 constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
-// The same for pins, which exist until a large answer is read or saved.
+// The same for pins, which exist until a large response is read or saved.
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
-// The same for damaged pages, until the database is replaced.
+// The same for corrupt pages, until the database is replaced.
 constexpr env::Duration kCorruptionPoll = std::chrono::seconds(5);
 // A wait for pins is logged after this time.
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
@@ -99,7 +99,10 @@ void Compactor::extend_snapshot() {
 void Compactor::on_snapshot_extended() {
   if (snapshot_requested_) coverage_probe<"mvcc.index_snapshot_in_several_steps">();
   running_ = false;
-  if (!snapshot_requested_ && std::exchange(has_many_uncovered_, false)) core_.release_unused_pages();
+  if (!snapshot_requested_ && has_many_uncovered_) {
+    has_many_uncovered_ = false;
+    core_.release_unused_pages();
+  }
   start_next();
 }
 
@@ -118,10 +121,12 @@ void Compactor::wait_for_readers() {
       core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
   if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
   if (clearance == Pins::CompactionClearance::waiting) {
-    if (now - began_ > kLongWait && !std::exchange(wait_reported_, true))
+    if (now - began_ > kLongWait && !wait_reported_) {
+      wait_reported_ = true;
       core_.environment.log.warn(
           "a compaction waits for clients that haven't read large answers; it frees no space until then",
           {{"compact-revision", job.at}, {"flag", "--limit-compaction-delay"}});
+    }
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   }
   wait_reported_ = false;
@@ -189,7 +194,7 @@ void Compactor::walk() {
     status = view.status();
     if (status.ok() && (is_full ? kept.has_skipped() : !kept.has_found_all())) {
       const absl::Status missing = view.report_corruption("the record of a key is missing");
-      if (view.has_skipped_values()) status = missing;  // it may be one of those, with a damaged key
+      if (view.has_skipped_values()) status = missing;  // it may be one of those, with a corrupt key
     }
     if (view.has_skipped_values() || !view.status().ok()) jobs_.front()->hash = CompactionJob::Hash::partial;
   }

@@ -36,7 +36,7 @@ struct CompactionJob {
   enum class Hash : uint8_t {
     whole,
     partial
-  } hash = Hash::whole;  // partial: the previous compaction hasn't finished its deletions, or a record was damaged
+  } hash = Hash::whole;  // partial: the previous compaction hasn't finished its deletions, or a record was corrupt
   Task done;
   bool durable = false;
   env::Instant requested;

@@ -22,7 +22,7 @@ using backend::Bucket;
 // eight varints and the end of its key:
 //   main revision - that of the previous record, sub revision * 2 + tombstone, main revision - create revision,
 //   version, lease, bytes shared with the previous key, number of other bytes, size of the value.
-// Holdfast 0.1 wrote zeros for "SIZE", and no size. It takes our chunks for damaged, and reads their records.
+// Holdfast 0.1 wrote zeros for "SIZE", and no size. It treats our chunks as corrupt, and reads their records.
 constexpr uint64_t kHasSizes = uint64_t{0x53495a45} << 32;
 constexpr size_t kRecordNumbers = 8;
 constexpr size_t kChecksumBytes = 8;
@@ -66,7 +66,7 @@ class ChunkWriter {
   std::string key_;   // of the same
 };
 
-// A damaged record counts without its value.
+// A corrupt record counts without its value.
 size_t read_value_bytes(backend::Engine::Reader* state, const RevisionKey& id) {
   if (state == nullptr || id.tombstone) return 0;
   std::string_view bytes;
@@ -76,7 +76,7 @@ size_t read_value_bytes(backend::Engine::Reader* state, const RevisionKey& id) {
   return 0;
 }
 
-// Returns false and visits nothing if the chunk is damaged. `state` may be null, if the sizes aren't needed.
+// Returns false and visits nothing if the chunk is corrupt. `state` may be null, if the sizes aren't needed.
 bool visit_chunk(backend::Engine::Reader* state, std::string_view chunk,
                  absl::FunctionRef<void(const RecordSummary&)> visit) {
   if (chunk.size() <= kChecksumBytes) return false;
@@ -173,7 +173,7 @@ absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint6
   });
   RETURN_IF_ERROR(state.take_error());
   ChunkWriter writer(side);
-  // The snapshot ends before a damaged record, so that the next start reports it.
+  // The snapshot ends before a corrupt record, so that the next start reports it.
   const auto bytes =
       visit_records(state, from, {}, bytes_max, [&](const RecordSummary& record) { writer.add(record); });
   writer.flush();

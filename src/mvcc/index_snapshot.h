@@ -1,9 +1,9 @@
-// Reads and maintains the index snapshot: a compact list of the records of Bucket::key without their values. A start
+// Reads and maintains the index snapshot: a compact list of the records of Bucket::key without their values. Startup
 // builds the key index from it instead of reading the whole database (docs/decisions/0053). Private to mvcc/.
 //
 // The snapshot is stored in Bucket::index as chunks of about one page. A chunk's key is the revision of its last
 // record, and it lists exactly the records between the previous chunk's key and its own. Records after the last chunk,
-// and those of a damaged chunk, are read from Bucket::key.
+// and those of a corrupt chunk, are read from Bucket::key.
 //
 // `state` is the backend's committed state. The changes that one call adds to `side` must be committed before the next
 // call reads the state; the Compactor ensures that.
@@ -31,7 +31,7 @@ struct RecordSummary {
 };
 
 // Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
-// cover, or an error that is_corruption() if one of them is damaged or missing.
+// cover, or a corruption error if one of them is corrupt or missing.
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit);
 
@@ -40,7 +40,7 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
 absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
                                            backend::SideBatch& side);
 
-// Rewrites some of the old chunks from `from` on, and moves `from` behind them. The result is empty at the end, and after
+// Rewrites some of the old chunks from `from` on, and moves `from` past them. The result is empty at the end, and after
 // an error.
 backend::SideBatch upgrade_index_snapshot(backend::Engine::Reader& state, std::string& from);
 

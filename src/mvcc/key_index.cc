@@ -66,7 +66,7 @@ bool KeyIndex::tombstone(std::string_view key, RevisionPair revision) {
 void KeyIndex::defer(std::string_view key, const DeferredChange& change) {
   if (deferred_.empty()) complete_to_ = change.modified.main - 1;
   deferred_[std::string(key)].push_back(change);
-  // Overlapping scans of old revisions could keep the tree for ever.
+  // Overlapping scans of old revisions could keep the tree forever.
   if (++deferred_changes_ >= step_keys_) complete_to_ = INT64_MIN;
 }
 
@@ -98,7 +98,7 @@ void continue_behind(std::string& from, std::string_view key) {
   from.push_back('\0');
 }
 
-// Returns an empty text if the key is in no folder.
+// Returns an empty string if the key is in no sub-prefix.
 std::string_view key_prefix_of(std::string_view key, size_t prefix_bytes, size_t depth) {
   size_t end = std::max<size_t>(prefix_bytes, 1);
   for (; depth > 0 && end != 0; --depth) end = key.find('/', end) + 1;
@@ -154,7 +154,7 @@ Usage KeyIndex::usage(std::string_view from, std::string_view end) const {
 
 KeyIndex::Step KeyIndex::visit_prefixes(std::string& from, std::string_view prefix, size_t depth,
                                         FoundUsage found) const {
-  // From this size on, the tree's sums are faster than a folder's keys.
+  // From this size on, using the tree's sums is faster than visiting a sub-prefix's keys.
   constexpr size_t kLargePrefixKeys = 200;
   Step step = Step::end;
   size_t visited = 0, in_prefix = 0;
@@ -171,7 +171,11 @@ KeyIndex::Step KeyIndex::visit_prefixes(std::string& from, std::string_view pref
       in_prefix = 0;
     }
     key_prefix.empty() ? found(key, entry.usage()) : void(sum += entry.usage());
-    if (++visited < step_keys_ && ++in_prefix < kLargePrefixKeys) return true;
+    ++visited;
+    if (visited < step_keys_) {
+      ++in_prefix;
+      if (in_prefix < kLargePrefixKeys) return true;
+    }
     if (key_prefix.empty()) {
       continue_behind(from, key);
     } else {

@@ -415,7 +415,7 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
     const size_t b = inner.children[left + 1]->count;
     if (a == 0 || b == 0 || a + b <= kFanout * 3 / 4) merge_leaves(inner, left);
   } else if (inner.level > 1 && inner.children[child]->count == 0) {
-    // The child has only one child left. Merge it with its neighbour if there is room.
+    // The child has only one child left. Merge it with its neighbour if there is space.
     const size_t left = child == inner.count ? child - 1 : child;
     auto* a = static_cast<Inner*>(inner.children[left]);
     auto* b = static_cast<Inner*>(inner.children[left + 1]);

@@ -34,7 +34,8 @@ class KeyTree {
   // than waiting for one key's memory after the other. Changes nothing.
   static constexpr size_t kPrefetchMax = 32;
   void prefetch(const std::string_view* keys, size_t count) const;  // count <= kPrefetchMax
-  // Calls `change` with the entry, which is created without revisions if there is none. `expected` affects only the speed.
+  // Calls `change` with the entry, which is created without revisions if there is none. `expected` affects only the
+  // speed.
   enum class Expected : uint8_t { there, absent };
   void update(std::string_view key, absl::FunctionRef<void(KeyVersions&)> change, Expected expected = Expected::there);
   void erase(std::string_view key);
@@ -48,7 +49,7 @@ class KeyTree {
   // Adds up the keys in [from, end), in logarithmic time. An empty `end` means none.
   Usage usage(std::string_view from, std::string_view end) const { return usage_below(root_, from, end); }
 
-  // For tests: ends the process if the tree's invariants don't hold.
+  // For tests: aborts the process if the tree's invariants don't hold.
   void check() const;
 
  private:

@@ -56,7 +56,7 @@ std::string encode(const KeyValueView& kv);
 // The views in `kv` point into `bytes`. Returns false if the message is malformed. Skips unknown fields.
 bool decode(std::string_view bytes, KeyValueView& kv);
 
-// Decodes a record of Bucket::key. Returns false if it is damaged.
+// Decodes a record of Bucket::key. Returns false if it is corrupt.
 bool decode_record(std::string_view key, std::string_view value, RevisionKey& id, KeyValueView& pair);
 
 // A sorted list of revisions. Calls of contains() must have ascending arguments.
@@ -71,7 +71,7 @@ class KeptRevisions {
     ++next_;
     return true;
   }
-  // True if a kept revision before the last question was never asked for.
+  // True if contains() was never called for some kept revision below its last argument.
   bool has_skipped() const { return found_ != next_; }
   bool has_found_all() const { return found_ == revisions_.size(); }
   bool empty() const { return revisions_.empty(); }

@@ -13,7 +13,7 @@ namespace holdfast::mvcc {
 
 namespace {
 
-// Not `compacted`: the answer may be that of a write, which has been executed.
+// Not `compacted`: the response may be that of a write, which has been executed.
 absl::Status revoked() {
   coverage_probe<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
@@ -22,7 +22,7 @@ absl::Status revoked() {
 
 }  // namespace
 
-// Guards an answer, which its reader and the compactor use from different threads.
+// Guards a response, which its reader and the compactor use from different threads.
 class Pin::PinnedResponse {
  public:
   explicit PinnedResponse(std::unique_ptr<PinnedPieces> source) : source_(std::move(source)) {}
@@ -35,7 +35,7 @@ class Pin::PinnedResponse {
     const MutexLock lock(mutex_);
     return source_ != nullptr && source_->size() != 0 && source_->save(at, memory);
   }
-  // Returns the memory of what has been saved in vain.
+  // Releases the memory of saved pieces that are no longer useful.
   void discard() {
     const MutexLock lock(mutex_);
     source_ = nullptr;
@@ -161,7 +161,7 @@ absl::Status Pin::Reader::scan_changes(RevisionPair from, Revision to,
 }
 
 std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
-  auto pin = std::make_shared<Pin>(core, revision);  // shared by the parts of an answer
+  auto pin = std::make_shared<Pin>(core, revision);  // shared by the parts of a response
   const MutexLock lock(mutex_);
   if (pins_.size() >= prune_at_) {
     std::erase_if(pins_, [](const std::weak_ptr<Pin>& weak) { return weak.expired(); });
@@ -172,7 +172,7 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
 }
 
 std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
-  std::vector<std::shared_ptr<Pin>> found;  // shared with their answers
+  std::vector<std::shared_ptr<Pin>> found;  // shared with their responses
   const MutexLock lock(mutex_);
   for (const std::weak_ptr<Pin>& weak : pins_)
     if (auto pin = weak.lock(); pin != nullptr && pin->revision() < revision && !pin->is_revoked())
@@ -197,7 +197,7 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
       return CompactionClearance::saving;
     }
   }
-  // What these have saved may leave room for the others.
+  // What these have saved may leave memory for the others.
   std::ranges::stable_partition(pins, [](const auto& pin) { return pin->partly_saved_; });
   CompactionClearance clearance = CompactionClearance::clear;
   for (const auto& pin : pins) {

@@ -1,9 +1,10 @@
-// A Pin keeps a revision of the store readable after its transaction has ended, for answers that are encoded while a
-// client reads them. Unlike a transaction, it holds no pages of the database and doesn't keep the store alive.
+// A Pin keeps a revision of the store readable after its transaction has ended, for large responses that are encoded
+// incrementally as the client reads them. Unlike a transaction, it holds no database pages and doesn't keep the store
+// alive.
 //
-// A compaction above the pinned revision first lets the pin's answers save what they need to memory. If there isn't
-// enough, it waits with its deletions, but only for a limited time; then it revokes the pin. Closing the store revokes
-// it, too.
+// A compaction above the pinned revision first lets the pin's responses copy ("save") the data they still need to
+// memory. If memory is short, the compaction delays its deletions for a limited time and then revokes the pin. Closing
+// the store also revokes it.
 //
 // Thread-safe. TxnRead::pin() creates one. Pins tracks all pins of a store.
 #pragma once
@@ -22,10 +23,10 @@
 
 namespace holdfast::mvcc {
 
-// An answer that reads through a pin.
+// A response that reads through a pin.
 class PinnedPieces : public Pieces {
  public:
-  // Saves about one piece of what a compaction at `at` would take from the answer. After the last one, it releases or
+  // Saves about one piece of what a compaction at `at` would take from the response. After the last one, it releases or
   // advances its pin. Returns false if there is nothing to save, or no memory for it.
   virtual bool save(Revision at, limits::MemoryBudget& memory) = 0;
 };
@@ -39,7 +40,7 @@ class Pin {
   // Gives up the revisions before `revision`. The records that exist at it stay readable.
   void advance(Revision revision) { revision_ = revision; }
 
-  // Returns the same bytes as `answer`, and lets compactions call its save(). `answer` must read through this pin.
+  // Returns the same bytes as `response`, and lets compactions call its save(). `response` must read through this pin.
   std::unique_ptr<Pieces> protect(std::unique_ptr<PinnedPieces> response);
 
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
@@ -54,7 +55,7 @@ class Pin {
     const Thresholds& thresholds() const;
 
     // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(). If it is
-    // damaged, returns an empty pair; see status().
+    // corrupt, returns an empty pair; see status().
     KeyValueView get(RevisionPair record);
     // Makes scan_keys() load the records of its next `count` keys ahead of get().
     void expect_records(int64_t count) { expected_ = count; }
@@ -100,21 +101,21 @@ class Pin {
 // The pins of a store. Thread-safe. Private to mvcc/.
 class Pins {
  public:
-  // Returns a pin for the parts of an answer to share.
+  // Returns a pin for the parts of a response to share.
   std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
   enum class CompactionClearance : uint8_t {
     clear,    // the compaction may start to delete
     saving,   // it must call again, after other tasks
     waiting,  // it must call again later
   };
-  // For a compaction at `at` that has waited this long: saves some pieces of older answers, and revokes the pins for
+  // For a compaction at `at` that has waited this long: saves some pieces of older responses, and revokes the pins for
   // which it waits no longer.
   CompactionClearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
   bool any();  // without waiting for a reader
   void revoke_all();
 
  private:
-  std::vector<std::shared_ptr<Pin>> below(Revision revision);  // shared with their answers
+  std::vector<std::shared_ptr<Pin>> below(Revision revision);  // shared with their responses
 
   Mutex mutex_;
   std::vector<std::weak_ptr<Pin>> pins_ ABSL_GUARDED_BY(mutex_);

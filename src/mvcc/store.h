@@ -6,7 +6,7 @@
 // bounded steps (Thresholds::index_step_keys).
 //
 // Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that its StopToken has
-// ended returns the token's status. A read that needs a damaged record returns backend::corrupt_read_error().
+// ended returns the token's status. A read that needs a corrupt record returns backend::corrupt_read_error().
 //
 // To install a snapshot, open a new Store on the new Backend and destroy the old one when its last reader is done
 // (BKT-16). A store can't be restored in place.
@@ -125,7 +125,7 @@ class TxnRead {
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
-  // True if a read of this transaction has failed because of damage. For callers that pass no errors on.
+  // True if a read of this transaction has failed because of corruption. For callers that pass no errors on.
   bool has_seen_corruption() const { return has_seen_corruption_; }
 
  protected:
@@ -151,7 +151,7 @@ class ReadTxn final : public TxnRead {
                                      PairVisitor visit) override;
   std::shared_ptr<Pin> pin(Revision oldest) override;
   const Thresholds& thresholds() const override;
-  // For reads that no client has asked for.
+  // For internal reads, as opposed to client requests.
   void leave_out_of_metrics() { is_counted_ = false; }
 
  private:
@@ -191,8 +191,8 @@ class WriteTxn final : public TxnRead {
   std::shared_ptr<Pin> pin(Revision oldest) override;
   const Thresholds& thresholds() const override;
 
-  // Like get(), for a pair that the change depends on. All members must apply an entry alike, so this one can't go on
-  // if the pair is damaged: the process restarts, to repair the database.
+  // Like get(), for a pair that the change depends on. All members must apply an entry identically, so this member
+  // can't continue if the pair is corrupt: the process restarts to repair the database.
   std::optional<KeyValue> get_for_change(std::string_view key);
   // Stores the pair. This always creates a new revision, even if the value is the same (KV-20, TRP-14). `key` must not
   // be empty. The lease must exist or be 0; the key is detached from its old lease and attached to this one (KV-21).
@@ -201,7 +201,7 @@ class WriteTxn final : public TxnRead {
   // Deletes the keys of the range in key order and detaches their leases (KV-26). Returns the number of deleted keys.
   int64_t delete_range(std::string_view key, std::string_view end);
 
-  // The changes so far, for watchers. Their bytes stay valid until the backend's next entry boundary, also after end().
+  // The changes so far, for watchers. Their bytes stay valid until the backend's next entry boundary, even after end().
   std::span<const Change> changes() const { return changes_; }
   Revision result_revision() const override { return changes_.empty() ? begin_revision_ : begin_revision_ + 1; }
   // Makes the changes visible to readers. After it, only changes() and the revisions may be called.
@@ -241,11 +241,11 @@ struct StoreOptions {
   int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
   Thresholds thresholds = {};
-  // For large answers that a compaction saves (see Pin); null: none are saved. It must outlive the answers.
+  // For large responses that a compaction saves (see Pin); null: none are saved. It must outlive the responses.
   limits::MemoryBudget* response_memory = nullptr;
   limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
-  // How often new records are added to the index snapshot. A start can't do without the value of a record that isn't in
-  // it. 0: only when they are many.
+  // How often new records are added to the index snapshot. Startup must be able to read the value of every record that
+  // the snapshot doesn't cover. 0: only when many have accumulated.
   env::Duration index_snapshot_interval = env::Duration(0);
   bool paces_compaction = false;  // steps grow beyond compaction_batch_limit with the rate of writes
 };
@@ -260,7 +260,7 @@ class Store {
  public:
   // Builds the index from the backend's committed state and attaches the keys to their leases, in key order (BKT-11).
   // Resumes an interrupted compaction (TRP-56). Call it on the apply owner's executor. The backend and `leases` must
-  // outlive the store. Returns DataLoss if a record is damaged.
+  // outlive the store. Returns DataLoss if a record is corrupt.
   static absl::StatusOr<std::unique_ptr<Store>> open(backend::Backend& backend, LeaseAttacher& leases,
                                                      const StoreOptions& options, const StoreEnvironment& environment);
   // Call it on the apply owner's executor, with no transaction open. A running compaction stops after its current step.
@@ -270,9 +270,9 @@ class Store {
 
   // --- any thread ---
 
-  // True if closing the store would end answers that clients haven't read yet (mvcc/pin.h). Any thread.
+  // True if closing the store would abort responses that clients haven't read yet (mvcc/pin.h). Any thread.
   bool has_unread_responses() const;
-  // Ends all background work, for a store that is only kept for such answers.
+  // Stops all background work, for a store that is only kept for such responses.
   void retire();
 
   ReadTxn read();
@@ -327,7 +327,7 @@ absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, con
 // Adds the last records to the index snapshot. For Backend::close().
 void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side);
 // Visits the records that a value of Bucket::index lists, with the keys that they put or delete. Visits nothing if it
-// is damaged.
+// is corrupt.
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit);
 

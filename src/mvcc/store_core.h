@@ -116,7 +116,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::vector<CompactionHash> hashes();
   // Counts bytes that the index snapshot doesn't cover, and has it extended if they are many. Apply owner only.
   void add_uncovered_bytes(uint64_t bytes);
-  // Unmaps the database after a background scan, unless there were many reads since the last call: they would all fault.
+  // Unmaps the database after a background scan, unless there were many reads since the last call: they would all
+  // fault.
   void release_unused_pages();
 
   // Run a compactor step on the bulk executor. No step runs after stop() has returned.

@@ -8,12 +8,12 @@ namespace holdfast::mvcc {
 
 namespace {
 
-// Keeps the names that have most of one number. Of equal ones, the first ones stay.
+// Keeps the top N names by one metric. Earlier names win ties.
 class Ranking {
  public:
   Ranking(size_t size, int64_t Usage::* number, int64_t floor) : size_(size), number_(number), floor_(floor) {}
 
-  // A name needs more than this.
+  // The value that a name must exceed to be kept.
   int64_t floor() const { return floor_; }
   void add(std::string_view name, const Usage& usage) {
     if (usage.*number_ <= floor_) return;

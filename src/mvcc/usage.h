@@ -1,5 +1,6 @@
-// Usage says how much some keys occupy, and report_usage() breaks that of a prefix down by folder (docs/decisions/0108).
-// The numbers come from the index, and are the same on all members that have applied and compacted the same revisions.
+// Usage measures the storage that a set of keys occupies, and report_usage() breaks a prefix's usage down by
+// sub-prefix, like du (docs/decisions/0108). The numbers come from the index, and are the same on all members that have
+// applied and compacted the same revisions.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +13,7 @@
 
 namespace holdfast::mvcc {
 
-// What one revision counts. The constant stands for its numbers and its place in a page.
+// The size charged for one revision. The constant covers its numeric fields and its page overhead.
 constexpr int64_t revision_bytes(size_t key_bytes, size_t value_bytes) {
   return static_cast<int64_t>(key_bytes + value_bytes) + 64;
 }
@@ -32,7 +33,7 @@ struct Usage {
   bool operator==(const Usage&) const = default;
 };
 
-// A folder, whose name ends with a slash, or a key.
+// The usage of a sub-prefix, whose name ends with a slash, or of a single key.
 struct NamedUsage {
   std::string name;
   Usage usage;
@@ -41,14 +42,14 @@ struct NamedUsage {
 
 struct UsageQuery {
   std::string prefix;
-  size_t depth = 1;                   // a folder ends at this slash after the prefix; a key's first byte doesn't count
+  size_t depth = 1;                   // slashes after the prefix that end a row's name; ignores a key's first byte
   size_t rows = 0, revised_keys = 0;  // the lengths of the report's lists, at most
 };
 
 struct UsageReport {
   Usage total;
   std::vector<NamedUsage> rows;          // the largest first
-  int64_t other_rows = 0;                // that were left out; 0 if none were asked for
+  int64_t other_rows = 0;                // that were left out; 0 if none were requested
   std::vector<NamedUsage> most_revised;  // keys with several revisions, those with most first
 };
 
@@ -56,8 +57,8 @@ struct UsageReport {
 inline constexpr size_t kUsageNameBytesMax = 4096;
 
 class KeyIndex;
-// Takes time for each folder and for each key outside of one, but not for the keys in large folders. It is no snapshot:
-// writes go on between its steps. Any thread. Errors: that of `stop`.
+// The cost grows with the number of sub-prefixes and of keys outside them, but not with the keys in large sub-prefixes.
+// The report isn't a snapshot: writes continue between its steps. Any thread. Errors: the status of `stop`.
 absl::StatusOr<UsageReport> report_usage(const KeyIndex& index, const UsageQuery& query, limits::StopToken& stop);
 
 // Returns the first key after all keys with the prefix, or "\0" if there is none (KV-02).

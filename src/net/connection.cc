@@ -27,7 +27,7 @@ constexpr size_t kPieceBytes = 8 * 1024;
 // Input that is left from an earlier turn comes in smaller pieces. Compressed requests may grow a thousandfold.
 constexpr size_t kCostlyPieceBytes = 1024;
 // While this much output is waiting in the TLS filter, no further input is read. Only records that need no request,
-// such as answers to key updates, collect there.
+// such as responses to key updates, collect there.
 constexpr size_t kTlsOutputMax = 64 * 1024;
 // How often a connection that isn't read for lack of memory tries again.
 constexpr env::Duration kMemoryRetryInterval = std::chrono::milliseconds(100);
@@ -78,10 +78,11 @@ int released(StreamSocket& socket) {
   return socket.release(error);
 }
 
-// Collects the results of concurrent look-ups. The first that fits decides.
+// Collects the results of concurrent look-ups. The first match wins.
 struct Verdict {
   void add(bool fits) {
-    if ((--open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
+    --open;
+    if ((open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
   }
   std::function<void(bool)> done;
   size_t open = 1;
@@ -132,7 +133,7 @@ Connection::Connection(Parts parts, StreamSocket socket)
 Connection::~Connection() {
   thread_.forget_flush(*this);
   if (!closed_) {
-    // The thread ended while the connection was open. Its calls must still be cancelled.
+    // The thread exited while the connection was open. Its calls must still be cancelled.
     closed_ = true;
     close_socket();
     if (protocol_) protocol_->on_closed();
@@ -196,7 +197,8 @@ void Connection::on_ready(SocketEvents events) {
   readable_ = readable_ || events.readable;
   peer_ended_ = peer_ended_ || events.ended;
   if (events.writable && !unsent_.empty()) on_writable();
-  if (closed_ || (!readable_ && unprocessed_.empty()) || !std::exchange(reading_, false)) return;
+  if (closed_ || (!readable_ && unprocessed_.empty()) || !reading_) return;
+  reading_ = false;
   on_readable();
 }
 
@@ -252,7 +254,7 @@ bool Connection::may_read() const {
   return protocol_->wants_input() && memory_.may_read();
 }
 
-// The last request may already have an answer: flush() writes it and then closes the connection.
+// The last request may already have a response: flush() writes it and then closes the connection.
 void Connection::input_ended() {
   input_ended_ = true;
   if (in_handshake() && !failed_ && !lingering_) refuse("EOF", TlsRefusal::Cause::end_of_input);

@@ -1,6 +1,6 @@
-// Connection runs one TCP or unix socket connection on its I/O thread: reads, writes, TLS, timeouts and closing. A Protocol
-// interprets the bytes. TrafficCounters counts the bytes, connections and calls of a listener or client. TlsRefusal
-// describes a failed handshake or certificate check.
+// Connection manages one TCP or unix socket connection on its I/O thread: reads, writes, TLS, timeouts and closing. A
+// Protocol interprets the bytes. TrafficCounters counts the bytes, connections and calls of a listener or client.
+// TlsRefusal describes a failed handshake or certificate check.
 #pragma once
 
 #include <atomic>
@@ -38,10 +38,11 @@ class Protocol {
   virtual bool finished() const = 0;
   // While this is false, the connection doesn't read. Call Connection::flush_soon() after a change.
   virtual bool wants_input() const { return true; }
-  // Called when the peer has ended its output and all of ours is written, and again after each flush. Return true to
-  // keep the connection for later output.
+  // Called when the peer has half-closed the connection and all our output is written, and again after each flush.
+  // Return true to keep the connection for later output.
   virtual bool on_end_of_input() { return false; }
-  // Returns the bytes of payload in the output since the last call, without acknowledgements and the like. SIZE_MAX: all.
+  // Returns the bytes of payload in the output since the last call, without acknowledgements and the like. SIZE_MAX:
+  // all.
   virtual size_t take_payload_bytes() { return SIZE_MAX; }
   // Calls Connection::set_protocol_memory(). Needed while the socket is full, when produce() isn't called.
   virtual void publish_memory() {}
@@ -113,7 +114,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     input_memory_ = input;
     output_memory_ = output;
   }
-  // Passes that on to memory(). Each flush does so too.
+  // Reports the current usage to memory(). Each flush does so too.
   void report_memory();
   limits::MemoryShare& memory() { return memory_; }
 
@@ -177,7 +178,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   env::Duration write_timeout_{};
   env::TimerId timer_ = 0;  // handshake, later linger
   env::TimerId write_timer_ = 0;
-  env::TimerId memory_timer_ = 0;                // armed while the connection holds much
+  env::TimerId memory_timer_ = 0;                // armed while the connection holds a lot of memory
   env::TimerId retry_timer_ = 0;                 // armed while it isn't read for lack of memory
   std::string unsent_;                           // output that the socket didn't accept; at most one turn's output
   std::string unprocessed_;                      // input for the next turn; at most one read
@@ -190,7 +191,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   bool checking_address_ = false;
   bool reading_ = false;     // input is wanted
   bool readable_ = false;    // the socket may have input: the kernel hasn't reported an empty buffer
-  bool peer_ended_ = false;  // the peer's output has ended; epoll reports no further events
+  bool peer_ended_ = false;  // the peer has half-closed; epoll reports no further events
   bool input_ended_ = false;
   bool lingering_ = false;
   bool failed_ = false;  // close at the next flush

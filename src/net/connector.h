@@ -27,20 +27,21 @@ class ClientLink {
     std::string unix_path;
     std::string local_address;
     std::optional<tls::TlsClientOptions> tls;
-    env::Duration timeout;         // for dial(); the TLS handshake gets the same again
+    env::Duration timeout;         // for dial(); the TLS handshake gets a separate timeout of this length
     bool uses_https_proxy = true;  // if the environment names one for this server
   };
 
   ClientLink(IoThread& thread, Server server) : thread_(thread), server_(std::move(server)) {}
 
-  // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first. With OK, connection() is new and start() must be called on it.
-  // `owner` must own this link; it is kept alive until then. Must not be called while opening().
+  // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first. With OK,
+  // connection() is new and start() must be called on it. `owner` must own this link; it is kept alive until then. Must
+  // not be called while opening().
   void open(std::shared_ptr<void> owner, UniqueFunction<void(const absl::Status&)> opened);
   bool opening() const { return opening_; }
   Connection& connection() { return *connection_; }
   // Why the last connection's TLS handshake failed; empty if it didn't.
   const std::string& tls_error() const { return connection_->tls_error(); }
-  // Closes the connection for good.
+  // Closes the connection permanently.
   void shut();
 
  private:
@@ -57,7 +58,7 @@ class ClientLink {
   bool shut_ = false;
 };
 
-// Calls core->shut() on the core's thread. If that thread has ended, shut() runs when the task is destroyed.
+// Calls core->shut() on the core's thread. If that thread has exited, shut() runs when the task is destroyed.
 template <class Core>
 void shut_on_its_thread(std::shared_ptr<Core> core) {  // shared with the connection until that has closed
   class Shut {

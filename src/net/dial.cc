@@ -26,7 +26,7 @@ constexpr const char* kRefused = "holdfast.net/refused";  // marks the status of
 constexpr std::chrono::milliseconds kNextAddressDelay(300);
 constexpr size_t kProxyResponseBytesMax = 16 * 1024;
 
-// Lets the families take turns, because often all addresses of one are unreachable.
+// Interleaves IPv4 and IPv6 addresses, because often a whole address family is unreachable.
 Addresses interleaved(Addresses addresses) {
   for (auto next = addresses.begin() + 1; next < addresses.end(); ++next) {
     const bool last_is_v4 = (next - 1)->is_v4();

@@ -1,5 +1,6 @@
-// dial() connects a socket to a server, like Go's net.Dialer. If a name has several addresses, it tries the next one when
-// the last has failed or hasn't answered for 300 ms, and the first connection wins (Happy Eyeballs, RFC 8305; NET-03).
+// dial() connects a socket to a server, like Go's net.Dialer. If a name has several addresses, it tries the next one
+// when the last has failed or hasn't responded for 300 ms, and the first connection wins (Happy Eyeballs, RFC 8305;
+// NET-03).
 #pragma once
 
 #include <boost/asio/generic/stream_protocol.hpp>
@@ -22,7 +23,7 @@ struct DialTarget {
   uint16_t port = 0;
   std::string unix_path;            // of a unix socket, instead of address and port
   std::string local_address;        // source IP address for TCP; empty: the system's choice
-  std::optional<HttpsProxy> proxy;  // through which a tunnel leads to the server
+  std::optional<HttpsProxy> proxy;  // HTTP proxy to tunnel through
   env::Duration timeout;            // for all steps together
 };
 

@@ -47,7 +47,7 @@ bool is_excepted(const std::string& entry, const std::string& host, uint16_t por
   const HostPort wanted{url.hostname(), url.port()};
   if (wanted.host.empty() || (!wanted.port.empty() && wanted.port != std::to_string(port))) return false;
   if (address) return as_v6(wanted.host) == address;
-  // A leading dot leaves out the domain itself.
+  // A leading dot excludes the domain itself.
   const std::string domain = wanted.host.starts_with("*.") ? wanted.host.substr(1) : wanted.host;
   return host == domain || host.ends_with(domain.starts_with('.') ? domain : '.' + domain);
 }

@@ -15,12 +15,12 @@ struct HttpsProxy {
   std::string credentials;    // "user:password"; may be empty
   bool is_plain_http = true;  // no other kind can be used
 
-  // Returns the request that asks for a tunnel to `host_and_port`.
+  // Returns the CONNECT request for a tunnel to `host_and_port`.
   std::string connect_request(std::string_view host_and_port) const;
 };
 
-// `url` and `exceptions` are the values of HTTPS_PROXY and NO_PROXY. Returns nothing for a direct connection, also if
-// `url` can't be parsed. The machine itself is always reached directly.
+// `url` and `exceptions` are the values of HTTPS_PROXY and NO_PROXY. Returns nothing for a direct connection, even if
+// `url` can't be parsed. Localhost is always reached directly.
 std::optional<HttpsProxy> find_https_proxy(std::string_view url, std::string_view exceptions, const std::string& host,
                                            uint16_t port);
 // The same with the process's environment. The variables' names may be in lower case.

@@ -44,7 +44,8 @@ class IoThread::Inbox {
     tasks_.push_back(std::move(task));
     return !lent_ && std::exchange(sleeping_, false) ? Wake::yes : Wake::no;
   }
-  // Returns false if there are tasks: the loop must not sleep then. `lends`: it touches none of its state until awake().
+  // Returns false if there are tasks: the loop must not sleep then. `lends`: it touches none of its state until
+  // awake().
   bool try_sleep(bool lends) {
     MutexLock lock(mutex_);
     lends_ = lends;
@@ -181,7 +182,8 @@ class IoThread::Timers {
   std::unordered_map<env::TimerId, uint64_t> cancelled_early_;
 };
 
-// Wakes a loop that sleeps in Boost.Asio when the poller has events. Only armed before the loop sleeps: a busy loop polls the sockets anyway.
+// Wakes a loop that sleeps in Boost.Asio when the poller has events. Only armed before the loop sleeps: a busy loop
+// polls the sockets anyway.
 class IoThread::SocketsAwaited {
  public:
   SocketsAwaited(boost::asio::io_context& context, const SocketPoller& sockets)

@@ -1,10 +1,10 @@
 // An IoThread runs an event loop for network I/O. Each connection stays on the thread that accepted it. An IoThread is
-// an env::Executor, so other threads send their answers back with executor.post().
+// an env::Executor, so other threads send their responses back with executor.post().
 //
 // In each round, the loop waits for events, handles them, runs the posted tasks, and then writes the output of each
-// connection once. A hundred answers posted by one apply batch therefore cost one wake-up, and one send() for each
-// connection. The ready sockets share one turn (limits::TurnDeadline), as do the timers. Each task and each flush has
-// its own.
+// connection once. A hundred responses posted by one apply batch therefore cost one wake-up, and one send() for each
+// connection. The ready sockets share one time slice, called a turn (limits::TurnDeadline), as do the timers. Each task
+// and each flush has its own.
 //
 // The loop sleeps in the SocketPoller. Boost.Asio takes part only while it has work, such as opening a connection.
 //
@@ -71,10 +71,11 @@ class IoThread final : public env::Executor {
   void set_tls_helpers(std::vector<env::Executor*> helpers) { tls_helpers_ = std::move(helpers); }
 
   // For use inside net/, on this thread only (or before run()).
-  // For rare work: connecting, names. Start operations in the same task, or in the handler of an earlier one.
+  // For rare work: connecting and name resolution. Start operations in the same task, or in the handler of an earlier
+  // one.
   boost::asio::io_context& context();
   SocketPoller& sockets() { return sockets_; }
-  // Returns each in turn, or null if there is none.
+  // Returns the helpers in round-robin order, or null if there is none.
   env::Executor* next_tls_helper() {
     return tls_helpers_.empty() ? nullptr : tls_helpers_[tls_turn_++ % tls_helpers_.size()];
   }
@@ -135,7 +136,7 @@ class IoThread final : public env::Executor {
   std::atomic<bool> stopped_{false};
 };
 
-// A fixed number of I/O threads. start() starts them; stop() or the destructor ends them. All calls, exchanges and
+// A fixed number of I/O threads. start() starts them; stop() or the destructor joins them. All calls, exchanges and
 // clients of these threads must be released before the pool is destroyed.
 class IoPool {
  public:

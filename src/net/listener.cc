@@ -34,8 +34,8 @@ using boost::system::error_code;
 constexpr int kAcceptsPerEvent = 64;
 // Time until the next attempt after accept() failed, for example for lack of file descriptors.
 constexpr env::Duration kAcceptPause = std::chrono::milliseconds(50);
-// At the limit, a new connection waits this long for another one to end. Later ones wait in the kernel's backlog
-// meanwhile, also those of other hosts. So the waits of a minute are limited too.
+// At the limit, a new connection waits this long for another one to close. Meanwhile, later connections wait in the
+// kernel's backlog, including those of other hosts, so the total wait per minute is limited too.
 constexpr env::Duration kTicketWaitMax = std::chrono::seconds(1);
 constexpr env::Duration kTicketWaitsPerMinute = std::chrono::seconds(5);
 constexpr env::Duration kTicketPoll = std::chrono::milliseconds(10);
@@ -91,7 +91,7 @@ class Listener::Core final : public Pollable, public std::enable_shared_from_thi
   void drain(env::Duration grace_period, Task done);
   void close_all(Task done);
   ListenerStats stats() const;
-  // Releases connections that remain after close_all() because the I/O threads had already ended.
+  // Releases connections that remain after close_all() because the I/O threads had already exited.
   void drop_connections() {
     for (Shard& shard : shards_) shard.connections.clear();
   }
@@ -178,7 +178,7 @@ class Listener::Core::Sniffer final : public Protocol {
   bool produce(std::string&, size_t) override { return false; }
   bool finished() const override { return closing_; }
   void drain() override { closing_ = true; }
-  // A waiting connection reads on for a while, to notice if its client gives up.
+  // A waiting connection keeps reading for a while, to notice if its client gives up.
   bool wants_input() const override { return seen_.size() < kWaitingBytesMax; }
   void on_closed() override {
     shard_.waiting.erase(&connection_);

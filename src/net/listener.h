@@ -1,6 +1,6 @@
-// Listens on one port, accepts connections and serves them. If TLS is configured, the first byte tells a ClientHello
-// from plain text. A ChooseProtocol then decides by the first bytes which protocol serves the connection. ListenerStats
-// holds a listener's counters. Several listeners can share a quota of connections.
+// Listener accepts and serves the connections of one port. If TLS is configured, the first byte distinguishes a
+// ClientHello from plain text. A ChooseProtocol callback then selects the protocol from the first bytes of input.
+// ListenerStats holds a listener's counters. Several listeners can share a connection quota.
 #pragma once
 
 #include <chrono>
@@ -58,7 +58,7 @@ struct ListenerOptions {
   // Shared by listeners, and must outlive them. Null: no limit for all connections.
   limits::MemoryBudget* memory = nullptr;
   limits::ClientQuota* connections = nullptr;  // likewise
-  // Without a ticket of `connections`, a new connection waits briefly for one before it is closed.
+  // If the `connections` quota is exhausted, a new connection waits briefly for a free slot before it is closed.
   bool waits_at_limit = false;
 };
 
@@ -69,7 +69,7 @@ struct ListenerStats {
   uint64_t connections_refused = 0;  // closed because of the client: protocol error, flood, timeout
   uint64_t calls_open = 0;           // gRPC calls and HTTP exchanges
   uint64_t request_bytes_held = 0;   // request bodies and messages in memory
-  uint64_t response_bytes_held = 0;  // queued answers
+  uint64_t response_bytes_held = 0;  // queued responses
   uint64_t bytes_in = 0;             // from sockets
   uint64_t bytes_out = 0;
 };
@@ -84,10 +84,10 @@ class Listener {
 
   // Binds the port, so that clients wait in the kernel's backlog until start(). Same errors as start().
   absl::Status bind();
-  // Begins to accept before start(), for example to answer probes. Connections for which `choose` returns nothing wait
-  // until start(). Must be called after bind().
+  // Begins to accept before start(), for example to respond to probes. Connections for which `choose` returns nothing
+  // wait until start(). Must be called after bind().
   void start_early(ChooseProtocol choose);
-  // Calls that function again for the connections that wait, because its answer has changed.
+  // Calls start_early()'s `choose` again for the waiting connections. Use it when its result has changed.
   void choose_again();
   // Binds the port, unless bind() did, and starts to accept. INVALID_ARGUMENT for a bad address or TLS file;
   // UNAVAILABLE "listen tcp ADDRESS: bind: ..." if the system refuses.
@@ -95,7 +95,7 @@ class Listener {
   uint16_t port() const;
 
   // Stops gracefully: accepts no more connections, sends GOAWAY to HTTP/2 clients (twice, around a ping, like grpc-go)
-  // and closes idle connections. `done` runs on an I/O thread when the last call has finished, or after `patience`,
+  // and closes idle connections. `done` runs on an I/O thread when the last call has finished, or after `grace_period`,
   // when the remaining connections are closed.
   void stop(env::Duration grace_period, Task done);
   // Closes all connections at once and cancels open calls. `done` runs when all are closed.

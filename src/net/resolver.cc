@@ -32,10 +32,10 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
-// Shorter than the timeouts for connecting, so that the second name server is asked in time. Each round doubles it.
+// Shorter than the timeouts for connecting, so that the second name server is queried in time. Each round doubles it.
 constexpr int kFirstTimeoutMs = 700;
 constexpr int kRounds = 4;
-// Some networks drop the queries for one family of addresses. After this time, the other family's answer is enough.
+// Some networks drop the queries for one family of addresses. After this time, the other family's response is enough.
 constexpr auto kBothFamiliesWait = std::chrono::milliseconds(400);
 
 // The parts of /etc/resolv.conf that c-ares would ignore or treat differently from Go.
@@ -78,7 +78,7 @@ Settings read_settings() {
 // Runs one query of c-ares in an io_context. Its timer and its waits for sockets keep it alive.
 class Query : public std::enable_shared_from_this<Query> {
  public:
-  // Leaves out the name servers before `first_server`.
+  // Skips the name servers before `first_server`.
   Query(asio::io_context& io, const Settings& settings, size_t first_server = 0)
       : io_(io),
         timer_(io),
@@ -228,7 +228,8 @@ class Query : public std::enable_shared_from_this<Query> {
   void await(const std::shared_ptr<Socket>& socket, Interest Socket::* which, ares_socket_t readable,
              ares_socket_t writable) {
     Interest& interest = *socket.*which;
-    if (!interest.wanted || std::exchange(interest.awaited, true)) return;
+    if (!interest.wanted || interest.awaited) return;
+    interest.awaited = true;
     const auto event = which == &Socket::read ? socket->descriptor.wait_read : socket->descriptor.wait_write;
     socket->descriptor.async_wait(
         event, [=, self = shared_from_this(), weak = std::weak_ptr(socket)](const error_code& error) {
@@ -317,7 +318,7 @@ struct Search {
   Settings settings;
   std::deque<std::string> names;
   size_t first_server = 0;
-  int status = ARES_SUCCESS;  // the most telling error so far
+  int status = ARES_SUCCESS;  // the most informative error so far
   void (Query::*find)(const std::string& name);
   std::function<void(const absl::Status&, const Query& last)> done;
 };
@@ -328,9 +329,10 @@ void try_next_name(asio::io_context& io, Search search) {
   query->wait([&io, search = std::move(search)](const Query& found) mutable {
     if (!found.addresses().empty() || !found.services().empty()) return search.done(absl::OkStatus(), found);
     if (is_unknown(search.status)) search.status = found.status();
-    // A server that doesn't recurse gives empty answers, and c-ares doesn't tell these from real ones.
+    // A server that doesn't recurse gives empty responses, and c-ares doesn't distinguish these from real ones.
     const bool is_empty = found.status() == ARES_SUCCESS || found.status() == ARES_ENODATA;
-    if (!is_empty || ++search.first_server >= search.settings.servers.size()) {
+    if (is_empty) ++search.first_server;
+    if (!is_empty || search.first_server >= search.settings.servers.size()) {
       search.first_server = 0;
       search.names.pop_front();
     }

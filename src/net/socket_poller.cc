@@ -67,7 +67,8 @@ void SocketPoller::read_events() {
 }
 
 void SocketPoller::poll(limits::TurnDeadline& turn) {
-  // Few, so that busy sockets don't delay answers, and so that other threads get work while this one continues to read.
+  // Few, so that busy sockets don't delay responses, and so that other threads get work while this one continues to
+  // read.
   constexpr int kSocketsMax = 16;
   read_events();
   for (int i = 0; i < kSocketsMax && !turns_.empty() && !turn.has_passed(); ++i) {

@@ -43,7 +43,8 @@ class Pollable {
 // once, for both directions. Waiting for the next request then needs no system call. Boost.Asio needs one for each
 // request, which is a tenth of the cost of a small request.
 //
-// The peers' hosts take turns, so that one with hundreds of busy connections delays the others no more than one does.
+// Remote hosts are served round robin, so a host with hundreds of busy connections delays the others no more than a
+// host with a single one.
 //
 // Used on the I/O thread, or before it runs.
 class SocketPoller {
@@ -75,7 +76,7 @@ class SocketPoller {
  private:
   static constexpr int kEventsMax = 256;
   static constexpr uint64_t kAlarmPlace = UINT32_MAX;  // in an event's tag, instead of a descriptor
-  // The generation tells a socket's events from those of an earlier one with the same descriptor.
+  // The generation distinguishes a socket's events from those of an earlier one with the same descriptor.
   struct Registration {
     Pollable* who = nullptr;
     uint32_t generation = 0;

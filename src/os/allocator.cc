@@ -13,9 +13,9 @@
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
 
-// jemalloc's control function, or null if the program isn't linked with jemalloc.
+// jemalloc's control function, or null if the binary isn't linked with jemalloc.
 extern "C" [[gnu::weak]] int mallctl(const char* name, void* old_value, size_t* old_size, void* value, size_t size);
-// In a static program, these would bring the C library's malloc in beside jemalloc.
+// In a static binary, these would link the C library's malloc in addition to jemalloc.
 #pragma weak mallinfo2
 #pragma weak malloc_trim
 

@@ -1,5 +1,6 @@
-// Asks the memory allocator for statistics and samples, and makes it return free pages. The server is linked with
-// jemalloc (docs/decisions/0078); in other programs and under sanitizers, the C library answers. Thread-safe.
+// These functions query the memory allocator for statistics and heap samples, and release its free pages. The server is
+// linked with jemalloc (docs/decisions/0078); other binaries and sanitizer builds fall back to the C library.
+// Thread-safe.
 #pragma once
 
 #include <cstdint>
@@ -11,7 +12,7 @@
 namespace holdfast::os {
 
 struct HeapUsage {
-  uint64_t allocated_bytes = 0;  // in use by the program
+  uint64_t allocated_bytes = 0;  // in use by the application
   uint64_t obtained_bytes = 0;   // from the system, including the allocated ones
 };
 HeapUsage read_heap_usage();

@@ -8,7 +8,7 @@
 
 #include "fmt/format.h"
 
-// cmake/static.ld defines these in static programs. Otherwise they are null.
+// cmake/static.ld defines these in static binaries. Otherwise they are null.
 extern "C" {
 [[gnu::weak]] extern const char holdfast_allocator_begin[], holdfast_allocator_end[];
 [[gnu::weak]] extern const char holdfast_no_unwinding_begin[], holdfast_no_unwinding_end[];

@@ -1,5 +1,5 @@
-// These functions say where the machine code of this process is in memory, for profiles and reports of crashes. They
-// work in static programs and in those with shared libraries. Thread-safe, but not for signal handlers.
+// These functions locate the executable segments of this process, for profiles and crash reports. They work in both
+// statically and dynamically linked binaries. Thread-safe, but not async-signal-safe.
 #pragma once
 
 #include <ucontext.h>
@@ -10,10 +10,10 @@
 
 namespace holdfast::os {
 
-// Still leads to the running program after an upgrade has replaced its file.
+// Still refers to the running binary after an upgrade has replaced its file.
 inline constexpr const char* kOwnProgram = "/proc/self/exe";
 
-// The code of the program or of one library.
+// The code of the binary or of one library.
 struct CodeSegment {
   std::string path;
   std::string build_id;  // hexadecimal; may be empty
@@ -24,7 +24,7 @@ struct CodeSegment {
   bool contains(uintptr_t address) const { return begin <= address && address < end; }
 };
 
-// Returns the program's, and then those of the shared libraries.
+// Returns the binary's segments, and then those of the shared libraries.
 std::vector<CodeSegment> code_segments();
 
 // Returns where a signal has interrupted its thread. Safe in the handler.

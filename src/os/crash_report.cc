@@ -27,7 +27,7 @@ struct CrashState {
 };
 CrashState* crash_state = nullptr;
 
-// Allocates nothing, because the heap may be what is damaged. Drops the line if a full pipe would block it.
+// Allocates nothing, because the heap may be corrupt. Drops the line if a full pipe would block it.
 template <class... Arguments>
 void print_line(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
   constexpr int kWriteTimeoutMs = 40;
@@ -63,7 +63,7 @@ void on_fatal_signal(int signal, siginfo_t*, void* context) {
     crash_state->reported_signal = signal;
     print_report(signal, interrupted_address(*static_cast<ucontext_t*>(context)), crash_state->program);
   } else if (reporter == gettid()) {
-    signal = crash_state->reported_signal;  // a damaged stack has made the report crash too
+    signal = crash_state->reported_signal;  // a corrupt stack has made the report crash too
   } else {
     poll(nullptr, 0, kReportMillisecondsMax);
   }
@@ -85,7 +85,7 @@ void report_crashes(void (*last_act)(int)) {
     sigaction(signal, nullptr, &action);
     if (action.sa_handler != SIG_DFL) continue;
     action.sa_sigaction = on_fatal_signal;
-    // A blocked signal would stay blocked if `last_act` starts the program again.
+    // A blocked signal would stay blocked if `last_act` re-executes the binary.
     action.sa_flags = SA_SIGINFO | SA_NODEFER;
     sigaction(signal, &action, nullptr);
   }

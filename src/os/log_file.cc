@@ -24,7 +24,7 @@ namespace {
 
 constexpr mode_t kPrivateMode = 0600;
 
-// Writes `path`.gz and syncs it. Returns false, and leaves no such file, if that fails.
+// Writes `path`.gz and fsyncs it. Returns false, and leaves no such file, if that fails.
 bool compress_file(const std::string& path) {
   const std::string target = path + ".gz";
   std::ifstream source(path, std::ios::binary);

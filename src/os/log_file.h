@@ -37,7 +37,7 @@ class LogFile {
   LogFile& operator=(const LogFile&) = delete;
 
   // Writes whole lines, and removes from `lines` what has been written. After an error, the caller may pass the rest
-  // again. A failed rotation is an error too, although all is written. If another program has moved the file away,
+  // again. A failed rotation is an error too, although all is written. If another process has moved the file away,
   // continues in a new one. `timeout_ms` is for a pipe, as in write_all().
   absl::Status append(std::string_view& lines, int timeout_ms = -1);
   // Does nothing for pipes and devices.

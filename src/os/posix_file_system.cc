@@ -179,7 +179,8 @@ class PosixFile final : public env::File {
     return done(result, "fallocate");
   }
 
-  // Frees the space of a removed file in steps. All at once, it can delay the log's syncs for hundreds of milliseconds.
+  // Frees the space of a removed file in steps. All at once, it can delay the WAL's fsyncs for hundreds of
+  // milliseconds.
   void shrink_if_removed() {
     struct stat info;
     if (::fstat(fd_, &info) != 0 || info.st_nlink != 0 || info.st_size <= kShrinkStepBytes) return;

@@ -37,8 +37,8 @@ inline bool names_a_descriptor(std::string_view path) {
   return path.starts_with("/dev/std") || path.starts_with("/dev/fd/") || path.starts_with("/proc/");
 }
 
-// Writes a file with mode 0600 and makes it durable. It replaces an earlier file at once, so that readers get either
-// version, and nobody who could read that one can read this one. Pipes and devices are written as they are.
+// Writes a file with mode 0600 and makes it durable. It replaces an earlier file atomically, so readers see either
+// version, and access to the old file gives no access to the new one. Pipes and devices are written as they are.
 absl::Status write_private_file(const std::string& path, std::string_view bytes);
 
 // Returns the Status for errno `error`, with the codes that env/file_system.h lists. Its message looks like "fdatasync

@@ -29,7 +29,7 @@ namespace {
 // Returns nothing if the file is missing or too short.
 template <class T>
 std::vector<T> read_array(std::ifstream& file, uint64_t offset, uint64_t count) {
-  constexpr uint64_t kBytesMax = 256 << 20;  // a larger symbol table is a damaged one
+  constexpr uint64_t kBytesMax = 256 << 20;  // a larger symbol table is corrupt
   if (count > kBytesMax / sizeof(T)) return {};
   std::vector<T> items(count);
   file.seekg(static_cast<std::streamoff>(offset));
@@ -60,7 +60,7 @@ void find_symbols(const std::string& path, uintptr_t base, SymbolsByAddress& sym
 
 void find_symbols(const CodeSegment& segment, SymbolsByAddress& symbols) {
   find_symbols(segment.path, segment.base, symbols);
-  // Debian strips programs, and puts their symbols into a package NAME-dbgsym.
+  // Debian strips binaries, and puts their symbols into a package NAME-dbgsym.
   if (const std::string& id = segment.build_id; !id.empty())
     find_symbols(fmt::format("/usr/lib/debug/.build-id/{}/{}.debug", id.substr(0, 2), id.substr(2)), segment.base,
                  symbols);

@@ -28,7 +28,7 @@ struct Profile {
 };
 
 // Returns pprof's message Profile, not compressed. The addresses must be of this process. Blocks while it reads the
-// names of functions from the program, its libraries, and their files in /usr/lib/debug. Any thread.
+// names of functions from the binary, its libraries, and their files in /usr/lib/debug. Any thread.
 std::string encode_pprof(const Profile& profile);
 
 // While it exists, records the stack of the running thread after each 10 ms of CPU time that the process uses. It owns
@@ -40,7 +40,7 @@ class CpuSampler {
   CpuSampler(const CpuSampler&) = delete;
   CpuSampler& operator=(const CpuSampler&) = delete;
 
-  // Adds the new samples to the profile and returns it. Call it in this interval; otherwise samples may be dropped.
+  // Adds the new samples to the profile and returns it. Call it at this interval; otherwise samples may be dropped.
   static constexpr env::Duration kCollectInterval = std::chrono::milliseconds(100);
   const Profile& collect();
 

@@ -23,7 +23,7 @@
 
 namespace holdfast::os {
 
-// Thread-safe. Requesting an existing name with another type or other buckets is a bug in the caller and ends the
+// Thread-safe. Requesting an existing name with another type or other buckets is a bug in the caller and aborts the
 // process.
 class PrometheusMetrics final : public env::Metrics {
  public:
@@ -41,8 +41,8 @@ class PrometheusMetrics final : public env::Metrics {
   // may call the methods above. Must be called before the first render().
   void before_render(std::function<void()> refresh);
 
-  // Clients choose some labels, such as the member of an alarm. Series of a name beyond `limit` are merged into one with
-  // the label overflow="true".
+  // Clients choose some labels, such as the member of an alarm. Series of a name beyond `limit` are merged into one
+  // with the label overflow="true".
   void limit_series(limits::Limit limit);
 
   // Returns the whole page.

@@ -48,8 +48,8 @@ std::optional<Cgroup> find_cgroup(const std::string& root, const std::string& co
   return found;
 }
 
-// Returns the folders of the cgroup and of its ancestors, as far as they are mounted. Lines of /proc/self/mountinfo are
-// "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
+// Returns the directories of the cgroup and of its ancestors, as far as they are mounted. Lines of /proc/self/mountinfo
+// are "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
 std::vector<std::string> cgroup_directories(const std::string& root, const Cgroup& cgroup) {
   std::vector<std::string> directories;
   std::ifstream file(root + "/proc/self/mountinfo");

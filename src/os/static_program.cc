@@ -1,5 +1,5 @@
-// What a static program needs in order to run on any distribution (docs/decisions/0102). cmake/link-static redirects the
-// functions below to their __wrap_ versions.
+// Support code that lets a statically linked binary run on any distribution (docs/decisions/0102). cmake/link-static
+// redirects the functions below to their __wrap_ versions.
 #include <netdb.h>
 #include <openssl/crypto.h>
 #include <unwind.h>
@@ -10,7 +10,7 @@ bool can_unwind = false;
 
 [[gnu::constructor(101)]] void prepare_static_program() {
   can_unwind = true;
-  // The machine's openssl.cnf is meant for another OpenSSL, and may ask for modules. etcd doesn't read it either.
+  // The machine's openssl.cnf is meant for another OpenSSL, and may request modules. etcd doesn't read it either.
   OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG, nullptr);
 }
 
@@ -26,7 +26,7 @@ _Unwind_Reason_Code __wrap__Unwind_Backtrace(_Unwind_Trace_Fn visit, void* argum
 }
 
 // OpenSSL and c-ares refer to these, for features that Holdfast doesn't use. They would load the machine's modules,
-// which crash beside another version of the C library.
+// which crash when combined with another version of the C library.
 void* __wrap_dlopen(const char*, int) { return nullptr; }
 int __wrap_getaddrinfo(const char*, const char*, const addrinfo*, addrinfo**) { return EAI_FAIL; }
 void __wrap_freeaddrinfo(addrinfo*) {}

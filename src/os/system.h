@@ -1,5 +1,5 @@
-// Implements the small interfaces of env/ with the operating system: clock, random numbers, and the end of the process.
-// Also notifies systemd.
+// Implements the small interfaces of env/ with the operating system: clock, random numbers, and process exit. Also
+// notifies systemd.
 #pragma once
 
 #include <functional>
@@ -21,8 +21,8 @@ class SystemClock final : public env::Clock {
 };
 
 // Random numbers from the kernel. SystemRandom is a fast generator that the kernel only seeds, so it isn't for secrets.
-// SystemSecretRandom returns the kernel's own random bytes. Both are thread-safe, and end the process if the kernel
-// gives no randomness.
+// SystemSecretRandom returns the kernel's own random bytes. Both are thread-safe, and terminate the process if the
+// kernel gives no randomness.
 class SystemRandom final : public env::RandomSource {
  public:
   SystemRandom();
@@ -38,15 +38,15 @@ class SystemSecretRandom final : public env::SecretRandom {
   void fill(void* bytes, size_t size) override;
 };
 
-// Implements env::Process: logs a fatal error and ends the process with exit code 1. Destructors and exit handlers
-// don't run, because the state in memory can't be trusted and other threads still run. Thread-safe.
+// Implements env::Process: logs a fatal error and exits with code 1. Destructors and exit handlers don't run, because
+// the state in memory can't be trusted and other threads still run. Thread-safe.
 class ProcessExit final : public env::Process {
  public:
   // die() calls `flush` after it logged the message, so that a buffering logger can write it. `flush` may be empty.
   explicit ProcessExit(Logger& logger, std::function<void()> flush = {}) : logger_(logger), flush_(std::move(flush)) {}
   [[noreturn]] void die(std::string_view message) override;
   [[noreturn]] void restart(std::string_view message) override;
-  // Sets what restart() calls after it has logged the message. If that returns, the process ends. Call it before other
+  // Sets what restart() calls after it has logged the message. If that returns, the process exits. Call it before other
   // threads use this object.
   void restart_with(std::function<void()> start_again) { start_again_ = std::move(start_again); }
 

@@ -4,8 +4,8 @@
 //
 // The calling thread formats the line and appends it to a buffer. The logger's own thread writes the buffer to the
 // outputs, so a slow output never blocks the raft or apply thread. When the buffer is full, lines are dropped; the
-// logger counts them and logs the count once there is room. Lines of level panic and fatal are flushed before write()
-// returns, which takes at most kFlushTimeout.
+// logger counts them and logs the count once there is free space. Lines of level panic and fatal are flushed before
+// write() returns, which takes at most kFlushTimeout.
 //
 // A LogOutput writes the lines to stderr, stdout or a file, which may be rotated. open_zap_logger() creates a logger
 // with the outputs that the flags name.

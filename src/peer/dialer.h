@@ -46,7 +46,7 @@ class UrlPicker {
 
 // Creates and destroys the HTTP clients that dial a peer's URL, with the transport's timeouts and certificates.
 
-// Limit for a peer's answer that is buffered as a whole: an error text or a few fields.
+// Limit for a peer's response that is buffered as a whole: an error text or a few fields.
 inline constexpr size_t kResponseBytesMax = 64 * 1024;
 
 // Returns a client with one connection, which the first request opens.

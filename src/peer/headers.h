@@ -1,6 +1,6 @@
-// These functions build and parse the HTTP headers with which a member introduces itself at the peer port, check a
-// sender's version and cluster id, and write error answers. The format is that of etcd's handlers and Go's net/http. No
-// I/O.
+// These functions build and parse the HTTP headers with which a member identifies itself at the peer port, check a
+// sender's version and cluster id, and write error responses. The format is that of etcd's handlers and Go's net/http.
+// No I/O.
 #pragma once
 
 #include <optional>
@@ -20,14 +20,14 @@ namespace holdfast::peer {
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
-// In the answer to /version. Members of etcd don't send them.
+// In the response to /version. etcd members don't send them.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
 // The next four are only for rolling upgrades from 0.1.0. Later releases use cluster::MemberStatus.
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
 inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // the same
 inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
-// In the answer that opens a stream; see consensus::PeerListener::rules_version().
+// In the response that opens a stream; see consensus::PeerListener::rules_version().
 inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";
 
 // This member, as its headers describe it.
@@ -47,11 +47,11 @@ std::optional<uint64_t> parse_hex_id(std::string_view text);
 // Removes the newline that Go's http.Error appends to an error text.
 std::string_view without_newline(std::string_view body);
 
-// Checks the sender's version and cluster id. Returns the text for an answer with status 412 and logs the reason, or
+// Checks the sender's version and cluster id. Returns the text for a response with status 412 and logs the reason, or
 // returns nothing if the request is acceptable.
 std::optional<std::string_view> refusal(const http::HttpRequest& request, const Identity& self, Logger& log);
 
-// The sender's id and peer URLs. They let this member answer a sender that isn't in its member list yet.
+// The sender's id and peer URLs. They let this member respond to a sender that isn't in its member list yet.
 struct SenderInfo {
   MemberId from;
   std::vector<std::string> peer_urls;
@@ -60,15 +60,15 @@ struct SenderInfo {
 std::optional<SenderInfo> introduced(const http::HttpRequest& request);
 std::vector<std::string> peer_urls_of(const http::HttpRequest& request);
 
-// Builds the peer port's HTTP answers in the format of Go's net/http and etcd's handlers.
+// Builds the peer port's HTTP responses in the format of Go's net/http and etcd's handlers.
 
-// Returns the X-Etcd-Cluster-Id header, which the raft handlers, /members and similar paths add to each answer.
+// Returns the X-Etcd-Cluster-Id header, which the raft handlers, /members and similar paths add to each response.
 std::pair<std::string, std::string> cluster_field(const Identity& self);
 
-// Returns the headers of an error answer, including the cluster's id.
+// Returns the headers of an error response, including the cluster's id.
 http::HttpFields error_fields(const Identity& self);
 
-// Answers like Go's http.Error: text/plain, nosniff, and a newline after `text`.
+// Responds like Go's http.Error: text/plain, nosniff, and a newline after `text`.
 void reply_plain_error(http::HttpExchange& exchange, int status, std::string_view text);
 
 // The same with the cluster's id and the headers in `more`.

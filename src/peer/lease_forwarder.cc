@@ -127,7 +127,7 @@ namespace {
 // second. More are opened if a request would wait longer than kWaitMax.
 constexpr size_t kFirstConnections = 16;
 constexpr env::Duration kWaitMax = std::chrono::milliseconds(20);
-constexpr size_t kLookUpBytesMax = 100 << 20;  // an answer with a lease's keys; as in etcd
+constexpr size_t kLookUpBytesMax = 100 << 20;  // a response with a lease's keys; as in etcd
 constexpr env::Duration kIdleMax = std::chrono::seconds(30);
 
 absl::Status unreachable(std::string_view why) { return make_status(absl::StatusCode::kUnavailable, why); }
@@ -208,7 +208,7 @@ bool LeaseForwarder::connect(Leader& leader, const std::string& url) {
     return false;
   }
   const auto address = parse_address(url);
-  CHECK(address.has_value());  // see ask()
+  CHECK(address.has_value());  // see send_request()
   leader.idle.push_back({make_client(thread_, settings_, *address, kLookUpBytesMax), std::move(descriptor), {}});
   return true;
 }

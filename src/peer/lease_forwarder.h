@@ -1,5 +1,5 @@
-// Lets members without leadership renew and look up leases: LeaseForwarder asks the leader, whose peer port answers.
-// add_lease_endpoints() adds the leader's handlers. Other functions encode and decode the requests and answers.
+// LeaseForwarder forwards lease renewals and lookups from a follower to the leader's peer port. add_lease_endpoints()
+// adds the leader's handlers. Other functions encode and decode the requests and responses.
 #pragma once
 
 #include <cstdint>
@@ -28,7 +28,7 @@ namespace holdfast::peer {
 inline constexpr char kLeasesPath[] = "/leases";
 inline constexpr char kLeasesInternalPath[] = "/leases/internal";
 inline constexpr size_t kLeaseRequestBytesMax = 64 * 1024;  // VD-26
-// Body of the answer with status 408, from a leader that hasn't applied all committed entries yet.
+// Body of the response with status 408, from a leader that hasn't applied all committed entries yet.
 inline constexpr std::string_view kApplyTimeout = "waiting for node to catch up its applied index has timed out";
 
 // etcdserverpb.LeaseKeepAliveRequest and LeaseKeepAliveResponse, without a header.
@@ -59,10 +59,10 @@ std::optional<LookupResponse> decode_lookup_response(std::string_view bytes);
 // any thread. Requests run on the transport's I/O thread.
 class LeaseForwarder final : public server::LeaderLessor {
  public:
-  // `descriptors` lends those for more than a few connections, and must outlive the forwarder.
+  // `descriptors` supplies the file descriptors for connections beyond the first few, and must outlive the forwarder.
   LeaseForwarder(net::IoThread& thread, TransportSettings settings, limits::Limit connections,
                  limits::ClientQuota& descriptors);
-  // Must run after the thread has ended, or after stop().
+  // Must run after the thread has exited, or after stop().
   ~LeaseForwarder() override;
   // Closes all connections. Must be called on the I/O thread. Later requests fail with EtcdError::stopped.
   void stop();
@@ -73,7 +73,7 @@ class LeaseForwarder final : public server::LeaderLessor {
 
  private:
   using ResponseCallback =
-      UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of an answer with status 200
+      UniqueFunction<void(absl::StatusOr<std::string>)>;  // gets the body of a response with status 200
   struct Request {
     const char* path;
     std::string body;
@@ -90,10 +90,10 @@ class LeaseForwarder final : public server::LeaderLessor {
     std::deque<Request> waiting;
     std::deque<Connection> idle;  // the one that was used last at the back
     std::map<http::HttpClient*, Connection> busy;
-    env::Duration round_trip{};  // of the latest request that was answered
+    env::Duration round_trip{};  // of the latest completed request
   };
 
-  // Posts `body` to `path` on the I/O thread and calls `answered` on the question's `reply_on`.
+  // Posts `body` to `path` on the I/O thread and calls `on_response` on `question.reply_on`.
   void send_request(Question question, const char* path, std::string body, ResponseCallback on_response);
   void send_waiting(const std::string& url);
   // Adds an idle connection, and returns false if that isn't allowed or not worth it.

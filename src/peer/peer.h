@@ -1,5 +1,5 @@
-// Exchanges raft messages and snapshots with one other member. An outgoing message takes a stream if the peer has
-// opened one, otherwise a post (RAFT-14, RAFT-15; etcd rafthttp/peer.go).
+// Exchanges raft messages and snapshots with one other member. An outgoing message uses a stream if the peer has opened
+// one, otherwise an HTTP POST (a "post") (RAFT-14, RAFT-15; etcd rafthttp/peer.go).
 //
 // Pipeline sends the posts, one HTTP request per message. Remote takes the place of Peer for a member that isn't in the
 // local member list yet, and uses posts only. check_post_response() checks whether a peer accepted a post.
@@ -49,7 +49,7 @@ class Pipeline {
 };
 
 // Returns OK if the peer accepted a post. Otherwise logs the reason and returns an error with etcd's text (etcd:
-// checkPostResponse). An answer to a post never means that this member was removed: only a stream's answer does
+// checkPostResponse). A response to a post never means that this member was removed: only a stream's response does
 // (StreamReader).
 absl::Status check_post_response(const TransportEnvironment& environment, MemberId remote,
                                  const http::HttpResponse& response, const std::string& url);

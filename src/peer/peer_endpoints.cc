@@ -75,9 +75,9 @@ std::optional<mvcc::HashResult> parse_hash_response(std::string_view json) {
 
 namespace {
 constexpr std::string_view kJson = "application/json";
-// Timeout of GET /downgrade/enabled. A joining member sends this request and takes no answer as "no". It may be the
-// very member that this one needs for its quorum: with etcd's 7 s the leader would have stepped down before it joins. A
-// read index round is repeated after the same time.
+// Timeout of GET /downgrade/enabled. A joining member sends this request and treats a missing response as "no". It may
+// be the very member that this one needs for its quorum: with etcd's 7 s the leader would have stepped down before it
+// joins. A read index round is repeated after the same time.
 constexpr env::Duration kDowngradeResponseMax = std::chrono::milliseconds(500);
 }  // namespace
 
@@ -102,12 +102,12 @@ void PeerEndpoints::handle(http::HttpExchangeRef exchange) {
   if (const auto clean = http::clean_target(request)) return http::redirect({std::move(exchange), {}}, *clean);
   const std::string_view path = request.path();
   if (const auto exact = handlers_.find(path); exact != handlers_.end()) return exact->second(std::move(exchange));
-  // The path names a folder, but lacks its final slash: redirect.
+  // The path names a subtree, but lacks its final slash: redirect.
   if (std::string target = fmt::format("{}/", path); handlers_.contains(target)) {
     if (!request.query().empty()) target.append("?").append(request.query());
     return http::redirect({std::move(exchange), {}}, target);
   }
-  // Like Go's ServeMux, use the longest folder that has a handler.
+  // Like Go's ServeMux, use the longest path prefix that has a handler.
   for (size_t slash = path.rfind('/'); slash != std::string_view::npos && slash > 0; slash = path.rfind('/', slash - 1))
     if (const auto path_prefix = handlers_.find(path.substr(0, slash + 1)); path_prefix != handlers_.end())
       return path_prefix->second(std::move(exchange));
@@ -218,7 +218,7 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
     if (error != std::errc() || end != digits.data() + digits.size())
       return reply_error(*exchange, self, 404, fmt::format("member {} not found in cluster", digits));
     std::string token(exchange->request().field("Authorization").value_or(""));
-    if (token.starts_with(kBearer)) token.erase(0, kBearer.size());  // from members of etcd
+    if (token.starts_with(kBearer)) token.erase(0, kBearer.size());  // from etcd members
     const absl::StatusOr<auth::Caller> caller = identify(token);
     if (!caller.ok()) return refuse(*exchange, self, caller.status());
     membership.promote({.reply_on = &exchange->executor(), .caller = *caller}, MemberId(id), std::move(token),

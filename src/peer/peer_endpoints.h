@@ -53,7 +53,8 @@ class PeerEndpoints final : public http::HttpHandler {
     consensus::LinearizableReader& reader;
     std::string max_cluster_version = {};
   };
-  // Sets the member that answers. Must be called before the port is served, and after RaftTransport::start().
+  // Sets the member that serves the requests. Must be called before the port is served, and after
+  // RaftTransport::start().
   void use(const Parts& parts);
   // Adds a handler for `path`, and for all paths below it if it ends with '/'. Must be called before the port is
   // served.
@@ -97,8 +98,8 @@ inline constexpr const char* kStatusPath = "/holdfast/status";
 // Returns the handler for PeerEndpoints::add(kStatusPath, ...).
 PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status);
 
-// WaitingEndpoints serves the peer port while a member waits for its cluster. It tells the member's status, and reports
-// calls of running members. Thread-safe.
+// WaitingEndpoints serves the peer port while a member waits for its cluster. It serves the member's status, and
+// reports requests from running members. Thread-safe.
 class WaitingEndpoints final : public http::HttpHandler {
  public:
   // `finder` must outlive the listeners.
@@ -115,7 +116,8 @@ class WaitingEndpoints final : public http::HttpHandler {
   http::HttpOptions options_;
 };
 
-// Members of Holdfast ask here for the data with which they repair their databases (cluster/repair_messages.h).
+// Holdfast members use this path to request the data with which they repair their databases
+// (cluster/repair_messages.h).
 inline constexpr const char* kRepairPath = "/holdfast/repair";
 // Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it.
 PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source);

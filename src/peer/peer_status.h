@@ -1,6 +1,6 @@
 // Monitors the connection to a peer. PeerStatus records whether it is alive, and since when. Prober periodically
 // measures the peer's health, round-trip time and clock drift. The *Series structs hold the metrics of messages and
-// snapshots. Free functions write and parse the JSON answer to a probe.
+// snapshots. Free functions write and parse the JSON response to a probe.
 #pragma once
 
 #include <atomic>
@@ -54,7 +54,7 @@ struct SnapshotReceiveSeries {
   env::Histogram& seconds;
 };
 
-// Times to save and sync the file of a received snapshot (MET-23).
+// Times to save and fsync the file of a received snapshot (MET-23).
 struct SnapshotFileSeries {
   explicit SnapshotFileSeries(env::Metrics& metrics);
 
@@ -94,14 +94,14 @@ class PeerStatus {
   env::Instant failed_at_{};
 };
 
-// Returns the answer to GET /raft/probing: {"OK":true,"Now":"2026-01-02T15:04:05.999999999Z"}.
+// Returns the response to GET /raft/probing: {"OK":true,"Now":"2026-01-02T15:04:05.999999999Z"}.
 std::string health_json(int64_t unix_nanoseconds);
-// Returns the time in an answer, in Unix nanoseconds; nothing if OK isn't true or the JSON is invalid.
+// Returns the time in a response, in Unix nanoseconds; nothing if OK isn't true or the JSON is invalid.
 std::optional<int64_t> parse_health(std::string_view json);
 
 // Probes a peer every few seconds and reports its health, round-trip time and clock drift (RAFT-22; etcd
 // rafthttp/probing_status.go, xiang90/probing). Used on the transport's thread only. As in etcd, each peer has two
-// probers, one for each type of connection; `name` identifies them in the log.
+// probers, one for each type of connection; `name` identifies them in the server log.
 class Prober {
  public:
   Prober(const TransportEnvironment& environment, MemberId remote, UrlPicker picker, PeerSeries& series,
@@ -109,7 +109,7 @@ class Prober {
   ~Prober();
 
  private:
-  struct Probe;  // shared with the pending answer's callback
+  struct Probe;  // shared with the pending response's callback
 
   void probe();
   void on_response(const DialAddress& address, env::Instant asked, const absl::Status& status,

@@ -19,7 +19,7 @@ constexpr std::string_view kSnapshotPath = "/raft/snapshot";
 constexpr std::string_view kProbingPath = "/raft/probing";
 
 // Rejects a message that raft must not process. Like etcd, it closes the connection in the middle of the chunked body
-// and gives no reason: a sender that interprets the answer could conclude that it was removed.
+// and gives no reason: a sender that interprets the response could conclude that it was removed.
 void reply_processing_error(http::HttpExchange& exchange, const Identity& self) {
   exchange.start(500, error_fields(self));
   exchange.write("error processing raft message\n");
@@ -114,7 +114,7 @@ void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::st
   if (rejection(environment, *message)) return reply_processing_error(*exchange, environment.self);
   std::vector<raft::Message> messages;
   messages.push_back(*std::move(message));
-  // Answer after raft has processed the message: a sender has at most four posts in progress.
+  // Respond after raft has processed the message: a sender has at most four posts in progress.
   environment.member.receive(std::move(messages), [exchange, self = &environment.self] {
     exchange->executor().post([exchange, self] { exchange->respond(204, {cluster_field(*self)}, ""); });
   });

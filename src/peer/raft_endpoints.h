@@ -28,7 +28,7 @@ class RaftEndpoints final : public http::HttpHandler {
 
  private:
   class Post;
-  // Runs the checks that all handlers share. Returns false if it has answered with an error.
+  // Runs the checks that all handlers share. Returns false if it has responded with an error.
   bool admit(http::HttpExchange& exchange);
   void serve_message(const http::HttpExchangeRef& exchange, std::string_view body);
   void serve_stream(http::HttpExchangeRef exchange, std::string_view path);

@@ -26,7 +26,7 @@ class RaftTransport final : public consensus::Peers {
     Logger& log;
   };
   RaftTransport(Parts parts, TransportSettings settings);
-  // Must run after the thread has ended, or after stop() has finished.
+  // Must run after the thread has exited, or after stop() has finished.
   ~RaftTransport() override;
 
   // Sets this member and its identity. Must be called before anything else, and before the peer port is served.
@@ -48,7 +48,7 @@ class RaftTransport final : public consensus::Peers {
   const TransportEnvironment& environment() const { return *environment_; }
   Peer* find(MemberId id);
   // Returns the metrics label for the sender of a message: its id if it is a known member, otherwise "unknown". Series
-  // are never removed, so a stranger with changing ids must not create new ones.
+  // are never removed, so an unknown sender with changing ids must not create new ones.
   std::string series_name(MemberId from) const;
   void add_remote_now(MemberId id, const std::vector<std::string>& urls);
 

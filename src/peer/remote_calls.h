@@ -1,5 +1,6 @@
 // Implements cluster::RemoteCluster: sends single HTTP/1.1 requests to the peer ports of other members, each on its own
-// connection (RAFT-29; etcd server/etcdserver/cluster_util.go). parse_versions() parses a member's answer to /version.
+// connection (RAFT-29; etcd server/etcdserver/cluster_util.go). parse_versions() parses a member's response to
+// /version.
 #pragma once
 
 #include <optional>
@@ -15,7 +16,7 @@ namespace holdfast::peer {
 
 class RemoteCalls final : public cluster::RemoteCluster {
  public:
-  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, also before
+  // `thread` and `settings` must outlive the object. Works as soon as the thread runs, even before
   // RaftTransport::start().
   RemoteCalls(net::IoThread& thread, const TransportSettings& settings) : thread_(thread), settings_(settings) {}
 
@@ -29,8 +30,8 @@ class RemoteCalls final : public cluster::RemoteCluster {
   void promote(const Request& request, MemberId id, const std::string& token,
                Done<std::vector<membership::MemberRecord>> done) override;
 
-  // Sends any request to a member. Calls `answer` on `request.reply_on` with the response, whatever its status code, or
-  // with UNAVAILABLE.
+  // Sends any request to a member. Calls `respond` on `request.reply_on` with the response, whatever its status code,
+  // or with UNAVAILABLE.
   using ResponseCallback = UniqueFunction<void(absl::StatusOr<http::HttpResponse>)>;
   static constexpr size_t kDefaultResponseBytesMax = 4 << 20;  // enough for any member list
   void send_request(const Request& request, http::HttpClientRequest http, ResponseCallback respond,

@@ -48,7 +48,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   void on_piece(std::string_view piece);
   void on_end();
   void on_abort();
-  // Deletes the file, and answers with an error.
+  // Deletes the file, and responds with an error.
   void refuse(std::string_view reason);
 
   limits::HostId host() const { return exchange_->peer().id.host; }
@@ -155,7 +155,10 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
 
 void SnapshotReceiver::Reception::write(std::string piece) {
   unwritten_ += piece.size();
-  if (unwritten_ > kUnwrittenMax && !std::exchange(paused_, true)) exchange_->pause_body();
+  if (unwritten_ > kUnwrittenMax && !paused_) {
+    paused_ = true;
+    exchange_->pause_body();
+  }
   environment_.background.post([self = shared_from_this(), download = download_, piece = std::move(piece),
                                 environment = &environment_]() mutable {
     download->write(environment->files, piece);
@@ -166,9 +169,12 @@ void SnapshotReceiver::Reception::write(std::string piece) {
 
 void SnapshotReceiver::Reception::on_written(size_t size, const absl::Status& status) {
   unwritten_ -= size;
-  if (unwritten_ <= kUnwrittenMax / 2 && std::exchange(paused_, false)) exchange_->resume_body();
+  if (unwritten_ <= kUnwrittenMax / 2 && paused_) {
+    paused_ = false;
+    exchange_->resume_body();
+  }
   if (status.ok() || over_) return;
-  // If another transfer is in the way, the sender's next attempt must find room.
+  // If another transfer is in the way, the sender's next attempt must find free space.
   if (absl::IsResourceExhausted(status)) receiver_.take_back(Shortage::bytes, message(status));
   if (!over_) refuse(message(status));
 }

@@ -1,6 +1,6 @@
-// SnapshotReceiver writes the snapshots that peers post to disk, within a limit that they share (RAFT-17; etcd
-// rafthttp/http.go snapshotHandler). BufferedBytes buffers a request body within a memory limit that requests on the peer
-// port share.
+// SnapshotReceiver receives snapshots from peers and writes them to disk, within a limit shared by all transfers
+// (RAFT-17; etcd rafthttp/http.go snapshotHandler). BufferedBytes buffers a request body within a memory limit that
+// requests on the peer port share.
 #pragma once
 
 #include <cstddef>
@@ -16,7 +16,7 @@ namespace holdfast::peer {
 
 class RaftTransport;  // peer/raft_transport.h
 
-// Body of the answer with status 413.
+// Body of the response with status 413.
 inline constexpr std::string_view kTooMuchPosted = "request body too large";
 
 // The shared limit, in bytes. Used on the transport's thread only.
@@ -60,17 +60,17 @@ class SnapshotReceiver {
   SnapshotReceiver(const RaftTransport& transport, BufferedBytesLimit& posted)
       : transport_(transport), posted_(posted) {}
 
-  // Returns the sink for the body of `exchange`, and answers it. The body is a raft message followed by the backend's
-  // file.
+  // Returns the sink for the body of `exchange`, and responds to the request. The body is a raft message followed by
+  // the backend's file.
   std::unique_ptr<http::HttpBodySink> receive(http::HttpExchangeRef exchange);
 
  private:
   class Reception;
   class Sink;
 
-  // Ends transfers until the others are within the limits.
+  // Aborts transfers until the others are within the limits.
   void keep_limits();
-  // Ends the transfer that has paused longest, of the host that holds most. Returns false if there is none.
+  // Aborts the longest-idle transfer of the host that uses the most. Returns false if there is none.
   enum class Shortage : uint8_t { transfers, bytes };
   bool take_back(Shortage shortage, std::string_view reason);
 

@@ -21,7 +21,7 @@ constexpr size_t kSnapshotOutboxBytes = 1024 * 1024;
 // The transfer fails if the peer accepts nothing for this long, for example because its disk stalls. etcd waits
 // forever.
 constexpr env::Duration kStallMax = std::chrono::seconds(60);
-// Time between the last byte and the answer: the peer syncs the whole file first.
+// Time between the last byte and the response: the peer fsyncs the whole file first.
 constexpr env::Duration kResponseMax = std::chrono::minutes(10);
 }  // namespace
 

@@ -22,7 +22,7 @@ void put_be64(uint64_t value, std::string& out, size_t at) {
   for (size_t i = 0; i < 8; ++i) out[at + i] = static_cast<char>(value >> (56 - 8 * i));
 }
 
-// Leaves room for the length, which is known only after encoding.
+// Reserves space for the length, which is known only after encoding.
 template <class T>
 void append_sized(const T& value, std::string& out) {
   const size_t at = out.size();

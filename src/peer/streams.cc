@@ -16,7 +16,7 @@
 namespace holdfast::peer {
 
 namespace {
-// etcd's recvBufSize. A leader sends at most 512 appends before it needs an answer (RAL-12).
+// etcd's recvBufSize. A leader sends at most 512 appends before it needs a response (RAL-12).
 constexpr size_t kInboxMessagesMax = 4096;
 // The limit on the count alone would allow gigabytes, at 1 MiB for each message.
 constexpr size_t kInboxBytesMax = 64 * 1024 * 1024;
@@ -96,7 +96,7 @@ constexpr size_t kBytesMax = 128 * 1024 * 1024;
 // entries with the log.
 constexpr size_t kOutboxBytes = 1024 * 1024;
 
-// Nobody repeats a proposal, so they have a larger limit of their own.
+// Dropped proposals aren't retransmitted, so they have a larger limit of their own.
 constexpr size_t kProposalBytesMax = 512 * 1024 * 1024;
 
 }  // namespace
@@ -327,7 +327,7 @@ void StreamReader::on_done(const absl::Status& status, const http::HttpResponse&
   lost("dial", refused(response));
 }
 
-// This answer stops the local member for good. It therefore only counts if it comes from the same cluster: another
+// This response stops the local member for good. It therefore only counts if it comes from the same cluster: another
 // server may have taken over the peer's address.
 bool StreamReader::says_removed(const http::HttpResponse& response) const {
   return response.status == 410 && response.field("X-Etcd-Cluster-Id") == hex_id(environment_.self.cluster.value) &&

@@ -60,7 +60,7 @@ class StreamWriter {
                PeerSeries& series);
   ~StreamWriter();
 
-  // Answers `exchange` with 200 and starts a body that doesn't end.
+  // Responds to `exchange` with 200 and starts a body that doesn't end.
   void attach(http::HttpExchangeRef exchange);
   // True while a stream is attached.
   bool working() const { return connection_ != nullptr; }
@@ -117,9 +117,9 @@ class StreamReader {
   void on_head(const http::HttpResponse& head);
   void on_piece(std::string_view bytes);
   void on_done(const absl::Status& status, const http::HttpResponse& response);
-  // True if the peer answered that this member was removed from the cluster.
+  // True if the peer responded that this member was removed from the cluster.
   bool says_removed(const http::HttpResponse& response) const;
-  // Handles an error answer: logs it as etcd does, reports a removal to the host, and returns the reason.
+  // Handles an error response: logs it as etcd does, reports a removal to the host, and returns the reason.
   std::string refused(const http::HttpResponse& response);
   void lost(std::string_view action, std::string_view reason);
   void drop_dial();

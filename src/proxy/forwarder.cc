@@ -20,7 +20,8 @@ constexpr size_t kTouchedRangesMax = 1024;
 
 using client::path_of;
 
-// These only read, so they may be repeated: if a member fails, or the client has no room for the answer. Clients decide about all other calls.
+// These methods are read-only, so the proxy may retry them if a member fails or the client has no capacity for the
+// response. Retrying any other call is up to the client.
 std::set<std::string_view> repeatable_paths() {
   return {path_of<pb::RangeRequest>,      path_of<pb::LeaseTimeToLiveRequest>, path_of<pb::LeaseLeasesRequest>,
           path_of<pb::MemberListRequest>, path_of<pb::StatusRequest>,          "/v3electionpb.Election/Leader"};

@@ -1,5 +1,5 @@
-// Forwarder passes unary calls and server streams on to the cluster. It applies the namespace, answers serializable
-// reads from the cache, and removes from the cache what writes change (PRX-05, PRX-11).
+// Forwarder passes unary calls and server streams on to the cluster. It applies the namespace, serves serializable
+// reads from the cache, and invalidates cache entries on writes (PRX-05, PRX-11).
 #pragma once
 
 #include <memory>
@@ -49,7 +49,7 @@ class Forwarder {
   const std::set<std::string_view> repeatable_;  // paths
   RangeCache cache_;
   int64_t newest_revision_ = 0;
-  // Leased keys are returned without a check of permissions, so they aren't used while authentication is on.
+  // Leased keys are returned without a permission check, so they aren't used while authentication is on.
   bool auth_enabled_ = false;
   client::Steps auth_check_;
 };

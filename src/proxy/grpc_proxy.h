@@ -1,5 +1,5 @@
 // GrpcProxy serves etcd's gRPC API in front of a cluster (PRX-05..11; docs/proxy.md). It creates the proxy's services,
-// follows the cluster's members, and registers itself for clients that look for proxies.
+// tracks the cluster's members, and registers itself for clients that look for proxies.
 //
 // It must be created, used and destroyed on its I/O thread. Its listeners must use only that thread, and be closed
 // before it is destroyed.
@@ -46,7 +46,7 @@ class GrpcProxy {
   // `ready` gets OK when clients may be served, or INVALID_ARGUMENT if an endpoint or a TLS file can't be used. With
   // monotonic reads, it waits for the cluster.
   void start(std::function<void(const absl::Status&)> ready);
-  // Gives up the registration and the leased keys. `stopped` runs within four seconds.
+  // Releases the registration and the leased keys. `stopped` runs within four seconds.
   void stop(Task stopped);
 
   const grpc::GrpcServer& grpc() const;

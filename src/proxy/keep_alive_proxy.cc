@@ -12,18 +12,18 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream isn't read while it has this many unanswered requests: 40,000 a second, if the cluster is 100 ms away.
+// A stream isn't read while it has this many pending requests: 40,000 a second, if the cluster is 100 ms away.
 constexpr size_t kPendingRenewalsMax = 4096;
 constexpr size_t kRenewalBytes = 128;  // about what each of them occupies
-// A long round passes its answers on at this interval. That takes a pass over its streams.
+// A long round passes its responses on at this interval. That takes a pass over its streams.
 constexpr env::Duration kResponseInterval = std::chrono::milliseconds(50);
-// Another member is asked if one answers nothing for this long. An election usually takes less.
+// Another member is tried if one doesn't respond for this long. An election usually takes less.
 constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
 constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
 
 }  // namespace
 
-// A client's stream. Its requests are answered in their order.
+// A client's stream. Responses are sent in request order.
 class KeepAliveProxy::Session final : public grpc::StreamSession {
  public:
   Session(KeepAliveProxy& proxy, grpc::StreamCallRef call);
@@ -43,7 +43,7 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
     return leases_;
   }
   bool waits_for(int64_t lease) const { return std::count(leases_.begin(), leases_.end(), lease) > 0; }
-  // Sends the round's answers, up to the first that is missing.
+  // Sends the round's responses, up to the first that is missing.
   void respond(const std::map<int64_t, std::string>& responses) {
     for (; in_round_ > 0 && responses.contains(leases_.front()); --in_round_, leases_.pop_front())
       upstream_.write(*call_, {responses.at(leases_.front())});
@@ -65,8 +65,8 @@ class KeepAliveProxy::Session final : public grpc::StreamSession {
   const grpc::StreamCallRef call_;
   const uint64_t number_;
   Renewer* renewer_;            // null after the end
-  std::deque<int64_t> leases_;  // of the unanswered requests
-  size_t in_round_ = 0;         // how many of them the current round answers
+  std::deque<int64_t> leases_;  // of the pending requests
+  size_t in_round_ = 0;         // how many of them the current round covers
   bool half_closed_ = false;
 };
 
@@ -144,7 +144,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
     const bool broken = status.ok() || absl::IsUnavailable(status) || absl::IsCancelled(status) ||
                         is(status, EtcdError::not_supported_for_learner);
     if (broken && !(caller_.require_leader && is(status, EtcdError::no_leader))) return repeat_round();
-    // The cluster answers in order, so it has refused the first lease. That must not end the streams of other clients.
+    // The cluster responds in order, so it has refused the first lease. That must not end the streams of other clients.
     const bool one_lease = absl::IsPermissionDenied(status) && !unanswered_.empty();
     const int64_t refused = one_lease ? unanswered_.front() : 0;
     repeat_round();
@@ -152,7 +152,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
       if (!one_lease || session->waits_for(refused)) session->finish(status);
   }
 
-  // Sends the unanswered requests again, on a new stream.
+  // Sends the pending requests again, on a new stream.
   void repeat_round() {
     if (stream_) std::exchange(stream_, nullptr)->cancel();
     unanswered_.clear();

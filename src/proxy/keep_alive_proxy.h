@@ -1,7 +1,7 @@
 // KeepAliveProxy renews the leases of all clients with the same token over one stream to the cluster (PRX-08).
 //
 // It works in rounds: requests that arrive during a round wait for the next, which renews each of their leases once. So
-// each answer comes from a renewal after its request, and the proxy never renews a lease that no client asked for.
+// each response comes from a renewal after its request, and the proxy never renews a lease that no client requested.
 #pragma once
 
 #include <map>

@@ -34,7 +34,7 @@ void send_metrics(const http::HttpReply& reply, std::string text) {
   reply.respond(200, {{"Content-Type", "text/plain; version=0.0.4"}}, std::move(text));
 }
 
-// Returns true for the first reply, whose caller must ask the cluster.
+// Returns true for the first reply, whose caller must query the cluster.
 bool enqueue(std::vector<http::HttpReply>& waiting, const http::HttpReply& reply) {
   if (waiting.size() == kWaitingRepliesMax) {
     reply.error(429, "Too Many Requests");
@@ -46,7 +46,7 @@ bool enqueue(std::vector<http::HttpReply>& waiting, const http::HttpReply& reply
 
 }  // namespace
 
-// Reads the key "a", and may then create a watcher. A cluster that asks for a user is healthy, too.
+// Reads the key "a", and may then create a watcher. A cluster that requires authentication is healthy, too.
 class StatusPages::HealthCheck final : public client::Watcher::Listener,
                                        public std::enable_shared_from_this<HealthCheck> {
  public:

@@ -1,8 +1,8 @@
-// Upstream holds what all services of the gRPC proxy share: the client of the cluster, the namespace, and the log of
-// messages. Everything in this library runs on one I/O thread, which is the client's executor.
+// Upstream holds what all services of the gRPC proxy share: the client of the cluster, the namespace, and message
+// logging. Everything in this library runs on one I/O thread, which is the client's executor.
 //
-// ClientIdentity is what the cluster learns about a client. Free functions build the options for forwarding a call, and
-// recognise calls that the cluster refused for lack of a user.
+// ClientIdentity is the client metadata that is forwarded to the cluster. Free functions build the options for
+// forwarding a call, and recognise calls that the cluster refused as unauthenticated.
 #pragma once
 
 #include <string>
@@ -17,7 +17,7 @@ namespace holdfast::proxy {
 
 namespace pb = etcdserverpb;
 
-// What the cluster learns about a client. Only clients that are equal in this may share a stream to the cluster.
+// A client's auth token and require-leader flag. Only clients with equal identities may share an upstream stream.
 struct ClientIdentity {
   explicit ClientIdentity(const grpc::Call& call);
   client::CallOptions options() const;

@@ -22,7 +22,8 @@ const std::vector<SharedBytes>& EventBatch::messages(int64_t revision, size_t by
     writer.put_bytes(pb::WatchResponse::kHeaderFieldNumber, client::serialize_small(response_.header()));
     do {
       writer.put_bytes(pb::WatchResponse::kEventsFieldNumber, client::serialize_small(*event));
-    } while (++event != events.end() && bytes.size() + event->ByteSizeLong() + kFramingBytes < bytes_max);
+      ++event;
+    } while (event != events.end() && bytes.size() + event->ByteSizeLong() + kFramingBytes < bytes_max);
     if (event != events.end()) writer.put_bool(pb::WatchResponse::kFragmentFieldNumber, true);
     parts.emplace_back(bytes);
   }
@@ -127,7 +128,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
       subscriber.on_created(header);
     });
     if (subscribers_.empty()) return;
-    // While a watcher waits for a future revision, the cluster would answer no progress request of the whole stream.
+    // While a watcher waits for a future revision, the cluster would ignore progress requests for the whole stream.
     const bool future = first_ > next;
     if (first_ == 0 || future) first_ = next;
     if (future) return start();
@@ -141,7 +142,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
     groups_.merged_events_.add(static_cast<double>(subscribers_.size() - 1));
     for_each([&](Subscriber& subscriber) {
       if (subscriber.next_ >= first_) return;
-      // If it leaves now, it must not ask for earlier history, which may be compacted and has nothing for it.
+      // If it leaves now, it must not request earlier history, which may be compacted and has nothing for it.
       subscriber.next_ = std::max(subscriber.next_, events.first_revision());
       if (!subscriber.on_events(events)) return leave(subscriber);
       subscriber.next_ = first_;
@@ -151,7 +152,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
 
   void on_progress(const pb::WatchResponse& response) {
     const int64_t next = client::revision_after(response.header().revision());
-    // Old versions of etcd may answer a request before they have sent the events, so that changes nothing here.
+    // Old versions of etcd may respond to a request before they have sent the events, so that changes nothing here.
     const bool periodic = response.watch_id() != -1;
     for_each([&](Subscriber& subscriber) {
       if (subscriber.next_ > next) return;
@@ -181,7 +182,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
     if (auto after = joinable.upper_bound({selection_, caller_.require_leader, next}); after != joinable.begin()) {
       Group& other = *std::prev(after)->second;
       const bool equal = other.selection_ == selection_ && other.caller_.require_leader == caller_.require_leader;
-      // Only to older groups, or else a series of new watchers with a long history could hold up the others for ever.
+      // Only to older groups, or else a series of new watchers with a long history could hold up the others forever.
       if (equal && other.number_ < number_) return move_to(other);
     }
     Position position{selection_, caller_.require_leader, first_};
@@ -203,7 +204,7 @@ class WatchGroups::Group final : public client::Watcher::Listener, public std::e
 
   WatchGroups& groups_;
   const uint64_t number_;
-  const ClientIdentity caller_;  // the founder's; the group outlives it
+  const ClientIdentity caller_;  // the first subscriber's; the group outlives it
   const std::string selection_;
   client::Watcher& stream_;
   uint64_t watch_ = 0;

@@ -1,8 +1,9 @@
-// WatchGroups serves equal watchers from one watcher at the cluster (PRX-06; docs/decisions/0070).
+// WatchGroups coalesces client watchers that select the same events into a group, which is served by a single upstream
+// watcher (PRX-06; docs/decisions/0070).
 //
-// Each new watcher is first created at the cluster, with its own token. So the cluster checks its permission and sends
-// its history. It joins a group of equal watchers as soon as it has all the events that this group has had. When
-// the group's watcher is created again after a break, the others begin anew with their own tokens.
+// Each new watcher is first created upstream with its own token, so that the cluster checks its permissions and sends
+// its past events. It joins a matching group once it has caught up with that group. When the group's upstream watcher
+// is recreated after a disconnect, the other subscribers start over with their own tokens.
 //
 // EventBatch encodes a response with events once for all watchers of a group.
 #pragma once
@@ -80,7 +81,7 @@ class WatchGroups {
   void add(Subscriber& subscriber);
   // Does nothing if it isn't added.
   void remove(Subscriber& subscriber);
-  // Asks the cluster for Progress::requested. There may be no answer (WAT-17).
+  // Requests a progress notification (Progress::requested). The cluster may not respond (WAT-17).
   void request_progress(const Subscriber& subscriber);
 
  private:

@@ -15,10 +15,10 @@ namespace holdfast::proxy {
 
 namespace {
 
-// A stream gets no events while this much is queued for it, unless it has spare room. That is enough for a small event
-// for each of 10,000 watchers.
+// A stream gets no events while this much is queued for it, unless it has spare capacity. That is enough for a small
+// event for each of 10,000 watchers.
 constexpr size_t kQueuedEventBytesMax = 4 << 20;
-// A stream's progress requests within this time get one answer, because each costs a pass over its watchers.
+// A stream's progress requests within this time get one response, because each costs a pass over its watchers.
 constexpr env::Duration kProgressDelay = std::chrono::milliseconds(10);
 constexpr size_t kFragmentOverheadBytes = 512 * 1024;  // WAT-15
 constexpr size_t kWatchRequestSlack = 32;              // bytes of the fields that WatchGroups adds
@@ -49,7 +49,7 @@ class WatchProxy::Watch final : public WatchGroups::Subscriber {
   bool created_ = false;  // the client has been told
 };
 
-// A client's stream. It creates one watcher at a time, because clients match the answers by their order.
+// A client's stream. It creates one watcher at a time, because clients match the responses by their order.
 class WatchProxy::Session final : public grpc::StreamSession {
  public:
   Session(WatchProxy& proxy, grpc::StreamCallRef call) : proxy_(proxy), call_(std::move(call)), caller_(*call_) {}
@@ -88,7 +88,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
     const auto [watch, added] = watches_.try_emplace(id, *this, id, request);
     if (!added) return refuse("mvcc: duplicate watch ID provided on the WatchStream");
     call_->pause();              // until the watcher is created
-    awaiting_progress_.clear();  // the answer would also count for the new watcher
+    awaiting_progress_.clear();  // the response would also count for the new watcher
     proxy_.groups_.add(watch->second);
   }
 
@@ -118,8 +118,8 @@ class WatchProxy::Session final : public grpc::StreamSession {
     }
   }
 
-  // The watchers may be at different members. Clients continue all of them after the answer's revision, so none may be
-  // before or beyond it.
+  // The watchers may be at different members. Clients continue all of them after the response's revision, so none may
+  // be before or beyond it.
   void on_requested_progress(int64_t id, const pb::ResponseHeader& header) {
     if (awaiting_progress_.erase(id) == 0) return;
     if (!progress_ || header.revision() < progress_->revision()) progress_ = header;
@@ -155,7 +155,7 @@ class WatchProxy::Session final : public grpc::StreamSession {
   size_t watcher_bytes_ = 0;  // an estimate
   std::set<int64_t> behind_;  // watchers that have left their groups until the client reads
   std::set<int64_t> awaiting_progress_;
-  std::optional<pb::ResponseHeader> progress_;  // the lowest of the answers so far
+  std::optional<pb::ResponseHeader> progress_;  // the lowest of the responses so far
   env::TimerId progress_timer_ = 0;
   std::map<int64_t, Watch> watches_;
 };

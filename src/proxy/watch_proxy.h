@@ -1,5 +1,5 @@
-// WatchProxy serves the Watch streams of clients from WatchGroups (PRX-06). It keeps a server's promises (WAT-01..20):
-// the watchers of a client that doesn't read leave their groups, and catch up from the cluster later.
+// WatchProxy serves the Watch streams of clients from WatchGroups (PRX-06). It gives the same guarantees as a server
+// (WAT-01..20): the watchers of a client that doesn't read leave their groups, and catch up from the cluster later.
 #pragma once
 
 #include "grpc/grpc_server.h"

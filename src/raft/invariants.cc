@@ -22,7 +22,7 @@ absl::Status ConfigurationHistory::check(const Raft& raft) {
   if (at <= member.holds)
     return absl::InternalError(fmt::format("member {:x} takes the configuration of entry {} over, and has all up to {}",
                                            raft.id().value, at.value, member.holds.value));
-  // Founders have their configuration before they apply the entries that contain it.
+  // Initial members have their configuration before they apply the entries that contain it.
   if (raft.log().applied() > Index(0)) member.holds = at;
   if (at <= bootstrap_index_ || at == raft.configured_by_snapshot()) return absl::OkStatus();
   const ConfState now = conf_state(raft.tracker().config);

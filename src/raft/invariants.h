@@ -20,8 +20,8 @@ namespace holdfast::raft {
 // and more only when a configuration has changed.
 class ConfigurationHistory {
  public:
-  // `founding`: index of the last entry that adds a founding member. Configurations up to it are not compared: founders
-  // know each other before they apply these entries, while other members learn of them one by one.
+  // `bootstrap_index`: index of the last entry that adds an initial member. Configurations up to it are not compared:
+  // initial members know each other before they apply these entries, while other members learn of them one by one.
   explicit ConfigurationHistory(Index bootstrap_index) : bootstrap_index_(bootstrap_index) {}
 
   // Call it after each step of a member. Returns an error if a rule is broken.
@@ -39,7 +39,7 @@ class ConfigurationHistory {
   std::map<Index, ConfState> after_;
 };
 
-// Checks one member, also across restarts. A violation gives an Internal error that names the broken rule. A check
+// Checks one member, including across restarts. A violation gives an Internal error that names the broken rule. A check
 // costs a few comparisons and log look-ups, and changes nothing.
 //
 // State rules: the log's positions are in order and inside the log; terms don't decrease along the log and don't exceed

@@ -198,7 +198,7 @@ void Raft::handle_append_progress(const Message& m, Progress& progress) {
     maybe_send_append(m.from, progress, SendEmpty::yes);
   }
   if (m.from != id_) {
-    // There may now be room for several messages in the window.
+    // There may now be capacity for several messages in the window.
     while (maybe_send_append(m.from, progress, SendEmpty::no)) {
     }
   }
@@ -223,7 +223,7 @@ void Raft::handle_heartbeat_response(const Message& m, Progress& progress) {
 
 void Raft::handle_snapshot_status(const Message& m, Progress& progress) {
   if (progress.state != ProgressState::snapshot) return;
-  // After a failure, probing starts behind match instead of behind the snapshot.
+  // After a failure, probing starts after match instead of after the snapshot.
   if (m.reject) progress.pending_snapshot = Index(0);
   progress.become_probe();
   logger_.debug("{:x} snapshot {}, resumed sending replication messages to {:x} [{}]", id_.value,

@@ -22,7 +22,7 @@ class TextLogger {
 
   // Called on the node's thread before a line is formatted.
   virtual bool enabled(LogLevel level) const = 0;
-  // Writes one line; `line` has no newline. After `fatal` the process ends.
+  // Writes one line; `line` has no newline. After `fatal` the process exits.
   virtual void write(LogLevel level, std::string_view line) = 0;
 
   template <class... Args>
@@ -41,7 +41,7 @@ class TextLogger {
   void error(fmt::format_string<Args...> format, Args&&... args) {
     print(LogLevel::error, format, std::forward<Args>(args)...);
   }
-  // Reports a broken invariant: writes the line and ends the process.
+  // Reports a broken invariant: writes the line and terminates the process.
   template <class... Args>
   [[noreturn]] void panic(fmt::format_string<Args...> format, Args&&... args) {
     const std::string line = fmt::format(format, std::forward<Args>(args)...);
@@ -104,7 +104,7 @@ struct Config {
   // Followers drop proposals instead of forwarding them to the leader.
   bool disable_proposal_forwarding = false;
   // The leader accepts conf changes without checking them against the active configuration. For callers that serialize
-  // changes themselves: applying an invalid change ends the process.
+  // changes themselves: applying an invalid change terminates the process.
   bool disable_conf_change_validation = false;
   // A leader that is removed or demoted becomes a follower at once.
   bool step_down_on_removal = false;

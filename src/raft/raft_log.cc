@@ -176,7 +176,7 @@ EntryId Log::last_id() const {
 StorageResult<Term> Log::term(Index index) const {
   if (const auto found = unstable_.term(index)) return *found;
   if (unstable_.snapshot() == nullptr) {
-    // Storage checks its own bounds. Its entries behind the end of the unstable log were replaced.
+    // Storage checks its own bounds. Its entries beyond the end of the unstable log were replaced.
     if (!unstable_.empty() && index >= unstable_.offset()) return StorageError::unavailable;
     return storage_.term(index);
   }
@@ -336,7 +336,7 @@ StorageResult<Entries> Log::entries(Index from, uint64_t max_size) const {
 
 StorageResult<Entries> Log::slice(Index low, Index high, uint64_t max_size) const {
   if (low > high) logger_.panic("invalid slice {} > {}", low.value, high.value);
-  // If the unstable log contains the whole range, there is no need to ask Storage for its bounds.
+  // If the unstable log contains the whole range, there is no need to query Storage for its bounds.
   const Index offset = unstable_.offset();
   if (low < offset || high > offset + unstable_.size()) {
     if (low < first_index()) return StorageError::compacted;

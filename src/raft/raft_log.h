@@ -1,5 +1,5 @@
-// The raft log of one node: the entries in Storage, the unstable entries behind them, and the commit and applied
-// indices (etcd raftLog).
+// The raft log of one node: the entries in Storage, the unstable (not yet persisted) entries after them, and the commit
+// and applied indices (etcd raftLog).
 #pragma once
 
 #include <cstdint>
@@ -34,7 +34,7 @@ class Unstable {
   size_t size() const { return block_.size() - front_; }
   bool empty() const { return size() == 0; }
 
-  // Return nothing if Storage must be asked instead.
+  // Return nothing if Storage must be queried instead.
   std::optional<Index> first_index() const {
     if (!snapshot_) return std::nullopt;
     return snapshot_->metadata.index + 1;
@@ -82,13 +82,13 @@ class Unstable {
   EntryBlock block_;
   size_t front_ = 0;
   Index offset_;
-  // One behind the last entry whose write has started. Invariant: offset_ <= offset_in_progress_.
+  // One past the last entry whose write has started. Invariant: offset_ <= offset_in_progress_.
   Index offset_in_progress_;
 };
 
 enum class AllowUnstable : bool { no, yes };
 
-// The raft log of one node: the entries in Storage, the unstable entries behind them, and the commit and applied
+// The raft log of one node: the entries in Storage, the unstable entries after them, and the commit and applied
 // indices.
 class Log {
  public:
@@ -114,7 +114,7 @@ class Log {
   // leader (Raft 5.4.1).
   bool up_to_date(EntryId theirs) const;
 
-  // Appends a leader's entries behind `previous` and commits up to `committed`. For followers. Returns the last index
+  // Appends a leader's entries after `previous` and commits up to `committed`. For followers. Returns the last index
   // that is now known to match the leader's log, or nothing if the log doesn't contain `previous`.
   std::optional<Index> maybe_append(EntryId previous, const Entries& entries, Index committed);
   // Appends entries and replaces existing ones from the first new index on. Returns the last index.
@@ -129,7 +129,7 @@ class Log {
   // Commits up to `id` if that is higher than the commit index and the log contains exactly this entry. For leaders:
   // the term must be their own (Raft 5.4.2). Returns true if the commit index has changed.
   bool maybe_commit(EntryId id);
-  // Sets the commit index without any check. Only at the start.
+  // Sets the commit index without any check. Only at startup.
   void set_committed(Index index) { committed_ = index; }
 
   bool has_next_committed(AllowUnstable allow) const;
@@ -152,7 +152,7 @@ class Log {
   StorageResult<std::shared_ptr<const Snapshot>> snapshot() const;
   void restore(std::shared_ptr<const Snapshot> snapshot);
 
-  // Returns the entries from `from` on that fit in max_size bytes, but at least one. Empty if `from` is behind the last
+  // Returns the entries from `from` on that fit in max_size bytes, but at least one. Empty if `from` is past the last
   // entry. Errors: compacted.
   StorageResult<Entries> entries(Index from, uint64_t max_size) const;
   StorageResult<Entries> slice(Index low, Index high, uint64_t max_size) const;

@@ -104,7 +104,7 @@ struct ConfChangeV2 {
 };
 
 // An immutable sequence of consecutive log entries with shared storage. The unstable log, a Ready, the appends to all
-// followers and the log writer share one array, so passing entries on costs one reference count per batch and copies
+// followers and the WAL writer share one array, so passing entries on costs one reference count per batch and copies
 // nothing.
 //
 // As thread-safe as shared_ptr: any thread may read and destroy its own copy.
@@ -158,7 +158,7 @@ class Entries {
   size_t size_ = 0;
 };
 
-// An array of entries with fixed capacity that grows while others read it. It only writes behind the last entry, so
+// An array of entries with fixed capacity that grows while others read it. It only writes past the last entry, so
 // views that were returned stay valid, and other threads may read them at the same time.
 class EntryBlock {
  public:
@@ -205,7 +205,7 @@ inline constexpr bool is_local_target(MemberId id) { return id == kLocalAppendTh
 //                                 rejected: reject; index = that of the rejected app; reject_hint, log_term = index and
 //                                 term of the last entry that may match
 //   vote, pre_vote                index, log_term: the candidate's last entry. term = the term campaigned for.
-//                                 vote: context = "CampaignTransfer" if the leader asked for the election
+//                                 vote: context = "CampaignTransfer" if the leader requested the election
 //   vote_resp, pre_vote_resp      reject. term = that of the request if granted, otherwise the voter's own
 //   snap                          snapshot
 //   heartbeat                     commit; context = number of reads that an echo confirms (8 bytes, little endian), nil

@@ -27,7 +27,7 @@ namespace holdfast::raft {
 
 class RawNode {
  public:
-  // Config::validate() must return OK. Ends the process if the log or ConfState in Storage is inconsistent.
+  // Config::validate() must return OK. Terminates the process if the log or ConfState in Storage is inconsistent.
   explicit RawNode(const Config& config);
 
   void tick() { raft_.tick(); }
@@ -44,7 +44,7 @@ class RawNode {
   StepResult propose_conf_change(const ConfChangeV2& change);
 
   // Call it when a conf change entry is applied, unless the change is rejected. `at`: index of the entry. Returns the
-  // new configuration, which belongs in the next snapshot. A change that isn't allowed ends the process.
+  // new configuration, which belongs in the next snapshot. A change that isn't allowed terminates the process.
   // Changes that are already part of a restored snapshot are ignored: with asynchronous writes, entries before the
   // snapshot may still be applied after it.
   ConfState apply_conf_change(const ConfChange& change, Index at) { return raft_.apply_conf_change(as_v2(change), at); }

@@ -29,7 +29,7 @@ struct SoftState {
 // The result of sending a snapshot to another member.
 enum class SnapshotStatus : uint8_t { finished, failed };
 
-// Answers a read-index request: the read with this context may run once `index` is applied.
+// The response to a read-index request: the read with this context may run once `index` is applied.
 struct ReadState {
   Index index;
   SharedBytes request_context;
@@ -45,16 +45,16 @@ struct ReadState {
 // With async_storage_writes, the caller sends each message to its address, at any time. The messages to
 // kLocalAppendThread and kLocalApplyThread contain hard_state, entries, snapshot and committed_entries; the fields here
 // are only for information. A MsgStorageAppend must be durable before its responses are delivered. One without
-// responses needs no sync.
+// responses needs no fsync.
 //
-// The caller must answer each MsgSnap among the messages with report_snapshot(). Otherwise replication to that member
-// stops.
+// The caller must report the outcome of each MsgSnap among the messages with report_snapshot(). Otherwise replication
+// to that member stops.
 //
 // A snapshot in a MsgStorageAppend may overtake earlier MsgStorageApply messages. Entries at or below the state
 // machine's index must then be skipped, but still reported as applied.
 //
-// The log must not be compacted beyond the stored commit index. Otherwise the log would begin behind that index after a
-// restart, which ends the process.
+// The log must not be compacted beyond the stored commit index. Otherwise the log would begin after that index after a
+// restart, which terminates the process.
 struct Ready {
   std::optional<SoftState> soft_state;  // absent: unchanged
   std::optional<HardState> hard_state;  // absent: unchanged

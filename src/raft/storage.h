@@ -17,11 +17,11 @@ namespace holdfast::raft {
 
 inline constexpr uint64_t kNoLimit = std::numeric_limits<uint64_t>::max();
 
-// Expected errors that raft handles. A storage that can't read its own data must end the process instead, because raft
-// can't continue without its log.
+// Expected errors that raft handles. A storage that can't read its own data must terminate the process instead, because
+// raft can't continue without its log.
 enum class StorageError : uint8_t {
   compacted,                         // the index is before the first entry
-  unavailable,                       // the index is behind the last entry
+  unavailable,                       // the index is past the last entry
   snapshot_out_of_date,              // older than the current snapshot
   snapshot_temporarily_unavailable,  // retry later
 };
@@ -97,7 +97,7 @@ class MemoryStorage : public Storage {
   [[nodiscard]] bool apply_snapshot(Snapshot snapshot);
 
   // Appends entries and replaces existing ones from entries[0].index on. Entries before first_index() are ignored. A
-  // gap after last_index() ends the process.
+  // gap after last_index() terminates the process.
   void append(const Entries& entries);
 
   // Creates the snapshot at `index`, which must be in the log. If conf_state is null, it takes that of the last

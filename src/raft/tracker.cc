@@ -57,7 +57,7 @@ void Progress::reset_state(ProgressState to) {
 }
 
 void Progress::become_probe() {
-  // Assume that the snapshot has arrived, and start probing behind it instead of behind match.
+  // Assume that the snapshot has arrived, and start probing after it instead of after match.
   const Index from = std::max(match, state == ProgressState::snapshot ? pending_snapshot : Index(0));
   reset_state(ProgressState::probe);
   next = from + 1;

@@ -75,7 +75,7 @@ struct Progress {
   Index pending_snapshot;
   // The follower has responded since the last check_quorum. Always true for the leader itself.
   bool recent_active = false;
-  // No appends are sent until the next heartbeat response: a probe is unanswered, or the window is full.
+  // No appends are sent until the next heartbeat response: a probe is unacknowledged, or the window is full.
   bool append_paused = false;
   Inflights inflights;
   bool is_learner = false;
@@ -93,7 +93,7 @@ struct Progress {
 
   // Records that the follower has acknowledged the log up to `index`. Returns false if it already had.
   bool maybe_update(Index index);
-  // Records that the follower has rejected the append behind `rejected`; the logs may agree at `match_hint`. Returns
+  // Records that the follower has rejected the append after `rejected`; the logs may agree at `match_hint`. Returns
   // false if the rejection is stale, that is, if later responses have overtaken it.
   bool maybe_decrease_to(Index rejected, Index match_hint);
 

@@ -1,5 +1,5 @@
 // Keeps all keys with a prefix in memory, and serves reads and watches of them with one watch on the server, like
-// etcd's package cache (CCH-01..06).
+// etcd's cache package (CCH-01..06).
 //
 //   auto cache = Cache::open(client, "pods/");
 //   if (!cache.ok()) return cache.status();
@@ -35,9 +35,9 @@ class Cache {
   ~Cache();
   Cache(Cache&&) noexcept;
 
-  // A serializable read needs no server. A linearizable one asks for the current revision and waits until the cache has
+  // A serializable read needs no server. A linearizable one queries the current revision and waits until the cache has
   // it, or returns DEADLINE_EXCEEDED. etcd before 3.4.31 and 3.5.13 can't say reliably that a watch is up to date, so
-  // the server answers linearizable reads if open() has found such a version, or couldn't ask all endpoints.
+  // the server handles linearizable reads if open() has found such a version, or couldn't query all endpoints.
   //
   // Revisions before the history count as compacted. Returns INVALID_ARGUMENT for keys without the prefix, and
   // UNIMPLEMENTED for sorting and for filters by revision.

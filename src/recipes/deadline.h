@@ -1,4 +1,4 @@
-// Divides the timeout of an operation among the calls that it makes.
+// Deadline applies one overall timeout to an operation of several calls: each call gets the remaining time.
 #pragma once
 
 #include <algorithm>

@@ -29,13 +29,14 @@ class Election {
   // `session` must outlive the election.
   Election(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
-  // Waits until this session leads, and announces `value`. Returns "election: not leader" if the session was lost during
-  // the wait. After any failure, the session doesn't lead, even if it did before. Its key may remain, as after a failure
-  // of Mutex::acquire().
+  // Waits until this session leads, and announces `value`. Returns "election: not leader" if the session was lost
+  // during the wait. After any failure, the session doesn't lead, even if it did before. Its key may remain, as after a
+  // failure of Mutex::acquire().
   [[nodiscard]] absl::Status campaign(const std::string& value, const client::CallOptions& options = {});
   // Announces another value. Returns "election: not leader" if the session doesn't lead.
   [[nodiscard]] absl::Status proclaim(const std::string& value, const client::CallOptions& options = {});
-  // Lets the next candidate lead. If it fails, the session doesn't lead, but may block others until a further call succeeds.
+  // Lets the next candidate lead. If it fails, the session doesn't lead, but may block others until a further call
+  // succeeds.
   [[nodiscard]] absl::Status resign(const client::CallOptions& options = {});
 
   // Returns the leader's key and value, or "election: no leader".
@@ -57,8 +58,8 @@ class LeaderObserver {
   LeaderObserver(client::Client& client, const std::string& name);
   ~LeaderObserver();
 
-  // Waits for the next leader or value. Of the options, only the timeout is used. After an error, the next call goes
-  // on where this one stopped.
+  // Waits for the next leader or value. Of the options, only the timeout is used. After an error, the next call
+  // continues where this one stopped.
   [[nodiscard]] absl::StatusOr<pb::RangeResponse> next(const client::CallOptions& options = {});
 
  private:

@@ -1,5 +1,5 @@
-// What Kubernetes needs from etcd: reads of one key or of a list in pages, and writes that fail if the key has changed
-// (CLI-20).
+// Implements the storage operations that Kubernetes uses: single-key reads, paginated lists, and compare-and-swap
+// writes (CLI-20).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Implements lock.h and election.h: they wait for the classes of candidate.h.
+// Implements lock.h and election.h: blocking wrappers around the classes of candidate.h.
 #include "recipes/lock.h"
 
 #include <utility>
@@ -32,7 +32,7 @@ absl::StatusOr<Session> Session::open(client::Client& client, const SessionOptio
     if (!granted.ok()) return granted.status();
     lease = granted->id();
   }
-  // Until a renewal is answered, the client doesn't know when the lease expires, and couldn't report that in time.
+  // Until a renewal is acknowledged, the client doesn't know when the lease expires, and couldn't report that in time.
   Session opened(client, lease);
   if (pb::LeaseKeepAliveResponse renewal; !opened.renewals_->next(renewal, deadline.left().timeout))
     return opened.renewals_->status();
@@ -123,7 +123,7 @@ absl::Status Candidacy::run_candidate(Goal goal, const std::string& value, const
     candidate.emplace(*core.async, core.watcher(options), std::move(request), options, std::move(done));
   });
   core.run([&] {
-    // The last answer may have taken longer than the lease lives.
+    // The last response may have taken longer than the lease lives.
     if (status.ok() && !session_.check().ok()) status = candidate->lost_error();
     revision_ = candidate->revision();
     set_in_doubt(!status.ok() && !is(status, EtcdError::lease_not_found) && candidate->may_have_key());

@@ -28,17 +28,18 @@ namespace holdfast::recipes {
 namespace pb = etcdserverpb;
 
 struct SessionOptions {
-  int64_t ttl_seconds = 60;  // of the lease. The locks of a process that has ended are released after this time.
-  // An existing lease to use instead of a new one, for example after a restart. As with etcd, a lock belongs to its lease:
-  // clients that use the same lease do not exclude each other, and a late release() of one ends the lock of the other.
+  int64_t ttl_seconds = 60;  // of the lease. The locks of a process that has exited are released after this time.
+  // An existing lease to use instead of a new one, for example after a restart. As with etcd, a lock belongs to its
+  // lease: clients that use the same lease do not exclude each other, and a late release() of one ends the lock of the
+  // other.
   int64_t lease = 0;
 };
 
 // A lease that is kept alive until the session is closed. Thread-safe, apart from close().
 //
-// A process always learns of a loss late: of an expiry by up to a round trip and half a second, and of a revocation by up to
-// a third of the TTL. A pause of the process adds to that. Another one may have the lock by then. Protect writes with
-// Mutex::is_owner(), or pass Mutex::revision() to other systems.
+// A process always learns of a loss late: of an expiry by up to a round trip and half a second, and of a revocation by
+// up to a third of the TTL. A pause of the process adds to that. Another one may have the lock by then. Protect writes
+// with Mutex::is_owner(), or pass Mutex::revision() to other systems.
 class Session {
  public:
   // Returns after the first renewal. `client` must outlive the session, and must not be moved. Assigning to a session
@@ -65,9 +66,9 @@ class Session {
 
 // Owns the key with which a Mutex or an Election competes. Internal.
 //
-// The key's name depends only on the lease. So only one object of a client may use it at a time, or both would win. And a
-// request that has failed may still be executed later: deletions name the key's create revision, and after any failure
-// the key is deleted before it is used again.
+// The key's name depends only on the lease. So only one object of a client may use it at a time, or both would win. And
+// a request that has failed may still be executed later: deletions name the key's create revision, and after any
+// failure the key is deleted before it is used again.
 class Candidacy {
  public:
   enum class Goal : uint8_t { lock, try_lock, lead };
@@ -111,13 +112,13 @@ class Mutex {
   // Mutexes with the same name exclude each other. Within one session, the second doesn't wait, but fails with
   // FAILED_PRECONDITION: each thread needs its own session. `session` must outlive the mutex.
   //
-  // As with etcd, the lock "a" also waits for "a/b", so no name should continue another with a slash. The destructor
+  // As with etcd, the lock "a" also waits for "a/b", so no name should be a path prefix of another. The destructor
   // doesn't release the lock; another mutex of the session can acquire() it at once, and then release it.
   Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
-  // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When the
-  // servers can't be reached, its key may remain, or appear later, and block others. release() deletes a key that is
-  // there; only the end of the session is certain to.
+  // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When
+  // the servers can't be reached, its key may remain, or appear later, and block others. release() deletes a key that
+  // is there; only the end of the session is certain to.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
   // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
   [[nodiscard]] absl::Status try_acquire(const client::CallOptions& options = {});

@@ -1,8 +1,8 @@
 // Coordinates processes with barriers, queues and read-write locks, with the keys that etcd's Go client uses (CNC-06).
 //
 // The client or session must outlive these objects. A timeout is for the whole operation. Barriers and queues are
-// thread-safe; a SharedMutex is one participant. As with Mutex, no name should continue another
-// with a slash: the queue "a" would take the values of "a/b".
+// thread-safe; a SharedMutex is one participant. As with Mutex, no name should be a path prefix of another: the queue
+// "a" would take the values of "a/b".
 //
 // Deleting a key after a failure, or a value from a queue, may take 10 s beyond the timeout. When the servers can't be
 // reached, the key of a SharedMutex may remain, or appear later, and blocks others until its session ends.

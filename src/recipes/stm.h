@@ -1,4 +1,4 @@
-// run_stm() repeats a function until all its reads and writes can be committed together. That is known as software
+// run_stm() retries a function until all its reads and writes can be committed atomically. That is known as software
 // transactional memory (CNC-05).
 //
 //   const auto committed = run_stm(client, [](Stm& stm) {

@@ -20,7 +20,7 @@ using backend::RevisionPair;
 
 constexpr RevisionPair kEnd{INT64_MAX, 0};
 
-// Returns the value of a record, unless it is missing or damaged. Looks past the damage of others.
+// Returns the value of a record, unless it is missing or corrupt. Skips other corrupt records.
 std::optional<std::string> find_readable(DatabaseFile& file, Bucket bucket, const std::string& key) {
   const auto cursor = file.cursor_near(bucket, key);
   for (absl::StatusOr<bool> more; (more = cursor->next()).value_or(cursor->is_at_corrupt_value());) {
@@ -93,10 +93,11 @@ absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_mended() {
 
 absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_readable() {
   absl::Status corruption;
-  absl::StatusOr<bool> more;
-  while (backend::is_corruption((more = next_mended()).status()) && database_.drops_corrupt_data_ &&
-         bucket_ != Bucket::meta)
+  absl::StatusOr<bool> more = next_mended();
+  while (backend::is_corruption(more.status()) && database_.drops_corrupt_data_ && bucket_ != Bucket::meta) {
     corruption.Update(more.status());
+    more = next_mended();
+  }
   if (!more.ok()) return more;
   if (bucket_ == Bucket::key) {
     backend::RevisionKey id{kEnd};
@@ -133,7 +134,7 @@ void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before,
   RevisionPair named = after;
   bool is_complete = false;
   for (const auto chunks = file_->cursor_near(Bucket::index, from); !is_complete && chunks->next().value_or(false);) {
-    if (chunks->value().empty()) break;  // it was damaged
+    if (chunks->value().empty()) break;  // it was corrupt
     mvcc::visit_indexed_records(chunks->value(), [&](const backend::RevisionKey& id, std::string_view key) {
       is_complete = id.revision >= before;
       if (id.revision <= after || is_complete) return;
@@ -151,7 +152,7 @@ void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before,
                                          message(corruption)));
 }
 
-// Auth must not go off unnoticed, and must not stay on without an administrator.
+// Auth must not be disabled silently, and must not stay enabled without an administrator.
 absl::Status CorruptDatabase::check_auth(bool may_disable) {
   const bool is_enabled = get(Bucket::auth, auth::kEnabledKey).value_or(std::nullopt) == "\1";
   // Only the end of the bucket would reveal a stale page.

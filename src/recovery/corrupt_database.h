@@ -1,5 +1,6 @@
-// open_corrupt_database() reads what is left of a database of Holdfast that fails its check. It replaces damaged values
-// by the copies in other members' databases, and leaves out other damaged records if it may. Blocks on the disk.
+// open_corrupt_database() salvages the readable records of a Holdfast database that fails verification. It replaces
+// corrupt values with copies from other members' databases (donors), and drops other corrupt records if the options
+// allow that. Blocks on the disk.
 #pragma once
 
 #include <memory>
@@ -19,13 +20,14 @@ struct CorruptionOptions {
   bool disables_auth = false;  // if nobody could log in as root otherwise
 };
 
-// What the readers of a database have done about its damage.
+// The records that were replaced or dropped while reading a corrupt database.
 struct CorruptionHandling {
   std::set<std::string> borrowed;  // keys of Bucket::key
   std::set<std::string> dropped;   // a description of each loss
 };
 
-// `handling` must outlive the result. Errors, also of its cursors: DataLoss for damage that it can't or may not handle.
+// `handling` must outlive the result. Errors, also of its cursors: DataLoss for corruption that it can't or may not
+// handle.
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_corrupt_database(env::FileSystem& files,
                                                                              const std::string& path,
                                                                              const CorruptionOptions& options,

@@ -1,5 +1,5 @@
 // Turns the database of an old cluster into the data directory of a member of a new one (UTL-04..UTL-06). The new
-// members replace those in the database. The new log contains the entries that added them, and a .snap file records
+// members replace those in the database. The new WAL contains the entries that added them, and a .snap file records
 // that the database contains all of these entries. Blocks on the disk.
 #pragma once
 
@@ -11,9 +11,9 @@
 
 namespace holdfast::recovery {
 
-// `database` must be the one at config.backend_path(), and there must be no log yet. `config` names this member and the
+// `database` must be the one at config.backend_path(), and there must be no WAL yet. `config` names this member and the
 // initial cluster. Unless `revision` is 0, the cluster starts at that revision and all older ones count as compacted;
-// it must be higher than the database's. The log is written last, because it makes the directory valid.
+// it must be higher than the database's. The WAL is written last, because it makes the directory valid.
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision);
 // The same for members whose IDs don't follow from the flags.

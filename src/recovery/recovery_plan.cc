@@ -63,7 +63,8 @@ struct Candidate {
   Position last;
   Index committed;
 
-  // What is known to be committed comes first, then the rule of Raft's elections (3.6.1). Among equals, one that agrees with the other copies wins, then the one that loses least to damage, and then an undamaged directory.
+  // Ranks by what is known to be committed, then by Raft's election rule (3.6.1). Ties go to the copy that agrees with
+  // the others, then to the one that loses least to corruption, and then to an intact directory.
   auto rank() const {
     const CorruptionHandling* corruption = database != nullptr ? database->corruption.get() : nullptr;
     const auto losses = corruption != nullptr ? std::ssize(corruption->dropped) : 0;
@@ -107,7 +108,8 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
   return absl::OkStatus();
 }
 
-// A cluster that was founded again with the same flags has the same ID. Within one, index and term identify an entry.
+// A cluster that was bootstrapped again with the same flags has the same ID. Within one, index and term identify an
+// entry.
 absl::Status check_one_history(const std::vector<Survivor>& survivors) {
   for (const Survivor& a : survivors)
     for (const Survivor& b : survivors) {
@@ -135,7 +137,7 @@ struct Copy {
     survivor->data.database.Update(more.status());
     if (!more.value_or(false)) cursor = nullptr;
   }
-  // A checksum decides a tie, but it may have been computed after the damage. A missing record has none.
+  // A checksum decides a tie, but it may have been computed after the corruption. A missing record has none.
   int weight(std::string_view key) const { return survivor->data.is_etcd || cursor->key() != key ? 2 : 3; }
 };
 
@@ -231,7 +233,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   for (Survivor& survivor : survivors) {
     const datadir::DataCheck& data = survivor.data;
     if (!data.database.ok() || survivors.size() < 2) continue;
-    // The reader of a damaged database lists what it drops, and must run only once more.
+    // The reader of a corrupt database lists what it drops, and must run only once more.
     if (survivor.corruption != nullptr) continue;
     auto file = data.bbolt_file.empty() ? survivor.open_backend(data.backend_file)
                                         : backend::open_database_file(files, data.bbolt_file);

@@ -1,6 +1,6 @@
-// examine() reads the data directories of a cluster that has lost its majority, and make_plan() chooses the database
-// and the log that together lose the fewest writes (docs/decisions/0079). They change nothing, and block on the disk.
-// describe() summarises a log entry in one line.
+// These functions plan disaster recovery after quorum loss (docs/decisions/0079). examine() reads a surviving data
+// directory, and make_plan() chooses the database and the WAL that together lose the fewest writes. They change
+// nothing, and block on the disk. describe() summarises a log entry in one line.
 #pragma once
 
 #include <map>
@@ -19,22 +19,21 @@ struct Survivor {
   cluster::MemberConfig paths;  // only data_dir and wal_dir
   datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
-  bool lacks_entries = false;             // it has that marker, so its member doesn't vote
+  bool lacks_entries = false;             // it has Marker::lacks_entries, so its member doesn't vote
   // Null unless the database can only be read with examine_corrupt(). Shared with `open_backend`.
   std::shared_ptr<CorruptionHandling> corruption = nullptr;
-  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as many
-  // with checksums, say otherwise.
+  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as
+  // many with checksums, say otherwise.
   uint64_t outvoted = 0, disputed = 0;
   Revision first_difference = {};
 };
 
-// Damage is reported in `data`. Errors: NotFound if there is neither a log nor a database, Unavailable if the member
-// is running, PermissionDenied.
+// Corruption is reported in `data`. Errors: NotFound if there is neither a WAL nor a database, Unavailable if the
+// member is running, PermissionDenied.
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend);
 
-// Examines a survivor once more whose database has failed, and reads that with open_corrupt_database(). The errors are
-// the same.
+// Re-examines a survivor whose database failed verification, using open_corrupt_database(). Errors: as for examine().
 absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                          CorruptionOptions options);
 
@@ -60,7 +59,7 @@ struct DroppedEntry {
 // Points to the survivors that it was made from.
 struct Plan {
   const Survivor* best = nullptr;
-  // Usually `best`; another one if its database is damaged. Null if the entries start with the cluster's first one.
+  // Usually `best`; another one if its database is corrupt. Null if the entries start with the cluster's first one.
   const Survivor* database = nullptr;
   std::vector<raft::Entry> entries;  // of `best`, to be applied to the database
   Index last;                        // the last entry that is kept
@@ -71,7 +70,8 @@ struct Plan {
   std::vector<DroppedEntry> dropped;
 };
 
-// Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be used.
+// Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be
+// used.
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 
 // Describes a log entry in one line, without values and passwords.

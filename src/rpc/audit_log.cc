@@ -19,7 +19,7 @@ namespace {
 using google::protobuf::FieldDescriptor;
 using google::protobuf::Message;
 
-// A stranger's name is whatever it sends, but a change should be recorded with its whole key.
+// An unauthenticated client can send any name, but a change should be recorded with its whole key.
 constexpr size_t kRefusedTextBytesMax = 64, kTextBytesMax = 1024;
 constexpr int kListSizeMax = 4;
 // In multiples of the limit for one host's refusals.
@@ -28,8 +28,7 @@ constexpr std::string_view kLoginMethod = "/etcdserverpb.Auth/Authenticate";
 constexpr size_t kSourcesMax = 100;  // of each kind in a minute; further ones count as one
 constexpr size_t kOriginsMax = 10'000;
 
-// Copies a request without its secrets, with texts and lists cut. Requests that are written contain no lists but of
-// texts.
+// Copies a request without its secrets, truncating strings and lists. In logged requests, all lists contain strings.
 void copy_abbreviated(const Message& from, Message& to, size_t text_bytes_max) {
   const auto& reflection = *from.GetReflection();
   std::vector<const FieldDescriptor*> fields;

@@ -1,10 +1,10 @@
-// AuditLog writes one JSON line for each event that an api::Auditor is told of (--audit-log; docs/security.md):
+// AuditLog implements api::Auditor by writing one JSON line for each event (--audit-log; docs/security.md):
 //   {"ts":"2026-01-02T15:04:05.000000Z","event":"change","user":"root","remote":"10.0.0.1:40312",
 //    "method":"/etcdserverpb.Auth/UserAdd","code":"OK","index":17,"request":{"name":"ann"}}
-// Passwords and tokens are never written, and long texts are cut. Refusals beyond a limit are only counted.
+// Passwords and tokens are never written, and long strings are truncated. Refusals beyond a limit are only counted.
 //
-// Thread-safe. Lines are written on an executor. While that fails they wait in memory, and those that find no room
-// there are counted, in a metric, in the member's log and later in the audit log.
+// Thread-safe. Lines are written on an executor. While writes fail, lines are buffered in memory. Lines that overflow
+// the buffer are dropped, and their count is reported in a metric, in the server log and later in the audit log.
 #pragma once
 
 #include <array>
@@ -24,10 +24,10 @@ namespace holdfast::rpc {
 
 class AuditLog final : public api::Auditor {
  public:
-  // Refusals can't take the room of changes.
+  // Refusals have a lower buffer limit, so that they can't crowd out changes.
   static constexpr size_t kWaitingRefusalBytesMax = 4 << 20, kWaitingBytesMax = 32 << 20;
 
-  // Appends to the file and syncs it. Removes from `lines` what it has written, also if it fails.
+  // Appends to the file and fsyncs it. Removes from `lines` what it has written, even if it fails.
   using Write = std::function<absl::Status(std::string_view& lines)>;
   struct Parts {
     env::Executor& writer;

@@ -84,7 +84,8 @@ class CallGate {
   // The same for a method that needs no user.
   api::CallContext anonymous_context(const grpc::Call& call) const;
 
-  // Answers a call that has no context. If its token may become valid soon, runs the method again a little later.
+  // Rejects a call for which context() failed. If its token may become valid soon, runs the method again a little
+  // later.
   void refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                        const absl::Status& status) const;
 

@@ -22,8 +22,8 @@ class StreamFailures {
  public:
   StreamFailures(env::Metrics& metrics, Logger& log) : metrics_(metrics), log_(log) {}
 
-  // `api` is "watch" or "lease-keepalive"; `request` is the name of its messages in the log. Ignores streams that were
-  // cancelled, passed their deadline or lost their connection.
+  // `api` is "watch" or "lease-keepalive"; `request` is the name of its messages in the server log. Ignores streams
+  // that were cancelled, passed their deadline or lost their connection.
   void on_receive(std::string_view api, std::string_view request, const absl::Status& reason) const;
 
  private:

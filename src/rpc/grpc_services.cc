@@ -20,7 +20,7 @@ GrpcServices::GrpcServices(Parts parts, Options options)
   if (options.audit == nullptr || parts.authenticator == nullptr) return;
   audit_refusal_ = [this, &audit = *options.audit, &users = *parts.authenticator](const grpc::Call& call,
                                                                                   const absl::Status& status) {
-    // A login is made by nobody, whatever token comes with it.
+    // A login is unauthenticated, whatever token comes with it.
     const auth::Caller caller =
         call.method().name == "Authenticate" ? auth::Caller() : gate_.context(call).value_or(api::CallContext()).caller;
     if (api::is_refusal(status, users.permissions(), caller)) audit.on_refused(call, caller.username, status);

@@ -1,6 +1,6 @@
-// These functions convert protobuf messages to JSON and back, like etcd's gateway: protojson with proto field names, without zero
-// fields, ignoring unknown fields (GW-01). Uses reflection instead of protobuf's json_util, which accepts what Go
-// rejects (trailing commas, single quotes) and has other error texts.
+// These functions convert protobuf messages to JSON and back, like etcd's gateway: protojson with proto field names,
+// without zero fields, ignoring unknown fields (GW-01). Uses reflection instead of protobuf's json_util, which accepts
+// what Go rejects (trailing commas, single quotes) and has other error texts.
 #pragma once
 
 #include <optional>
@@ -12,8 +12,8 @@
 
 namespace holdfast::rpc {
 
-// Parses `json`, which must be one complete value from a json::Scanner. Returns nothing on success, otherwise protojson's
-// error text ("proto: (line 1:8): invalid value for bytes field key: ..."); `message` is then incomplete.
+// Parses `json`, which must be one complete value from a json::Scanner. Returns nothing on success, otherwise
+// protojson's error text ("proto: (line 1:8): invalid value for bytes field key: ..."); `message` is then incomplete.
 std::optional<std::string> from_json(std::string_view json, google::protobuf::Message& message);
 
 // etcd uses Html::escaped for the messages of a stream.

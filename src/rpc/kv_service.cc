@@ -1,4 +1,4 @@
-// Serves etcdserverpb.KV. Range and Put are the most frequent calls, so they are parsed and answered without protobuf
+// Serves etcdserverpb.KV. Range and Put are the most frequent calls, so they are parsed and served without protobuf
 // objects.
 #include <memory>
 #include <string>

@@ -38,7 +38,7 @@ class KeepAliveSession : public grpc::StreamSession {
     if (!context.ok()) return call_->finish(to_wire(context.status()));
     if (auto response = rpc_.services.lease.keep_alive_at_once(*context, *id))
       return reply(*call_, *std::move(response));
-    call_->pause();  // the next requests wait for this answer
+    call_->pause();  // the next requests wait for this response
     rpc_.services.lease.keep_alive(*context, *id, [call = call_](absl::StatusOr<std::string> response) {
       reply(*call, std::move(response));
       call->resume();
@@ -68,7 +68,7 @@ class KeepAliveSession : public grpc::StreamSession {
 
 }  // namespace
 
-// Serves a LeaseKeepAlive stream: renews a lease for each request and answers in order (LEA-05, LEA-06). Returns null
+// Serves a LeaseKeepAlive stream: renews a lease for each request and responds in order (LEA-05, LEA-06). Returns null
 // if the call was rejected; it is finished then.
 std::unique_ptr<grpc::StreamSession> open_lease_keep_alive(const Rpc& rpc, grpc::StreamCallRef call) {
   const absl::Status status = rpc.gate.admit(*call, OnLearner::refused);

@@ -44,7 +44,7 @@ struct CallersClient {
   client::Watcher watcher;
 };
 
-// Handles one unary call, and keeps itself alive until it has answered.
+// Handles one unary call, and keeps itself alive until it has responded.
 class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCall> {
  public:
   LockOrElectionCall(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call)
@@ -148,7 +148,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
     });
   }
 
-  // Passes the response to `next`, or answers with the error.
+  // Passes the response to `next`, or responds with the error.
   template <class Request, class Next>
   void send_request(const Request& request, Next next) {
     steps_.call(request, [this, next = std::move(next)](const absl::Status& status,

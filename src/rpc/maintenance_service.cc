@@ -52,7 +52,8 @@ struct Transfer : std::enable_shared_from_this<Transfer> {
       self->pump();
     });
   }
-  // Ends the call if the snapshot is in the way. It had read `read_before` bytes at `last_read`.
+  // Ends the call if the client stalls while space is short, or if its host has too many open snapshots. The client had
+  // read `read_before` bytes at `last_read`.
   void watch(uint64_t read_before, env::Instant last_read) {
     timer = call->executor().post_after(kCheckInterval, [self = shared_from_this(), read_before, last_read] {
       self->timer = 0;
@@ -188,8 +189,8 @@ void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext&
                                       });
 }
 
-// Registers a method whose calls wait for a server::SingleFlight. They keep their requests even if they are cancelled, so
-// those must be small. Only padding can make them large.
+// Registers a method whose calls wait for a server::SingleFlight. They keep their requests even if they are cancelled,
+// so those must be small. Only padding can make them large.
 template <class Request, class Run>
 void register_single_flight(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Run run) {
   constexpr size_t kRequestBytesMax = 4096;

@@ -14,11 +14,12 @@ namespace holdfast::rpc {
 
 namespace {
 
-// Of more watchers in a thread, or more leases, a sample of this size is counted. That keeps the thread's pause short.
+// If a thread has more watchers, or there are more leases, only a sample of this size is counted. That keeps the
+// thread's pause short.
 constexpr size_t kSurveyedMax = 2000;
 // Each inspection keeps the disk busy for a moment.
 constexpr int kInspectionsMax = 4;
-// The other members are asked only while somebody calls Overview.
+// The other members are queried only while somebody calls Overview.
 constexpr env::Duration kContactInterval = std::chrono::seconds(1);
 constexpr env::Duration kContactTimeout = std::chrono::seconds(2);
 constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
@@ -295,7 +296,7 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
   using Shown = holdfastpb::OverviewResponse::Member;
   const consensus::MemberInfo& self = parts_.member;
   Contacts known = contacts();
-  // Each member is compared with an index that was committed before it answered, so that load doesn't look like lag.
+  // Each member is compared with an index that was committed before it responded, so that load doesn't look like lag.
   Index newest = self.committed();
   for (const auto& [id, status] : known.statuses)
     if (status.ok()) newest = std::max(newest, status->applied);
@@ -323,7 +324,8 @@ void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
   }
 }
 
-// Returns the last answers unless they are old, and asks again. So a member that doesn't answer delays no call.
+// Returns the cached responses unless they are stale, and refreshes them in the background, so an unresponsive member
+// never delays a call.
 MonitorService::Contacts MonitorService::contacts() {
   const MutexLock lock(mutex_);
   const env::Duration age = contacts_ ? parts_.first_thread.now() - contacts_->time : env::Duration::max();

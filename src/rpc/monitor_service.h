@@ -1,6 +1,6 @@
 // MonitorService serves holdfastpb.Monitor (proto/monitor.proto), from which `holdfastctl top`, `holdfastctl doctor`
-// and the web console get what etcd's API doesn't tell. Thread-safe. The parts must outlive it, and their executors
-// must be stopped before it is destroyed.
+// and the web console get diagnostics that etcd's API doesn't expose. Thread-safe. The parts must outlive it, and their
+// executors must be stopped before it is destroyed.
 //
 // export_traffic() writes a traffic report as metrics by key prefix and by client.
 #pragma once
@@ -62,12 +62,12 @@ class MonitorService {
   void register_on(grpc::GrpcServer& server);
 
  private:
-  // The answers of the other members.
+  // The responses of the other members.
   struct Contacts {
     env::Instant time;
     cluster::MemberStatuses statuses;
     cluster::MemberVersions etcd_versions;  // of the etcd members, which have no status
-    Index committed;                        // here, before they were asked
+    Index committed;                        // the local commit index before they were queried
   };
 
   void register_readers(grpc::GrpcServer& server);

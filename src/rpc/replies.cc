@@ -107,7 +107,7 @@ absl::Status to_wire(absl::Status status) {
     case absl::StatusCode::kDeadlineExceeded:
       return status;
     default:
-      // grpc-go's own errors, such as that for an answer that is too large, keep their codes too.
+      // grpc-go's own errors, such as that for a response that is too large, keep their codes too.
       if (is_in_table(status) || message(status).starts_with("grpc: ")) return status;
       if (absl::IsUnavailable(status) && message(status).starts_with("holdfast: ")) return status;
       return make_status(absl::StatusCode::kUnknown, message(status));

@@ -30,7 +30,7 @@ absl::Status to_wire(absl::Status status);
 // --max-txn-ops can permit.
 bool parse(std::string_view bytes, google::protobuf::MessageLite& message);
 
-// Parses a client's request, and rejects what etcd rejects, because the bytes may go into the raft log unchanged.
+// Parses a client's request, and rejects what etcd rejects, because the bytes may go into the Raft log unchanged.
 // Returns the reason for a rejection, otherwise "".
 std::string_view parse_request(std::string_view bytes, google::protobuf::Message& message);
 
@@ -43,7 +43,7 @@ class Replies {
 
   // Rejects a call before its method runs. Such calls aren't logged as slow requests.
   void refuse(grpc::UnaryCall& call, const absl::Status& status) const { call.finish(status); }
-  // Answers with a serialized response that includes its header.
+  // Sends a serialized response that includes its header.
   void answer(grpc::UnaryCall& call, std::string response) const {
     log_if_slow(call, response);
     call.finish(std::move(response));
@@ -52,26 +52,27 @@ class Replies {
     log_if_slow(call, {});
     call.finish(to_wire(status));
   }
-  // Answers with a response whose header is complete, or with an error if it is too large.
+  // Sends a response whose header is complete, or an error if it is too large.
   void answer(grpc::UnaryCall& call, const google::protobuf::MessageLite& response) const {
     absl::StatusOr<std::string> bytes = apply::serialize(response);
     if (!bytes.ok()) return answer(call, bytes.status());
     answer(call, *std::move(bytes));
   }
 
-  // Answers a call that only reads. If the answer is large and the client has many unread ones, the call runs again later.
+  // Responds to a read-only call. If the response is large and the client has many unread ones, the call runs again
+  // later.
   void respond_to_read(grpc::UnaryCall& call, absl::StatusOr<std::string> response) const {
     if (!response.ok()) return respond_or_retry(call, response.status());
     log_if_slow(call, *response);
     call.finish(grpc::OutMessage{.head = *std::move(response), .repeatable = true});
   }
 
-  // Answers an error, or repeats a read that was held back.
+  // Responds with an error, or retries a read that was held back.
   void respond_or_retry(grpc::UnaryCall& call, const absl::Status& status) const {
     if (!limits::is_held_back(status) || !call.repeat_if_held_back()) answer(call, status);
   }
 
-  // Returns a callback for the services that answers `call`.
+  // Returns a callback for the services that responds to `call`.
   auto of_bytes(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       if (!response.ok()) return respond_or_retry(*call, response.status());
@@ -93,7 +94,7 @@ class Replies {
   }
 
  private:
-  // `response` and `pieces` are as in api::Answer.
+  // `response` and `pieces` are as in api::EncodedResponse.
   void log_if_slow(const grpc::UnaryCall& call, std::string_view response, const Pieces* pieces = nullptr) const {
     const env::Duration took = call.executor().now() - call.started_at();
     if (took > options_.warning_unary_request_duration || log_.enabled(LogLevel::debug))

@@ -42,9 +42,9 @@ class WatchRequests {
   WatchRequests(const WatchRequests&) = delete;
   WatchRequests& operator=(const WatchRequests&) = delete;
 
-  // Answers a request. Returns an error if it has refused a watcher because of the caller's token or rights.
+  // Handles a request. Returns an error if it has refused a watcher because of the caller's token or permissions.
   absl::Status handle(const etcdserverpb::WatchRequest& request);
-  // Must be called when the sink has room again.
+  // Must be called when the sink has capacity again.
   void on_drained();
   // Removes all watchers. Nothing is sent afterwards.
   void close();

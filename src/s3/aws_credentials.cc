@@ -29,7 +29,7 @@ absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text
 
 }  // namespace
 
-// A secret of Kubernetes often ends with a newline by mistake.
+// A Kubernetes secret often ends with a newline by mistake.
 std::string process_variable(const char* name) {
   const char* const value = std::getenv(name);
   return std::string(trim(value != nullptr ? value : ""));

@@ -1,7 +1,8 @@
-// CredentialChain finds an access key where AWS's tools look for one. The first source that is configured counts: the
-// variables, a web identity token, the shared files, a container's agent, and EC2's metadata service.
+// CredentialChain finds an access key in the same places as the AWS tools. The first configured source wins:
+// environment variables, a web identity token, the shared credentials and config files, the container credentials
+// endpoint, and the EC2 instance metadata service.
 //
-// AwsSettings reads the variables and the shared files. All calls block, and are for one thread at a time.
+// AwsSettings reads the environment variables and the shared files. All calls block, and are for one thread at a time.
 #pragma once
 
 #include <functional>
@@ -13,7 +14,7 @@
 
 namespace holdfast::s3 {
 
-// Returns an environment variable, or an empty text.
+// Returns an environment variable, or an empty string.
 using ReadVariable = std::function<std::string(const char* name)>;
 std::string process_variable(const char* name);
 
@@ -21,7 +22,7 @@ class AwsSettings {
  public:
   // Errors: a file or profile that a variable names can't be read.
   static absl::StatusOr<AwsSettings> load(env::FileSystem& files, const ReadVariable& variable);
-  // Returns the setting of the chosen profile, or an empty text.
+  // Returns the setting of the chosen profile, or an empty string.
   std::string operator[](const std::string& name) const;
 
  private:
@@ -43,7 +44,7 @@ class CredentialChain {
         http_(http),
         s3_endpoint_(std::move(s3_endpoint)) {}
 
-  // Reads the source again every few minutes, and keeps the last key while that fails. Unavailable if a repetition may help.
+  // Reads the source again every few minutes, and keeps the last key while that fails. Unavailable if a retry may help.
   absl::StatusOr<AccessKey> get(const std::string& region);
   // Must be called when the key was refused.
   void forget() { key_ = {}; }

@@ -166,8 +166,9 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
   thread_.at(0).post(
       [this, is_last, number = ++requests_, options = std::move(options), request = std::move(request)]() mutable {
         const std::string origin = (options.tls ? "https://" : "http://") + options.host;
-        if (std::exchange(origin_, origin) != origin || is_last)
-          client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
+        const bool is_new_origin = origin_ != origin;
+        origin_ = origin;
+        if (is_new_origin || is_last) client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
         client_->send(std::move(request), [this, number](const absl::Status& status, http::HttpResponse response) {
           if (!status.ok()) origin_.clear();  // the next client reads the CA again
           const MutexLock response_lock(mutex_);

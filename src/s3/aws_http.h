@@ -1,5 +1,5 @@
-// BlockingHttp sends requests to services of AWS and waits for the answers. The functions here parse their URLs and
-// XML, and sign requests with Signature Version 4; they are pure.
+// BlockingHttp is a synchronous HTTP client for AWS services. The free functions parse service URLs and XML responses,
+// and sign requests with Signature Version 4; they are pure.
 #pragma once
 
 #include <map>
@@ -33,7 +33,7 @@ std::string encode_query(const Query& query);  // in the canonical form
 struct AccessKey {
   std::string id, secret, token;
 };
-// Adds the fields of the signature. The request must have a field "host", names in lower case, and an encoded target.
+// Adds the signature headers. The request must have a "host" header, lower-case header names, and an encoded target.
 void sign(http::HttpClientRequest& request, const AccessKey& key, const std::string& region, int64_t unix_nanoseconds);
 
 // The texts of a document's elements by their paths, such as "/Error/Code".
@@ -46,14 +46,14 @@ std::optional<XmlTexts> parse_xml(std::string_view document);
 // Owns an I/O thread and one connection. Only one thread at a time may use it.
 class BlockingHttp {
  public:
-  // An empty `ca_file` means the system's authorities.
+  // An empty `ca_file` means the system's trusted CAs.
   BlockingHttp(const env::Clock& clock, std::string ca_file);
   ~BlockingHttp();
 
   // The request must have a timeout. Errors: those of http::HttpClient, and Cancelled.
   absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request);
   void wait(env::Duration time);
-  // Any thread. Ends the running call and all later ones.
+  // Any thread. Aborts the running call and all later ones.
   void cancel();
   // After cancel(), lets one more request take up to a second.
   void allow_last_request();

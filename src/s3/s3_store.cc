@@ -26,7 +26,7 @@ constexpr env::Duration kRequestTimeout = 10s;
 constexpr size_t kBytesPerSecondMin = 100'000;
 // An upload has at most 10,000 parts. Some stores want equal ones, so they only grow beyond 130 GB.
 constexpr size_t kPartBytes = 16 << 20, kEqualParts = 8000, kLatePartBytes = 256 << 20;
-// A year of objects at the shortest interval. It ends the listing of a server that never does.
+// A year of objects at the shortest interval. Bounds the listing if a server paginates forever.
 constexpr size_t kNamesMax = 32'000'000, kPagesMax = 100'000, kNameBytesMax = 64;
 
 bool is_plain_name(std::string_view text) {
@@ -127,7 +127,7 @@ class S3Store final : public backup::ObjectStore {
                         "/CompleteMultipartUploadResult")
               .status();
       if (status.ok()) id_.clear();
-      // After a lost answer, some stores don't know the upload any more.
+      // After a lost response, some stores don't know the upload any more.
       if (absl::IsFailedPrecondition(status) && store_.read(key_.substr(store_.url_.prefix.size()), 0, 1).ok())
         return absl::AlreadyExistsError(status.message());
       return status;
@@ -180,7 +180,7 @@ class S3Store final : public backup::ObjectStore {
     }
   }
 
-  // Unavailable means that a repetition may help.
+  // Unavailable means that a retry may help.
   absl::StatusOr<http::HttpResponse> attempt(const Request& request) {
     const absl::StatusOr<AccessKey> key = credentials_.get(url_.region);
     RETURN_IF_ERROR(key.status());
@@ -195,7 +195,7 @@ class S3Store final : public backup::ObjectStore {
         std::string(request.body),
         kRequestTimeout + std::chrono::seconds((request.body.size() + request.response_bytes) / kBytesPerSecondMin)};
     sent.fields.emplace_back("host", to.authority());
-    // A bucket with Object Lock demands this field.
+    // A bucket with Object Lock requires this header.
     if (std::string md5(16, '\0'); request.method == "PUT" && EVP_Digest(sent.body.data(), sent.body.size(),
                                                                          reinterpret_cast<unsigned char*>(md5.data()),
                                                                          nullptr, EVP_md5(), nullptr) == 1)

@@ -1,4 +1,4 @@
-// open_store() returns the object store for a --backup-url: a bucket of S3 or of a compatible service, or a directory.
+// open_store() returns the object store for a --backup-url: an S3 or S3-compatible bucket, or a local directory.
 #pragma once
 
 #include <memory>
@@ -19,7 +19,7 @@ struct BucketUrl {
 // InvalidArgument if it is malformed, or has an unknown parameter.
 absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text);
 
-// Returns an empty text unless the value of --backup-url names a directory.
+// Returns an empty string unless the value of --backup-url names a directory.
 std::string directory_of(const std::string& url);
 
 // All must outlive the store.
@@ -29,7 +29,7 @@ struct StoreParts {
   env::RandomSource& random;
   ReadVariable variable = process_variable;
 };
-// Sends no request. InvalidArgument for wrong settings. The store repeats a failed request for a few seconds.
+// Sends no request. InvalidArgument for wrong settings. The store retries a failed request for a few seconds.
 absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts);
 
 }  // namespace holdfast::s3

@@ -1,6 +1,6 @@
-// Admission checks a client's write against this member's state before it is proposed. That state may lag, so a
-// rejection is final only if it still holds after a read index. recheck() is that step; handlers with checks of their
-// own use it too (docs/decisions/0114). Thread-safe.
+// Admission validates a client's write against this member's state before it is proposed. That state may be stale, so a
+// rejection is final only if it still holds after a linearizable read barrier (a read index). recheck() performs that
+// second check; handlers with checks of their own use it too (docs/decisions/0114). Thread-safe.
 #pragma once
 
 #include <string_view>

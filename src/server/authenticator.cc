@@ -46,8 +46,11 @@ void Authenticator::check(AttemptPtr attempt) {
   const consensus::CallContext& context = attempt->context;
   const std::string hash = has_password ? user->user().password : "";
   attempt->revision = state->revision;
-  // After another change of users, the login needn't wait for a second turn.
-  if (!hash.empty() && std::exchange(attempt->checked_hash, hash) == hash) return propose(std::move(attempt));
+  // After another change of users, the login needn't wait for a second bcrypt run.
+  if (!hash.empty()) {
+    if (attempt->checked_hash == hash) return propose(std::move(attempt));
+    attempt->checked_hash = hash;
+  }
   auto checked = [this, refusal, attempt = std::move(attempt)](absl::StatusOr<bool> correct) mutable {
     if (!correct.ok()) return attempt->done(correct.status());
     if (!*correct) return refuse(std::move(attempt), error(refusal));

@@ -47,7 +47,7 @@ class Authenticator {
   using LoggedIn = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void log_in(const consensus::CallContext& context, Login login, LoggedIn done);
 
-  // How a client identifies itself. The token wins (TRP-31).
+  // How a client identifies itself. The token takes precedence (TRP-31).
   struct Credentials {
     std::optional<std::string_view> token;
     // Of the verified client certificate, if --client-cert-auth is set and the call didn't come through the gateway.
@@ -57,8 +57,8 @@ class Authenticator {
   // Returns the user, or nobody if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
   const auth::Permissions& permissions() const { return parts_.users; }
-  // Returns true if the empty password logs in a user with the role root. Takes a run of bcrypt for each of them, and
-  // so tries only the user root and the first 15 others.
+  // Returns true if the empty password logs in a user with the root role. Takes a run of bcrypt for each of them, and
+  // so tries only the root user and the first 15 others.
   bool has_administrator_without_password() const;
   // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }

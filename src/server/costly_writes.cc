@@ -87,7 +87,7 @@ bool CostlyWrites::is_costly(const pb::TxnRequest& txn) const {
   return compares > flat_copies_ || !has_valid_values_in_memory(txn);
 }
 
-// The alarm CORRUPT comes first (MNT-03).
+// The CORRUPT alarm takes precedence (MNT-03).
 bool CostlyWrites::is_refused_by_alarm(const pb::TxnRequest& txn) const {
   return parts_.member.lacks_space() && api::cost(txn) > 0 &&
          std::ranges::count(parts_.member.alarms(), apply::AlarmType::corrupt, &apply::Alarm::type) == 0;
@@ -202,7 +202,7 @@ void CostlyWrites::wait_for_turn(const WritePtr& write) {
   if (write->copies == 0)
     return parts_.proposer.propose(write->context, write->command, write->bytes, std::move(write->done));
   const env::Instant deadline = std::min(write->context.deadline, write->context.reply_on->now() + kWaitMax);
-  write->context.deadline = api::kNoDeadline;  // copies can't be called off
+  write->context.deadline = api::kNoDeadline;  // copies can't be cancelled
   if (copies_.try_start(write->copies)) return propose(*write);
   Task start = [this, write, deadline] {
     write->context.reply_on->post([this, write, deadline] {

@@ -1,15 +1,17 @@
-// CostlyWrites proposes the writes that can cost far more than their size: puts with ignore_value, which copy a stored
-// value, and nested transactions that read keys or values hundreds of times. etcd has no limit for either, and one such
-// request can stop all its members for minutes, or exhaust their memory.
+// CostlyWrites is admission control for writes that are expensive or unsafe to apply: it checks, throttles and then
+// proposes them. Expensive writes are puts with ignore_value, which copy a stored value, and nested transactions that
+// read keys or values hundreds of times. etcd limits neither, and one such request can stall all its members for
+// minutes or exhaust their memory. Unsafe writes are those that may read a corrupt value, and all puts during the
+// NOSPACE alarm.
 //
-// A write takes three steps before it is proposed:
-//  1. Its caller's permissions are checked, so that a stranger can't use up what all clients share. So is the
-//     alarm NOSPACE, during which all puts come here: refusing them in apply would use up the log's reserve.
-//  2. If it could cost more than a transaction without nested ones, it is measured against the store on a reader thread.
-//     It is also refused if it needs a damaged value, because applying it would stop this member. That
-//     search has a budget, so it may miss damage in a large range.
-//  3. It waits while many copies are in progress. The alarm NOSPACE stops only later requests, so without a limit,
-//     those that are proposed already could fill the disks.
+// A write passes three steps before it is proposed:
+//  1. Alarm and permissions. Rejecting a put only at apply time would use up the WAL's reserved space during the
+//     NOSPACE alarm, and would let unauthorized clients consume the shared capacity of steps 2 and 3.
+//  2. Cost and corruption. If the write could cost more than a non-nested transaction, it is measured against the store
+//     on a reader thread. It is also refused if it needs a corrupt value, because applying it would stop this member.
+//     That search has a budget, so it may miss corruption in a large range.
+//  3. Throttling. The write waits while too many value copies are in flight. The NOSPACE alarm stops only later
+//     requests, so without a limit, those that are proposed already could fill the disks.
 //
 // Thread-safe.
 #pragma once
@@ -69,10 +71,10 @@ class CostlyWrites {
 
   const Parts parts_;
   const limits::Limit copied_bytes_, repeated_keys_;
-  // What a txn without nested ones can do.
+  // The most that a non-nested txn can cost.
   const uint64_t flat_copies_;
   const int64_t flat_reads_;
-  limits::InFlightLimit copies_;  // those that are proposed, but not answered
+  limits::InFlightLimit copies_;  // copies that are proposed, but not completed
 };
 
 }  // namespace holdfast::server

@@ -1,6 +1,6 @@
-// LeaderCall sends a request that only the leader can answer to the leader's peer URLs, one after the other, until
-// there is a final answer or the deadline has passed (LEA-10, FWD-02). It waits while there is no leader, and follows a
-// change of the leader.
+// LeaderCall forwards a request that only the leader can serve to the leader's peer URLs, one after the other, until
+// there is a final response or the deadline has passed (LEA-10, FWD-02). It waits while there is no leader, and follows
+// a change of the leader.
 #pragma once
 
 #include <algorithm>
@@ -33,7 +33,7 @@ struct LeaderCall {
   std::function<absl::Status()> check;
   // Sends the request to one URL.
   std::function<void(const std::string& url, env::Duration timeout, Done done)> send_request;
-  // Returns true if the error is the leader's answer. Any other error means that the leader couldn't be reached or
+  // Returns true if the error is the leader's response. Any other error means that the leader couldn't be reached or
   // didn't know, and the request is sent again.
   std::function<bool(const absl::Status&)> is_final;
   // Called if this member is the leader. Takes `done` and returns true if it can serve the request. If it isn't ready

@@ -72,7 +72,7 @@ void LeaderTransfer::poll(Transfer transfer) {
                    [this, transfer = std::move(transfer)]() mutable { poll(std::move(transfer)); });
 }
 
-// Returns them with the oldest connection first, which is etcd's choice.
+// Returns the voters with the oldest connection first, which is etcd's choice.
 std::vector<membership::MemberRecord> LeaderTransfer::connected_voters() const {
   std::multimap<env::Instant, membership::MemberRecord> by_age;
   for (membership::MemberRecord& member : parts_.member.cluster()->members_except(parts_.member.member_id()))

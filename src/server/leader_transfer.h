@@ -41,8 +41,8 @@ class LeaderTransfer {
   // leader_transfer_timeout at the caller's deadline or after ReqTimeout, whichever is earlier.
   void move(const consensus::CallContext& context, MemberId to, Done done);
   // Transfers leadership to the voter that cluster::choose_successor() picks. Returns OK without a transfer if this
-  // member isn't the leader, was removed, or is the only voter. Errors: `unhealthy` if there is no suitable successor or
-  // it disconnects, and leader_transfer_timeout after the request timeout.
+  // member isn't the leader, was removed, or is the only voter. Errors: `unhealthy` if there is no suitable successor
+  // or it disconnects, and leader_transfer_timeout after the request timeout.
   void step_down(env::Executor& executor, cluster::StepDownReason reason, Done done);
   // The same for a caller that has the statuses, and has called choose_successor() itself.
   void transfer_to(env::Executor& executor, MemberId to, Done done);

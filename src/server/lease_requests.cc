@@ -23,7 +23,7 @@ bool is_lease_not_found(const absl::Status& status) { return is(status, EtcdErro
 // --- permissions ---
 
 absl::Status LeaseRequests::check_renew(const auth::Caller& who, LeaseId id) const {
-  if (parts_.permissions.require_admin(who).ok()) return absl::OkStatus();  // also while auth is off
+  if (parts_.permissions.require_admin(who).ok()) return absl::OkStatus();  // including while auth is off
   const uint64_t revision = parts_.permissions.revision();
   RETURN_IF_ERROR(parts_.permissions.require_user(who));
   RETURN_IF_ERROR(api::check_lease_keys(parts_.permissions, parts_.lessor.key_finder(), who, id));
@@ -72,8 +72,8 @@ void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDon
   });
 }
 
-// A missing lease may be granted in the log, but not applied yet, so this waits for the log. Without the gate
-// FastLeaseKeepAlive, it always waits.
+// A missing lease may be granted in the log, but not applied yet, so this waits for the log. Without the
+// FastLeaseKeepAlive feature gate, it always waits.
 void LeaseRequests::renew_as_leader(RenewalRef renewal) {
   const LeaseId id = renewal->id;
   if (options_.fast_keep_alive && parts_.lessor.with([id](const lease::Lessor& lessor) { return lessor.contains(id); }))

@@ -44,9 +44,9 @@ class LeaderLessor {
  public:
   virtual ~LeaderLessor() = default;
 
-  // `url` is one of the leader's peer URLs, `patience` the timeout. Both methods call `done` exactly once, on
-  // `reply_on`, never inside the call. The error lease_not_found is the leader's answer. Any other error means that the
-  // leader couldn't be reached or didn't know; a retry may help.
+  // `url` is one of the leader's peer URLs, `call_timeout` the timeout. Both methods call `done` exactly once, on
+  // `reply_on`, never inside the call. The error lease_not_found is the leader's response. Any other error means that
+  // the leader couldn't be reached or didn't know; a retry may help.
   struct Question {
     std::string url;
     LeaseId id;
@@ -87,7 +87,7 @@ class LeaseRequests {
     consensus::Proposer& proposer;
     const auth::Permissions& permissions;
     LeaderLessor& leader;
-    LongReads* readers = nullptr;  // list the keys of leases; null: the caller's thread does
+    LongReads* readers = nullptr;  // for listing a lease's keys; null: the caller's thread
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 

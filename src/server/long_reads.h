@@ -4,8 +4,8 @@
 // thread, with a larger budget, and then once more without one. Repeated work is only a small part of such a read. A
 // read also moves when it needs a page that isn't in the page cache.
 //
-// Clients take turns on the reader threads. One thread never runs reads without a budget, so a list of some thousand
-// keys doesn't wait for them.
+// The reader threads are shared fairly between clients. One thread is reserved for reads with a budget, so that a read
+// of a few thousand keys doesn't wait behind unbounded ones.
 #pragma once
 
 #include <memory>

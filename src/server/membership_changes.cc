@@ -164,7 +164,7 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
                                const std::vector<std::string>& peer_urls, MembersDone done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  // etcd accepts any text, and its members then end when they apply the change.
+  // etcd accepts any text, and its members then exit when they apply the change.
   if (peer_urls.empty() || are_too_long(peer_urls)) return done(error(EtcdError::member_bad_urls));
   std::vector<std::string> urls;  // in the given order
   for (const std::string& url : peer_urls) {

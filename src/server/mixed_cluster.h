@@ -1,5 +1,5 @@
 // MixedClusterCheck rejects requests that the etcd releases in the cluster would apply differently, before they are
-// proposed (api/etcd_rules.h, docs/decisions/0091). Where an old release lacks a check, this class makes it, so the
+// proposed (api/etcd_rules.h, docs/decisions/0091). Where an old release lacks a check, this class performs it, so the
 // client gets the newest release's response. It covers every release that the cluster version allows. Thread-safe.
 #pragma once
 
@@ -28,7 +28,7 @@ class MixedClusterCheck {
     absl::Status status;
     bool needs_current_state = false;  // even an OK status must be confirmed after a read index
   };
-  // Judges by this member's state, which may be behind.
+  // Decides from this member's state, which may be stale.
   Verdict check(const auth::Caller& caller, api::Command command, std::string_view request) const;
   // False in a cluster of the newest version.
   bool is_needed() const { return parts_.releases.oldest_possible() != api::kOwnRelease; }

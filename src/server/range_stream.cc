@@ -106,7 +106,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   mvcc::ReadTxn txn = store->read();
   const size_t bytes_max = txn.thresholds().stream_chunk_bytes;
   std::string pairs;
-  // A growing string would leave as much again with the allocator, in blocks of all sizes.
+  // A growing string would leave the same amount of freed memory in the allocator, in blocks of all sizes.
   if (sent_ != 0) pairs.reserve(bytes_max + kDefaultPieceBytes);
   auto read = append_pairs(pairs, txn,
                            {.key = next_key_,

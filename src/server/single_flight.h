@@ -17,10 +17,10 @@
 
 namespace holdfast::server {
 
-// SingleFlight executes a long operation for clients, such as HashKV. Equal calls share a run: a call joins the next run
-// with its key that hasn't begun yet, so that its answer isn't older than the call. Runs are executed one after the
-// other, and the clients take turns. A run for which no client waits any more is skipped. So a thousand calls cost as
-// much as two. Thread-safe. `Answer` can be copied and made from an error.
+// SingleFlight executes a long operation for clients, such as HashKV. Identical calls share a run: a call joins the
+// next run with its key that hasn't begun yet, so that its response isn't older than the call. Runs are executed one
+// after the other, and are scheduled fairly between clients. A run for which no client waits any more is skipped. So a
+// thousand calls cost as much as two. Thread-safe. `Response` must be copyable, and constructible from an error.
 template <class Response>
 class SingleFlight {
  public:

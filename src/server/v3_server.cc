@@ -130,7 +130,7 @@ void V3Server::compact(const api::CallContext& context, const pb::CompactionRequ
     if (!result->compaction) return finish(std::move(result));
     apply::CompactionBarrier& barrier = *result->compaction;
     // Wait for the deletion, then make it durable. Otherwise, a crash could bring back revisions after the client got
-    // the answer that they are gone.
+    // the response that they are gone.
     barrier.on_done(executor, [this, &executor, finish = std::move(finish), result = std::move(result)]() mutable {
       parts_.operations.commit_backend(executor, [finish = std::move(finish), result = std::move(result)](
                                                      const absl::Status&) mutable { finish(std::move(result)); });

@@ -89,7 +89,7 @@ class V3Server final : public api::Kv,
                     std::string_view bytes, api::ResponseDone&& done) override;
   void txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> request, std::string_view bytes,
            const limits::Requester& client, api::ResponseDone&& done) override;
-  // With `physical`, answers when the old revisions are deleted and the deletion is durable (KV-29).
+  // With `physical`, responds when the old revisions are deleted and the deletion is durable (KV-29).
   void compact(const api::CallContext& context, const etcdserverpb::CompactionRequest& request, std::string_view bytes,
                api::Done done) override;
 
@@ -121,7 +121,8 @@ class V3Server final : public api::Kv,
   void alarm(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, std::string_view bytes,
              api::Done done) override;
   void status(const api::CallContext& context, api::Done done) override;
-  // Equal calls of these four share a run, and calls whose client has gone are dropped before it begins (SingleFlight).
+  // Identical calls of these four methods share a run, and calls whose client has gone are dropped before it begins
+  // (SingleFlight).
   void hash(const api::CallContext& context, const limits::Requester& client, api::Done done) override;
   void hash_kv(const api::CallContext& context, const limits::Requester& client, Revision revision,
                api::Done done) override;

@@ -41,11 +41,11 @@ void V3Server::execute(const api::CallContext& context, api::Command command, st
   parts_.proposer.propose(context, command, bytes, answer(std::move(done)));
 }
 
-// Replaces the password by its hash, so that the log never contains a password, and proposes the request.
+// Replaces the password by its hash, so that the Raft log never contains a password, and proposes the request.
 template <class Request>
 void V3Server::propose_hashed(const api::CallContext& context, api::Command command, std::unique_ptr<Request> request,
                               api::Done done) {
-  // Apply checks this again. Here it keeps strangers from using the CPU for bcrypt.
+  // Apply checks this again. Here it keeps unauthorized clients from using the CPU for bcrypt.
   const auto check = [this, caller = context.caller] { return parts_.permissions.require_admin(caller); };
   const absl::Status first = check();
   if (first.ok()) return hash_and_propose(context, command, std::move(request), std::move(done));

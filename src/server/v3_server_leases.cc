@@ -1,4 +1,4 @@
-// V3Server's Lease requests. Grants and revocations go through the log, and LeaseRequests executes the others.
+// V3Server's Lease requests. Grants and revocations go through the Raft log, and LeaseRequests executes the others.
 #include <utility>
 
 #include "apply/serialize.h"

@@ -19,7 +19,7 @@ namespace pb = etcdserverpb;
 
 namespace {
 
-// A backup goes to one member, and etcdctl would repeat an unavailable one for ever.
+// A backup goes to one member, and etcdctl would retry forever on UNAVAILABLE.
 absl::Status for_backup(const absl::Status& status) {
   return backend::is_corrupt_read(status) ? absl::DataLossError(status.message()) : status;
 }

@@ -1,5 +1,5 @@
 // V3Server's metrics, and helpers that its source files share. Reads are measured here, because they don't go through
-// the log (MET-08, MET-09, MET-11).
+// the Raft log (MET-08, MET-09, MET-11).
 #pragma once
 
 #include <memory>

@@ -35,7 +35,7 @@ bool in_key_order(const api::RangeView& request) {
          !request.has_revision_filters();
 }
 
-// Completes an answer of which `begun` has the header and the pairs that `read` describes.
+// Completes a response of which `begun` has the header and the pairs that `read` describes.
 absl::StatusOr<api::EncodedResponse> continue_in_pieces(std::string begun, const EncodedRange& read, mvcc::ReadTxn& txn,
                                                         api::RangeView request, limits::StopToken& stop) {
   coverage_probe<"server.range_continues_in_pieces">();

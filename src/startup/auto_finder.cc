@@ -38,8 +38,8 @@ BootstrapDecision join(const cluster::MemberStatus& self, const cluster::MemberS
                                other.cluster_version, other.is_downgrading ? " and which is being downgraded" : ""));
   cluster::ClusterOrigin origin{.self = self.id, .cluster = other.cluster, .members = other.members};
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
-  // Before the first election, its records are those of the founding entries. With these entries, this member can be
-  // elected if the first founder is lost.
+  // Before the first election, its records are those of the bootstrap entries. With these entries, this member can be
+  // elected if the member that bootstrapped first is lost.
   if (other.term == Term(1) && membership::bootstrap_cluster_id(other.members) == other.cluster)
     return {.origin = std::move(origin)};
   origin.kind = cluster::ClusterOrigin::Kind::joined;
@@ -93,7 +93,7 @@ BootstrapDecision find_among_running(const cluster::MemberStatus& self,
 
 BootstrapDecision find_in_own_cluster(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
                                       std::vector<const cluster::MemberStatus*> running) {
-  // The member that knows most comes first.
+  // The most up-to-date member comes first.
   std::ranges::stable_sort(running, std::greater(), [](const cluster::MemberStatus* other) {
     return std::pair(static_cast<bool>(other->leader), other->applied);
   });
@@ -105,7 +105,7 @@ BootstrapDecision find_in_own_cluster(const cluster::MemberStatus& self, const d
   return prospect;
 }
 
-// Returns why `other` can't be a founder together with this member, or an empty text.
+// Returns why `other` can't be an initial member together with this member, or an empty string.
 std::string rejection_reason(const cluster::MemberStatus& self, const std::string& name,
                              const absl::StatusOr<cluster::MemberStatus>& other) {
   if (absl::IsUnimplemented(other.status()))
@@ -253,7 +253,7 @@ void AutoFinder::query() {
   const absl::Status entry = check_own_entry(asked);
   {
     const MutexLock lock(mutex_);
-    // A member whose own entry or directory may be wrong offers itself to nobody.
+    // A member whose own entry or directory may be wrong doesn't offer to join any cluster.
     status_.wanted = entry.ok() && !may_be_foreign_ ? asked : membership::InitialCluster();
     std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });
     for (const auto& [url, time] : callers_)
@@ -296,7 +296,7 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   finish(std::move(origin));
 }
 
-// Two equal rounds show that there was a moment at which all were empty. The answers of one round may be of any age.
+// Two equal rounds show that there was a moment at which all were empty. The responses of one round may be of any age.
 bool AutoFinder::may_bootstrap(const cluster::ClusterOrigin& origin,
                                const std::optional<cluster::ClusterOrigin>& before) const {
   const MutexLock lock(mutex_);

@@ -1,11 +1,12 @@
-// AutoFinder finds the cluster for a member with --initial-cluster-state=auto whose data directory is empty or unusable
-// (docs/decisions/0100).
+// AutoFinder decides which cluster to bootstrap or join, for a member with --initial-cluster-state=auto whose data
+// directory is empty or unusable (docs/decisions/0100).
 //
-// The member chooses a random ID, stores it, and tells it to whoever asks for its status. Then it asks the wanted
-// members for theirs, again and again, until one of two things happens:
-//  - All are empty, in two rounds in a row and with the same IDs. It founds the cluster that has these IDs. With
-//    --restore-from-backup, the first member by name founds it alone, and adds the others later.
-//  - A cluster lists its ID, because the founders have, or the leader has added it (jobs::AutoMembership). It joins.
+// The member chooses a random ID, stores it, and reports it in its status. Then it polls the status of the desired
+// members until one of two things happens:
+//  - All are empty, in two consecutive rounds and with the same IDs. It bootstraps the cluster that has these IDs. With
+//    --restore-from-backup, the first member by name bootstraps it alone, and adds the others later.
+//  - A cluster lists its ID, because it is an initial member or the leader has added it (jobs::AutoMembership). It
+//    joins.
 // An ID is used only once, so a member that has lost its data never votes under its former one.
 #pragma once
 
@@ -23,7 +24,7 @@
 
 namespace holdfast::startup {
 
-// What the other machines have said in one round, by name.
+// The statuses that the other machines reported in one round, by name.
 using NamedStatuses = std::map<std::string, absl::StatusOr<cluster::MemberStatus>>;
 void query_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
                    UniqueFunction<void(NamedStatuses)> done);
@@ -31,12 +32,12 @@ void query_by_name(const cluster::StatusSurvey& survey, membership::InitialClust
 // What a waiting member concludes from one round.
 struct BootstrapDecision {
   std::optional<cluster::ClusterOrigin> origin = {};
-  bool is_first = false;        // nobody has founded `origin` yet
+  bool is_first = false;        // nobody has bootstrapped `origin` yet
   bool needs_new_id = false;    // a cluster has removed the member's ID, or has seen it run
-  bool is_own_cluster = false;  // the cluster that answers is that of the member's data, if it has any
+  bool is_own_cluster = false;  // the cluster that responds is that of the member's data, if it has any
   std::string waits_for = {};
 };
-// `self` is the member's own status, and `owner` that of its unusable data. Pure.
+// `self` is the member's own status, and `owner` the cluster identity of its unusable data. Pure.
 BootstrapDecision decide_bootstrap(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
                                    const NamedStatuses& others);
 
@@ -48,23 +49,26 @@ class AutoFinder {
     env::NameResolver& names;
     env::FileSystem& files;
     env::RandomSource& random;
-    env::Process& process;  // restarted while nobody can help, in case the data has become readable
+    env::Process& process;  // restarted while no peer can help, in case the data has become readable
     Logger& log;
     std::function<void(const std::string&)> on_wait = {};  // gets each new reason, on the executor
   };
-  // `unusable` is OK for an empty directory, and otherwise the error that needs_new_id(). Such data is only set
-  // aside for a cluster that `owner` matches.
+  // `unusable` is OK for an empty directory, and otherwise an error for which datadir::needs_new_id() is true. Unusable
+  // data is quarantined only if the cluster matches `owner`, the identity of that data.
   AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::ClusterIdentity owner);
 
-  // Must be called once, on any thread. `done` runs on the executor, after unusable data has been set aside; the finder
-  // must live until then. It gets an error if the disk fails, or if there is no other member that could ever help.
+  // Must be called once, on any thread. `done` runs on the executor, after unusable data has been quarantined; the
+  // finder must live until then. It gets an error if the disk fails, or if there is no other member that could ever
+  // help.
   void find(ClusterFinder::Done done);
-  // Any thread, after find(). Fails unless all other members still are empty, as a founder must know after a long restore.
+  // Any thread, after find(). Fails unless all other members are still empty, which the bootstrapping member must
+  // confirm after a long restore.
   void confirm_empty(UniqueFunction<void(absl::Status)> done);
 
   // Any thread.
   cluster::MemberStatus status() const;
-  // Reports that a running member with these peer URLs has called, which shows that a cluster exists. Any thread.
+  // Reports that a running member with these peer URLs has sent a request, which shows that a cluster exists. Any
+  // thread.
   void on_call_from(const std::vector<std::string>& urls);
 
  private:
@@ -80,7 +84,7 @@ class AutoFinder {
   const cluster::MemberConfig& config_;
   const absl::Status unusable_;
   const datadir::ClusterIdentity owner_;
-  bool may_be_foreign_;  // it has data, and the last round hasn't shown whose
+  bool may_be_foreign_;  // it has data, and the last round hasn't shown which cluster it belongs to
   cluster::DesiredMembers wanted_;
   ClusterFinder::Done done_;
   std::string lost_data_;  // why the member isn't empty

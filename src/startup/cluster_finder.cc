@@ -17,7 +17,7 @@ using membership::Version;
 
 namespace {
 
-// Timeouts for one peer URL: when founding a cluster, where other members may not run yet, and when joining one.
+// Timeouts for one peer URL: when bootstrapping a cluster, where other members may not run yet, and when joining one.
 constexpr env::Duration kBootstrapTimeout = std::chrono::seconds(1);
 constexpr env::Duration kJoinTimeout = std::chrono::seconds(10);
 // When machines start together, DNS may not know their names yet.
@@ -205,7 +205,7 @@ void ClusterFinder::found() {
                });
 }
 
-// MEM-12: a member that lost its disk must not found the cluster again, because it may already have voted.
+// MEM-12: a member that lost its disk must not bootstrap the cluster again, because it may already have voted.
 void ClusterFinder::query_bootstrapped() {
   query_members(
       urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {

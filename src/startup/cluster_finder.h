@@ -1,10 +1,10 @@
-// Finds the cluster that a member with an empty data directory founds or joins (etcd bootstrap.go
+// Finds the cluster that a member with an empty data directory bootstraps or joins (etcd bootstrap.go
 // bootstrapNewClusterNoWAL and bootstrapExistingClusterNoWAL, cluster_util.go, config.go VerifyBootstrap and
 // VerifyJoinExisting; MEM-01..03, MEM-11, MEM-12, OPS-06, VER-09). Runs before Member::open(), because it may send
-// requests to other members. A member that has a log doesn't need it (MEM-13).
+// requests to other members. A member that has a WAL doesn't need it (MEM-13).
 //
-// Discovery is the interface of the discovery service. Free functions check whether the flags allow founding a cluster,
-// and whether this server's version may join one.
+// Discovery is the interface of the discovery service. Free functions check whether the flags allow bootstrapping a
+// cluster, and whether this server's version may join one.
 #pragma once
 
 #include <memory>
@@ -45,7 +45,7 @@ class ClusterFinder {
   ClusterFinder(Parts parts, const cluster::MemberConfig& config);
 
   // Must be called once, on any thread. `done` runs on the executor; the finder must live until then.
-  // FailedPrecondition, with etcd's text, if this member can't found or join the cluster.
+  // FailedPrecondition, with etcd's text, if this member can't bootstrap or join the cluster.
   using Done = UniqueFunction<void(absl::StatusOr<cluster::ClusterOrigin>)>;
   void find(Done done);
 
@@ -62,7 +62,7 @@ class ClusterFinder {
   void query_downgrading(size_t next);
   void check_versions(bool downgrading);
 
-  // Requests the member list from the URLs, one after the other, until one answers.
+  // Requests the member list from the URLs, one after the other, until one responds.
   void query_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
                      UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
@@ -81,7 +81,7 @@ class ClusterFinder {
   cluster::MemberVersions versions_;
 };
 
-// Checks whether the flags allow this member to found a cluster. Resolves names without retries (etcd config.go
+// Checks whether the flags allow this member to bootstrap a cluster. Resolves names without retries (etcd config.go
 // VerifyBootstrap).
 absl::Status verify_bootstrap(env::NameResolver& names, const cluster::MemberConfig& config);
 

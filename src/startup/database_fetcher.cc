@@ -40,7 +40,7 @@ std::string advice_without_peers(const cluster::MemberConfig& config) {
       config.data_dir);
 }
 
-// The log says who the members are. Their URLs come from wherever they can still be read.
+// The WAL determines the membership. Their URLs come from wherever they can still be read.
 absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
                                                   const cluster::MemberConfig& config) {
   const auto self = wal::read_metadata(environment, config.wal_path());
@@ -67,14 +67,15 @@ absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& env
     const auto context = change.ok() ? membership::parse_conf_change_context(change->context.view()) : std::nullopt;
     if (context) records.push_back(context->member);
   }
-  // A removal in the log may have been refused, or may not be committed. So a removed member is asked too, unless
+  // A removal in the log may have been refused, or may not be committed. So a removed member is queried too, unless
   // nobody else is left.
   std::set<MemberId> others = datadir::members_of(conf_state, *entries);
   const bool knows_itself = others.erase(self->node_id) != 0;  // a member that has just joined doesn't
   if (config.force_new_cluster || (others.empty() && knows_itself)) return sources;
   const auto stored = env::list_if_present(environment.files, config.snap_dir());
   RETURN_IF_ERROR(stored.status());
-  // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another one's log.
+  // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another cluster's
+  // WAL.
   if (config.is_auto() && !config.wal_dir.empty() && stored->empty()) {
     if (config.initial_cluster.size() <= 1)
       return failed_precondition("it has other members, but the list has none; check --wal-dir, or list them");
@@ -120,7 +121,11 @@ void DatabaseFetcher::send_request(cluster::RepairRequest request,
   parts_.remote.request_repair(
       {url_, kTimeout, &parts_.executor}, cluster::encode(request),
       [this, take](const absl::StatusOr<std::string>& bytes) {
-        if (!bytes.ok() && file_ != nullptr && retries_left_-- > 0) return request_piece();
+        if (!bytes.ok() && file_ != nullptr) {
+          const bool may_retry = retries_left_ > 0;
+          --retries_left_;
+          if (may_retry) return request_piece();
+        }
         if (!bytes.ok()) return on_failure(bytes.status());
         const std::optional<cluster::RepairResponse> response = cluster::decode_repair_response(*bytes);
         absl::Status status = response ? (this->*take)(*response) : absl::DataLossError("the answer is malformed");
@@ -148,8 +153,8 @@ void DatabaseFetcher::request_piece() {
                &DatabaseFetcher::take_piece);
 }
 
-// Deletes the damaged files if their space is needed. Until another member's database is here, this one's may be the
-// best that is left, so it goes only if nothing else helps and that does.
+// Deletes the corrupt files if their space is needed. Until another member's database has arrived, the local one may be
+// the best remaining copy, so it is deleted only as a last resort, and only if that frees enough space.
 absl::Status DatabaseFetcher::make_space(uint64_t bytes, bool has_replacement) {
   env::FileSystem& files = parts_.environment.files;
   const auto lacks = [&](bool with_reserve) {
@@ -196,8 +201,9 @@ absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response
 }
 
 void DatabaseFetcher::on_failure(const absl::Status& status) {
-  if (std::exchange(file_, nullptr) != nullptr || written_ != 0)
-    parts_.environment.files.remove(download_path()).IgnoreError();
+  const bool was_open = file_ != nullptr;
+  file_ = nullptr;
+  if (was_open || written_ != 0) parts_.environment.files.remove(download_path()).IgnoreError();
   written_ = 0;
   // If the marker can't be checked, the next attempt decides.
   if (config_.is_auto() && message(status).find(text(EtcdError::member_not_found)) != std::string_view::npos &&
@@ -231,7 +237,7 @@ absl::Status DatabaseFetcher::place_download() {
                              config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index));
 }
 
-// After a crash between the steps, the database is still damaged or missing, and is fetched again.
+// After a crash between the steps, the database is still corrupt or missing, and is fetched again.
 absl::Status DatabaseFetcher::replace_database() {
   const wal::WalEnvironment& environment = parts_.environment;
   const raft::SnapshotMetadata& at = snapshot_.metadata;

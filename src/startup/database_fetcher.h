@@ -1,8 +1,10 @@
-// DatabaseFetcher replaces a damaged database by another member's, before the member starts (docs/decisions/0096).
+// DatabaseFetcher replaces a corrupt database with a copy from another member, before the member starts
+// (docs/decisions/0096).
 //
-// The log and the vote are what the member has promised to Raft, and they stay. The database only follows from
-// committed entries, so any member's will do that has at least the log's snapshot. The fetcher records it in the log
-// like a received snapshot (Raft paper 7), and the start then installs it (snapshot_import.h).
+// The WAL is kept, because Raft's safety depends on its entries and vote. The database is derived from committed
+// entries alone, so any member's copy will do if it is at least as recent as the WAL's last snapshot. The fetcher
+// records it in the WAL like a received snapshot (Raft paper 7), and startup then installs it
+// (datadir/snapshot_import.h).
 #pragma once
 
 #include <memory>
@@ -20,16 +22,16 @@
 
 namespace holdfast::startup {
 
-// What an operator can do about damage that no other member can repair.
+// What an operator can do about corruption that no other member can repair.
 std::string advice_without_peers(const cluster::MemberConfig& config);
 
-// What the log says about a repair.
+// The inputs of a repair, as read from the WAL.
 struct RepairSources {
   wal::Metadata self;
-  Index needed;                        // the log's snapshot
+  Index needed;                        // index of the WAL's last snapshot
   std::vector<std::string> urls = {};  // of the other members
 };
-// Changes nothing. Fails if the log can't be read.
+// Changes nothing. Fails if the WAL can't be read.
 absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
                                                   const cluster::MemberConfig& config);
 
@@ -43,9 +45,9 @@ class DatabaseFetcher {
   };
   DatabaseFetcher(Parts parts, cluster::MemberConfig config) : parts_(parts), config_(std::move(config)) {}
 
-  // `damage` is the error of Member::open(). Asks the other members in turns until one sends its database, and then
-  // calls `done` with OK; the member can be opened again. If there are no others, `done` gets `damage` with advice. Any
-  // thread, once.
+  // `corruption` is the error of Member::open(). Queries the other members in turn until one sends its database, and
+  // then calls `done` with OK; the member can be opened again. If there are no others, `done` gets `corruption` with
+  // advice. Any thread, once.
   void fetch(absl::Status corruption, UniqueFunction<void(absl::Status)> done);
 
  private:

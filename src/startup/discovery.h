@@ -64,7 +64,7 @@ class DiscoveryStore {
 // Runs one join() at a time. It must live until `done` has run; `store` and `log` must outlive it.
 class V3Discovery final : public Discovery {
  public:
-  // `endpoints` are for the log.
+  // `endpoints` are for the server log.
   V3Discovery(DiscoveryStore& store, Logger& log, std::string token, std::vector<std::string> endpoints);
 
   void join(MemberId self, const std::string& own_urls, env::Executor& executor,

@@ -214,7 +214,7 @@ bool has_valid_policies(const Chain& chain) {
 }
 
 int check_chain(const Chain& chain, CertificateUse use) {
-  // From the trusted end, so that a stranger can't make us compute with keys of its choice.
+  // Start at the trust anchor, so that an unauthenticated peer can't make us compute with keys of its choice.
   for (size_t i = chain.size() - 1; i > 0; --i)
     if (!is_signed_by(chain[i - 1], chain[i])) return kUnknownAuthority;
   for (size_t i = 1; i < chain.size(); ++i) {

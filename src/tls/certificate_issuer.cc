@@ -111,7 +111,7 @@ std::vector<Certificate> parse_bundle(const std::string& pem) {
   return certificates;
 }
 
-// Both return null if the text has no such block. An empty password keeps OpenSSL from asking for one.
+// Both return null if the text has no such block. An empty password keeps OpenSSL from prompting for one.
 Certificate parse_certificate(const std::string& pem) {
   return {PEM_read_bio_X509(reader_of(pem).get(), nullptr, nullptr, const_cast<char*>("")), X509_free};
 }

@@ -21,21 +21,21 @@ struct PemPair {
 enum class SelfSignedUse : uint8_t { server, peers };
 PemPair make_self_signed(const std::vector<std::string>& hosts, SelfSignedUse use, int64_t unix_seconds, int64_t years);
 
-// What a certificate says. Times are Unix seconds.
+// The names and validity period of a certificate. Times are Unix seconds.
 struct CertificateContent {
   std::string common_name;         // UTF-8, at most 64 characters; may be empty
   std::vector<std::string> hosts;  // names and IP addresses; none: the certificate is for a client only
   int64_t not_before = 0, not_after = 0;
 };
 
-// Both create an ECDSA P-256 key and its certificate. A CA can sign no further CAs, and a certificate ends no later
+// Both create an ECDSA P-256 key and its certificate. A CA can sign no further CAs, and a certificate expires no later
 // than its CA. Errors: InvalidArgument for the common name, or if `authority` can't be used.
 absl::StatusOr<PemPair> make_authority(const CertificateContent& content);
 absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemPair& authority);
 
 // Reads the first certificate in `pem`. Errors: InvalidArgument if there is none.
 absl::StatusOr<CertificateContent> read_certificate(const std::string& pem);
-// True if the key belongs to the certificate, and the CA has signed that.
+// True if the key belongs to the certificate, and the CA has signed the certificate.
 bool is_issued_by(const PemPair& pair, const std::string& authority_pem);
 // True if a certificate in the PEM bundle `authorities` has the key of one in `trusted`, or is signed by one. Whoever
 // trusts `trusted` then accepts what that CA issues.

@@ -1,4 +1,4 @@
-// Reads the names in a TLS certificate, and writes Go's error text if a wanted name isn't among them (crypto/x509
+// Reads the names in a TLS certificate, and formats Go's error text if an expected name isn't among them (crypto/x509
 // HostnameError). Also checks whether a client's address matches the names in its certificate (TLS-05). No I/O.
 #pragma once
 
@@ -40,7 +40,8 @@ struct CertificateNames {
 // Returns the result if it doesn't need a DNS look-up; otherwise nothing.
 std::optional<bool> fits_at_once(const CertificateNames& names);
 
-// Compares a name of the address with the certificate's `hosts`. As in etcd, a wildcard matches any number of labels.
+// Compares a reverse DNS name of the address with the certificate's `hosts`. As in etcd, a wildcard matches any number
+// of labels.
 bool fits_name(std::string_view name, const std::vector<std::string>& hosts);
 
 }  // namespace holdfast::tls

@@ -1,5 +1,6 @@
 // satisfies() checks a certificate's alternative names against a CA's name constraints, as Go's crypto/x509 does
-// (TLS-19). OpenSSL's own check also looks at the subject, and has other rules for wildcards and subdomains. Any thread.
+// (TLS-19). OpenSSL's own check also looks at the subject, and has other rules for wildcards and subdomains. Any
+// thread.
 #pragma once
 
 #include <openssl/x509v3.h>

@@ -14,10 +14,9 @@ struct PeerInfo {
   std::string address;  // "10.0.0.1:40312", "[::1]:40312"
   limits::ClientId id;
   bool tls = false;
-  bool certificate_verified = false;  // the peer sent a certificate and its chain was verified
-  std::string common_name;            // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
-  std::string_view
-      on_behalf_of;  // for the calls that a service makes in this process: the method that the client called
+  bool certificate_verified = false;       // the peer sent a certificate and its chain was verified
+  std::string common_name;                 // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
+  std::string_view on_behalf_of;           // for in-process calls made by a service: the method that the client called
   limits::MemoryBudget* memory = nullptr;  // of the port; null: unlimited
 
   // See limits::MemoryBudget::admits().

@@ -72,7 +72,7 @@ constexpr int kSecurityLevel = 0;
 
 // Maximum number of records without application data in a row, as in Go: KeyUpdates, attempts to renegotiate.
 constexpr int kUselessRecordsMax = 16;
-// Maximum size of unsent answers to such records.
+// Maximum size of unsent responses to such records.
 constexpr size_t kResponseBytesMax = 64 * 1024;
 
 absl::Status set_common_options(SSL_CTX* context, const TlsRestrictions& restrictions) {
@@ -117,7 +117,7 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
   result->server_ = options;
   result->files_ = std::make_unique<TlsFileCache>(
       std::vector{options.certificate_file, options.key_file, options.trusted_ca_file}, &log);
-  // Reports unusable files at the start. Each handshake checks whether the files have changed.
+  // Reports unusable files at startup. Each handshake checks whether the files have changed.
   const TlsFileCache::Made loaded = result->load_files();
   if (!loaded.status.ok()) return loaded.status;
   SSL_CTX_free(loaded.context);
@@ -128,7 +128,7 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
     if (options.client_certificate == Client::required) mode |= SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
     SSL_CTX_set_verify(context, mode, nullptr);
     SSL_CTX_set_cert_verify_callback(context, &TlsContext::verify, nullptr);
-    // A resumed session would skip the verification, also if the certificate has expired since.
+    // A resumed session would skip the verification, even if the certificate has expired since.
     SSL_CTX_set_options(context, SSL_OP_NO_TICKET);
     SSL_CTX_set_num_tickets(context, 0);
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
@@ -189,7 +189,7 @@ TlsFileCache::Made TlsContext::load_files() const {
 
 int TlsContext::use_files(SSL* ssl, void* context) {
   const TlsFileCache::Made files = static_cast<const TlsContext*>(context)->load_files();
-  CHECK(files.status.ok());  // they were loaded at the start
+  CHECK(files.status.ok());  // they were loaded at startup
   STACK_OF(X509)* chain = nullptr;
   SSL_CTX_get0_chain_certs(files.context, &chain);
   const int used = SSL_use_cert_and_key(ssl, SSL_CTX_get0_certificate(files.context),
@@ -251,7 +251,7 @@ absl::Status TlsContext::check_revocation(SSL* ssl) const {
 }
 
 namespace {
-// SSL_get_error() needs an empty queue. Looking costs much less than clearing.
+// SSL_get_error() needs an empty queue. Peeking costs much less than clearing.
 void forget_errors() {
   if (ERR_peek_error() != 0) ERR_clear_error();
 }

@@ -22,7 +22,7 @@ typedef struct x509_store_ctx_st X509_STORE_CTX;
 
 namespace holdfast::tls {
 
-// What the other end must fulfil besides a valid chain, whichever end has opened the connection.
+// Requirements on the peer in addition to a valid chain, for both incoming and outgoing connections.
 struct TlsRestrictions {
   // Its certificate must have one of these names (TLS-04); empty: any.
   std::vector<std::string> allowed_common_names;
@@ -110,7 +110,7 @@ class TlsFilter {
   // Appends the bytes for the socket to `cipher`: encrypted `plain`, and pending handshake or alert records. `plain`
   // must be empty until established().
   Outcome encrypt(std::string_view plain, std::string& cipher);
-  // Bytes that the next encrypt() outputs without new plain text: answers to key updates.
+  // Bytes that the next encrypt() outputs without new plain text: responses to key updates.
   size_t unread_output() const;
   // Queues close_notify, which the next encrypt() outputs.
   void close();

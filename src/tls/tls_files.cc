@@ -145,7 +145,7 @@ absl::Status load_pair(SSL_CTX* context, const std::string& certificate_file, co
   if (leaf) allow_signing(leaf.get());
   if (!leaf || SSL_CTX_use_certificate(context, leaf.get()) != 1)
     return unusable("cannot use certificate", certificate_file);
-  // OpenSSL would ask for the password on the terminal, and block this thread.
+  // OpenSSL would prompt for the password on the terminal, and block this thread.
   bool is_encrypted = false;
   SSL_CTX_set_default_passwd_cb_userdata(context, &is_encrypted);
   SSL_CTX_set_default_passwd_cb(context, [](char*, int, int, void* flag) {
@@ -192,7 +192,7 @@ void load_system_authorities(SSL_CTX* context) {
     content << std::ifstream(path).rdbuf();
     const std::string text = content.str();
     for (size_t end = text.find(kEnd); end != text.npos; end = text.find(kEnd, end + 1))
-      if (const size_t at = text.rfind(kBegin, end); at != text.npos)  // skips a block that was cut off
+      if (const size_t at = text.rfind(kBegin, end); at != text.npos)  // skips a truncated block
         blocks.insert(text.substr(at, end + kEnd.size() - at));
   }
   for (const std::string& block : blocks) {

@@ -1,5 +1,5 @@
 // TlsFileCache loads certificates, keys and CAs from files, and reloads them when the files change (inode, size or
-// times). etcd parses certificate and key for each handshake, and the CAs only at the start.
+// times). etcd parses certificate and key for each handshake, and the CAs only at startup.
 //
 // It caches the OpenSSL context made from the files. Free functions translate OpenSSL's errors.
 #pragma once
@@ -22,7 +22,7 @@ typedef struct ssl_st SSL;
 namespace holdfast::tls {
 
 // Translates OpenSSL's errors into the texts of Go's crypto/tls and crypto/x509, which people and etcd's tests look for
-// in etcd's log. Errors that Go doesn't have keep OpenSSL's text.
+// in etcd's server log. Errors that Go doesn't have keep OpenSSL's text.
 
 // Empties OpenSSL's error queue and returns its error, for example "remote error: tls: bad certificate".
 std::string take_tls_error();

@@ -12,7 +12,7 @@ namespace holdfast::tracing {
 
 namespace {
 
-constexpr size_t kTraceStateBytesMax = 512;  // what W3C Trace Context asks to keep
+constexpr size_t kTraceStateBytesMax = 512;  // what W3C Trace Context recommends keeping
 
 // OpenTelemetry's conventions blame the client for all other codes.
 bool is_server_error(absl::StatusCode code) {

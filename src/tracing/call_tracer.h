@@ -1,5 +1,5 @@
 // CallTracer samples a server's gRPC calls and records their spans (TLS-15; docs/tracing.md). It wraps the server's
-// handlers and its observer, so a server without it executes no instruction for tracing.
+// handlers and its observer, so a server without it has no tracing overhead.
 #pragma once
 
 #include <cstdint>

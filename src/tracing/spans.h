@@ -26,7 +26,7 @@ class SpanAttributes {
   template <class Message>
   explicit SpanAttributes(Message& message) : list_(*message.mutable_attributes()) {}
 
-  // Long values are cut. Those that aren't UTF-8 are quoted, because a collector would reject the whole batch.
+  // Long values are truncated. Those that aren't UTF-8 are quoted, because a collector would reject the whole batch.
   SpanAttributes& text(const char* key, std::string_view value);
   SpanAttributes& number(const char* key, int64_t value);
   SpanAttributes& flag(const char* key, bool value);

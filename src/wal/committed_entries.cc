@@ -132,10 +132,11 @@ void CommittedEntries::commit_to(Index index) {
 absl::StatusOr<CommittedEntries::Piece> CommittedEntries::next(size_t bytes, Index known_index, Term known_term) {
   for (bool is_fresh = false; committed_bytes_ < bytes;) {
     if (is_at_end_ && committed_bytes_ != 0) break;
-    if (is_at_end_ && std::exchange(is_fresh, true)) {
+    if (is_at_end_ && is_fresh) {
       if (known_index > after_) return missing();
       return Piece();
     }
+    if (is_at_end_) is_fresh = true;
     if (is_at_end_ || !decoder_) RETURN_IF_ERROR(refresh());
     is_at_end_ = false;
     const absl::StatusOr<bool> more = read_record();

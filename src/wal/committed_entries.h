@@ -1,5 +1,5 @@
-// CommittedEntries reads old entries from the files of a log that is still being written, for a follower that is far
-// behind (docs/decisions/0098), and for the backup.
+// CommittedEntries reads old committed entries from a WAL that is still being written. It serves followers that are far
+// behind (docs/decisions/0098), and the backup.
 //
 // The files also hold entries that a later leader has overwritten. So an entry is returned only when something shows
 // that it is committed: a later hard state or snapshot record, or the caller's knowledge of a later entry (Raft paper
@@ -33,7 +33,7 @@ class CommittedEntries {
   };
   // Returns the next entries: at least one if there are any, and then as many as fit into `bytes`. The entry at
   // `known_index` must be committed and durable with `known_term`. Without entries, the piece means nothing, and all up
-  // to that one have been returned. NotFound if the files lack the next entry; otherwise errors of the log or the disk.
+  // to that one have been returned. NotFound if the files lack the next entry; otherwise errors of the WAL or the disk.
   absl::StatusOr<Piece> next(size_t bytes, Index known_index, Term known_term);
 
  private:

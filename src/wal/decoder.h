@@ -1,10 +1,10 @@
-// Reads and checks the records of consecutive log segments, and tells the end of the log, a torn tail and corruption
+// Reads and checks the records of consecutive WAL segments, and tells the end of the WAL, a torn tail and corruption
 // apart.
 //
 // A torn tail is what an interrupted write leaves at the end of the last segment (WAL-10): a record that is longer than
 // the rest of the file, or an invalid record that covers a 512-byte sector of zeros. Disks write whole sectors, so the
 // interrupted write didn't reach that one. The decoder reports three cases as corruption that etcd accepts as a torn
-// tail or as the end of the log. No interrupted write produces them, and truncating the log there would lose
+// tail or as the end of the WAL. No interrupted write produces them, and truncating the WAL there would lose
 // acknowledged entries:
 //  - a wrong length field before a valid record, or one above 4 GiB, which no Protobuf message has;
 //  - a zero length followed by other bytes in the same sector;
@@ -35,7 +35,7 @@ class Decoder {
   explicit Decoder(std::vector<Source> sources) : sources_(std::move(sources)) {}
 
   // Reads the next record and checks it. Returns true if there is one; its data is valid until the next call. Returns
-  // false at the end of the log. Errors: Fault::torn_tail, Fault::corrupt, or that of reading the file. Crc records are
+  // false at the end of the WAL. Errors: Fault::torn_tail, Fault::corrupt, or that of reading the file. Crc records are
   // returned too.
   absl::StatusOr<bool> next(Record& record);
 
@@ -45,7 +45,7 @@ class Decoder {
   uint32_t crc() const { return crc_; }
   // Number of the current segment, from 0.
   size_t segment() const { return current_; }
-  // Offset behind the last valid record in the current segment.
+  // Offset just past the last valid record in the current segment.
   uint64_t last_offset() const { return offset_; }
   // Returns the position of the last record, for errors about its content: "in file '...' at position: ...".
   std::string position() const;
@@ -91,7 +91,7 @@ struct WalEnvironment;
 struct TornTail {
   std::string path;
   env::File& file;  // must be open for writing, and locked
-  uint64_t offset;  // behind the last valid record
+  uint64_t offset;  // just past the last valid record
   absl::Status tear;
 };
 // Truncates the segment at the torn record and syncs it. A copy of the whole segment is kept as "{path}.broken".

@@ -109,7 +109,7 @@ absl::StatusOr<raft::Entry> decode_entry(std::string_view data) {
     return malformed("entry of unknown type");
   if (entry->type == raft::EntryType::conf_change && entry->data.empty())
     return malformed("configuration change without content");
-  // The entry that leaves a joint configuration has no content. A hard state of term 2 with a damaged type byte looks
+  // The entry that leaves a joint configuration has no content. A hard state of term 2 with a corrupt type byte looks
   // the same, with the vote as the term. Votes are member ids, which are hashes, and no real term gets that high.
   if (entry->type == raft::EntryType::conf_change_v2 && entry->data.is_nil() && entry->term.value >> 48 != 0)
     return malformed("entry that is a hard state");

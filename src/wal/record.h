@@ -11,7 +11,7 @@
 // The payloads of state and snapshot records include their zero fields, as in etcd 3.4 to 3.7. Entries omit type 0, as
 // in 3.7.
 //
-// RecordWriter frames records and keeps the running checksum. Fault classifies the errors about a log's contents.
+// RecordWriter frames records and keeps the running checksum. Fault classifies the errors about a WAL's contents.
 #pragma once
 
 #include <cstdint>
@@ -27,7 +27,7 @@
 
 namespace holdfast::wal {
 
-// Faults that can be found in a log. Every error about the log's contents carries one of them besides its status code,
+// Faults that can be found in a WAL. Every error about the WAL's contents carries one of them besides its status code,
 // so that callers needn't compare texts.
 enum class Fault : uint8_t {
   none,
@@ -56,7 +56,7 @@ struct SnapshotRecord {
   bool operator==(const SnapshotRecord&) const = default;
 };
 
-// The member and cluster that the log belongs to (etcdserverpb.Metadata, WAL-07).
+// The member and cluster that the WAL belongs to (etcdserverpb.Metadata, WAL-07).
 struct Metadata {
   MemberId node_id;
   ClusterId cluster_id;
@@ -72,7 +72,7 @@ std::string encode(const raft::ConfState& conf);
 std::string encode(const SnapshotRecord& snapshot);
 
 // Decode record payloads. They are stricter than protobuf, because a record's checksum doesn't cover its type: if the
-// type byte of an entry is damaged, it must not be read as a hard state. Errors: DataLoss with a short reason.
+// type byte of an entry is corrupt, it must not be read as a hard state. Errors: DataLoss with a short reason.
 absl::StatusOr<raft::Entry> decode_entry(std::string_view data);
 absl::StatusOr<raft::HardState> decode_state(std::string_view data);
 absl::StatusOr<SnapshotRecord> decode_snapshot(std::string_view data);
@@ -84,7 +84,7 @@ struct Frame {
   uint64_t pad_bytes = 0;
 };
 uint64_t encode_frame(uint64_t record_bytes);
-// Returns nullopt if no writer produces this length field, that is, if it is damaged.
+// Returns nullopt if no writer produces this length field, that is, if it is corrupt.
 std::optional<Frame> decode_frame(uint64_t field);
 
 struct Record {

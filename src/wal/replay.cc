@@ -216,8 +216,8 @@ absl::Status Replay::apply_snapshot(const SnapshotRecord& snapshot) {
 absl::StatusOr<std::vector<SnapshotRecord>> Replay::valid_snapshots(const SegmentName& first) const {
   std::vector<SnapshotRecord> valid = snapshots_;
   std::erase_if(valid, [this](const SnapshotRecord& snapshot) { return snapshot.index > state_.commit; });
-  // Segments are only purged after a later snapshot was recorded durably. So if the beginning of the log was purged and
-  // no committed snapshot is found, the log is damaged, not torn, and there is no snapshot to start from.
+  // Segments are only purged after a later snapshot was recorded durably. So if the beginning of the WAL was purged and
+  // no committed snapshot is found, the WAL is corrupt, not torn, and there is no snapshot to start from.
   if (valid.empty() && !tear_.ok() && first.first_index > Index(0))
     return make_status(absl::StatusCode::kDataLoss, message(tear_));
   return valid;
@@ -238,7 +238,7 @@ SnapshotRecord newest_of(const std::vector<SnapshotRecord>& snapshots) {
   return newest;
 }
 
-// Functions that read a log without opening it for writing.
+// Functions that read a WAL without opening it for writing.
 
 namespace {
 
@@ -291,7 +291,7 @@ absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& envir
 
 namespace {
 
-// Replays the log from the segment that contains `from`.
+// Replays the WAL from the segment that contains `from`.
 absl::StatusOr<Replay> replay_from(const WalEnvironment& environment, const std::string& directory,
                                    const SnapshotRecord& from, Replay::Entries entries) {
   const auto names = segments_from(environment.files, environment.logger, directory, from.index);

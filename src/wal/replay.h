@@ -1,7 +1,7 @@
-// Replays a log: reads its records in order and collects the hard state, the snapshots and the entries. The functions
-// that open, verify and search a log share it. Tail collects the entries after a given snapshot. NewestTail finds the
+// Replays a WAL: reads its records in order and collects the hard state, the snapshots and the entries. The functions
+// that open, verify and search a WAL share it. Tail collects the entries after a given snapshot. NewestTail finds the
 // newest committed snapshot and collects the entries after it in the same pass. read_metadata() reads the member and
-// cluster ids, even from a damaged log.
+// cluster ids, even from a corrupt WAL.
 #pragma once
 
 #include <optional>
@@ -16,7 +16,7 @@
 
 namespace holdfast::wal {
 
-// Collects the log entries after one snapshot while the log is being read.
+// Collects the log entries after one snapshot while the WAL is being read.
 class Tail {
  public:
   explicit Tail(const SnapshotRecord& from) : from_{from.index, from.term, {}} {}
@@ -41,16 +41,16 @@ class Tail {
   std::optional<Term> term_at_from_;  // term of the entry that the log now has at from_.index
 };
 
-// Finds the newest committed snapshot and collects the entries after it, in a single pass over the log (WAL-14).
+// Finds the newest committed snapshot and collects the entries after it, in a single pass over the WAL (WAL-14).
 //
-// Only the end of the log shows which snapshot that is. So this class keeps the entries after the newest snapshot that
+// Only the end of the WAL shows which snapshot that is. So this class keeps the entries after the newest snapshot that
 // is committed so far, and those after each snapshot beyond the commit index. Such a snapshot exists for a moment after
 // one is received, or for longer if the power failed then. Once a later snapshot is committed, the entries that it
-// covers are dropped. Memory use is at most that of a start with a log that ends at this point. (The lists share the
+// covers are dropped. Memory use is at most that of starting from a WAL that ends at this point. (The lists share the
 // entries' payloads.)
 //
-// That is enough for every log that a member writes. In any other case (a gap, damage, a commit index that went back)
-// the entries are discarded, and the caller must read the log again from the snapshot that is known by then.
+// That is enough for every WAL that a member writes. In any other case (a gap, corruption, a commit index that went
+// back) the entries are discarded, and the caller must read the WAL again from the snapshot that is known by then.
 class NewestTail {
  public:
   // `first`: first_index of the first segment whose entries are passed to append().
@@ -77,8 +77,8 @@ class NewestTail {
   std::vector<Tail> noted_;       // tails of snapshots beyond the commit index, in the order of the log
 };
 
-// Replays a log: reads its records in order and collects the hard state, the snapshots and the entries. Shared by the
-// functions that open, verify and search a log.
+// Replays a WAL: reads its records in order and collects the hard state, the snapshots and the entries. Shared by the
+// functions that open, verify and search a WAL.
 class Replay {
  public:
   enum class Entries : uint8_t { kept, skipped };
@@ -89,7 +89,7 @@ class Replay {
   // before the last one that may contain this index are skipped.
   Replay(const std::vector<SegmentName>& run, Index guess);
 
-  // Reads the whole log. Faults: those of Decoder, corrupt, metadata_conflict, snapshot_mismatch, snapshot_not_found,
+  // Reads the whole WAL. Faults: those of Decoder, corrupt, metadata_conflict, snapshot_mismatch, snapshot_not_found,
   // slice_out_of_range (WAL-09).
   absl::Status run(Decoder& decoder);
   // Like run(), but a torn tail counts as the end. For logs that a process may be writing or that weren't closed.
@@ -137,7 +137,7 @@ class Replay {
 // records later.
 SnapshotRecord newest_of(const std::vector<SnapshotRecord>& snapshots);
 
-// Returns the IDs of the member and its cluster, even from a damaged log: each segment repeats them. Takes no locks.
+// Returns the IDs of the member and its cluster, even from a corrupt WAL: each segment repeats them. Takes no locks.
 absl::StatusOr<Metadata> read_metadata(const WalEnvironment& environment, const std::string& directory);
 
 }  // namespace holdfast::wal

@@ -45,18 +45,18 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
                                                        const std::string& directory, Index index);
 
 // Makes sure that reading the last segment returns what is on the disk (env::File::settle). Call it before reading a
-// log that another process has written: only its last segment can contain bytes of a failed sync. Returns
+// WAL that another process has written: only its last segment can contain bytes of a failed fsync. Returns
 // Fault::file_not_found if there are no segments.
 absl::Status settle_tail(env::FileSystem& files, Logger& logger, const std::string& directory);
 
-// True if space that a file gives up may not be available again: another program may take it, or it may be reserved for
+// True if space that a file releases may not be available again: another process may take it, or it may be reserved for
 // root.
 bool is_short_of_space(env::FileSystem& files, const std::string& directory);
-// Overwrites all from `offset` on with zeros. The file keeps its space. Doesn't sync.
+// Overwrites everything from `offset` on with zeros. The file keeps its space. Doesn't sync.
 absl::Status zero_from(env::File& file, uint64_t offset);
 
 // Creates the next segment in advance: under a temporary name ("0.tmp" or "1.tmp"), with full length, and locked
-// (WAL-13). Thread-safe: one thread calls prepare(), the log's thread the other methods. Shared by the Wal and the
+// (WAL-13). Thread-safe: one thread calls prepare(), the WAL's thread the other methods. Shared by the Wal and the
 // executor that runs prepare().
 class SegmentPreparer {
  public:
@@ -74,8 +74,8 @@ class SegmentPreparer {
     std::string path;
     uint64_t reserved_bytes = 0;
   };
-  // Returns the prepared file, or creates it if there is none, even if the disk has no room for all of it. Waits if
-  // prepare() is running.
+  // Returns the prepared file, or creates it if there is none, even if the disk has too little free space for all of
+  // it. Waits if prepare() is running.
   absl::StatusOr<Prepared> take();
   // Removes the prepared file, unless the disk is full. Later calls of prepare() do nothing.
   void close();

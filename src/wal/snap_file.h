@@ -26,7 +26,7 @@ absl::StatusOr<raft::Snapshot> decode_snapshot_file(std::string_view bytes);
 
 std::string snapshot_file_name(Term term, Index index);
 std::string database_file_name(Index index);
-// Returns the index of the newest snapshot file in `directory`, judged by the names, or 0 if there is none. The log
+// Returns the index of the newest snapshot file in `directory`, judged by the names, or 0 if there is none. The WAL
 // need not contain a committed record of this snapshot.
 Index newest_snapshot_file(env::FileSystem& files, const std::string& directory);
 
@@ -45,7 +45,7 @@ class Snapshotter {
   absl::StatusOr<raft::Snapshot> load();
   absl::StatusOr<raft::Snapshot> load_newest_available(const std::vector<SnapshotRecord>& wal_snapshots);
 
-  // Deletes tmp* and db.tmp.N (DIR-03). Call it once at the start, before anything writes to the directory.
+  // Deletes tmp* and db.tmp.N (DIR-03). Call it once at startup, before anything writes to the directory.
   absl::Status remove_leftovers();
 
   // Deletes every {i}.snap.db with i < index. Logs failures and continues.

@@ -16,9 +16,9 @@ namespace holdfast::wal {
 namespace {
 
 constexpr env::Duration kSlowSync = std::chrono::seconds(1);
-// Up to kSmallLogBytes, a log reserves kSmallTailBytes instead of two segments, if its disk is roomy.
+// Up to kSmallLogBytes, a WAL reserves kSmallTailBytes instead of two segments, if its disk has ample free space.
 constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
-// For this long, it doesn't look at the disk again.
+// For this long, free space isn't checked again.
 constexpr env::Duration kAmpleSpaceTime = std::chrono::milliseconds(5);
 
 std::string without_trailing_slashes(std::string path) {
@@ -87,7 +87,7 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& environme
   return wal;
 }
 
-// Writes the first segment under a temporary name, so that the log appears as a whole. etcd renames the directory
+// Writes the first segment under a temporary name, so that the WAL appears as a whole. etcd renames the directory
 // instead, which deletes the files in it, and fails for a mount point.
 absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
                             std::span<const raft::Entry> entries) {
@@ -117,7 +117,7 @@ bool Wal::may_be_small(uint64_t used) const {
          environment_.files.disk_space(directory_).value_or(env::DiskSpace()).has_ample_space();
 }
 
-// Returns false if a small log needs its full reserve now, and can't get it.
+// Returns false if a small WAL needs its full reserve now, and can't get it.
 bool Wal::grow_reserve(uint64_t used) {
   if (!is_small_) return true;
   const env::Instant now = environment_.clock.now();
@@ -245,9 +245,9 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   return Contents{metadata_, state_, std::move(entries)};
 }
 
-// Replaces everything after the last valid record with zeros (WAL-11). A torn write may have left valid data behind a
-// sector that it didn't reach. Once new records reach that place, it would be read as records. The sync makes sure that
-// a crash can't mix old data with new records.
+// Replaces everything after the last valid record with zeros (WAL-11). A torn write may have left valid data after a
+// sector that it didn't reach. Once new records reach that place, it would be read as records. The fsync makes sure
+// that a crash can't mix old data with new records.
 absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
   env::File& tail = *segments_.back().file;
   const absl::StatusOr<uint64_t> size = tail.size();
@@ -282,8 +282,8 @@ void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entr
   }
 }
 
-// The last write of a segment goes beyond its reserved space. If the disk has no room for that, the next segment begins
-// early.
+// The last write of a segment goes beyond its reserved space. If the disk has no free space for that, the next segment
+// begins early.
 absl::Status Wal::make_space_for(std::span<const raft::Entry> entries) {
   constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;

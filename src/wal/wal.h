@@ -1,18 +1,18 @@
 // Wal makes raft's entries, hard state and snapshot records durable in a member's write-ahead log. Its format
 // (record.h) and behaviour are etcd's (WAL-01..WAL-14).
 //
-// Files: the log consists of segments named {sequence:016x}-{first index:016x}.wal. New records go to the last one, the
+// Files: the WAL consists of segments named {sequence:016x}-{first index:016x}.wal. New records go to the last one, the
 // tail. It has its full length from the start, filled with zeros, and is truncated to its records when the next segment
-// begins. Only a nearly empty log on a large disk is shorter. A Wal locks its segments against other processes,
+// begins. Only a nearly empty WAL on a large disk is shorter. A Wal locks its segments against other processes,
 // so that a purge doesn't delete them.
 //
-// Durability: when save() returns OK, the given entries, term and vote are on disk. After a failed write or sync the
-// state of the file is unknown. Every later call then returns the same error, and the caller must end the process
+// Durability: when save() returns OK, the given entries, term and vote are on disk. After a failed write or fsync the
+// state of the file is unknown. Every later call then returns the same error, and the caller must terminate the process
 // (env::Process::die).
 //
 // Threads: only one executor may use a Wal. Its SegmentPreparer may run on another one.
 //
-// Free functions work without an open Wal: they check that a log exists, read its snapshot records and entries, verify
+// Free functions work without an open Wal: they check that a WAL exists, read its snapshot records and entries, verify
 // it, and repair a torn tail.
 #pragma once
 
@@ -37,7 +37,7 @@
 
 namespace holdfast::wal {
 
-// The interfaces that the log uses. All must outlive the Wal.
+// The interfaces that the WAL uses. All must outlive the Wal.
 struct WalEnvironment {
   env::FileSystem& files;
   const env::Clock& clock;
@@ -50,7 +50,7 @@ enum class Fsync : uint8_t { yes, unsafe_no };  // unsafe_no: --unsafe-no-fsync
 struct WalOptions {
   uint64_t segment_bytes = 64'000'000;  // WAL-02; at least 4,096
   // Number of zero bytes that are written ahead of the records. The first write to reserved space changes the file
-  // system's metadata, which makes a sync take 1.5 times as long. Space that already contains zeros avoids that
+  // system's metadata, which makes an fsync take 1.5 times as long. Space that already contains zeros avoids that
   // (docs/decisions/0023). 0: none.
   uint64_t zero_ahead_bytes = 256 * 1024;
   Fsync fsync = Fsync::yes;
@@ -62,7 +62,7 @@ enum class Sync : uint8_t {
   always
 };
 
-// The contents of the log after the snapshot that it was opened from.
+// The contents of the WAL after the snapshot that it was opened from.
 struct Contents {
   std::string metadata;
   raft::HardState hard_state;
@@ -76,32 +76,32 @@ class Wal {
  public:
   struct Opened;
 
-  // Creates a log in `directory`, either completely or not at all. The directory is created if it is missing; other
-  // files in it stay. Returns AlreadyExists if there are segments. The log begins with `entries`
+  // Creates a WAL in `directory`, either completely or not at all. The directory is created if it is missing; other
+  // files in it stay. Returns AlreadyExists if there are segments. The WAL begins with `entries`
   // and `state`, which start at index 1 and may be empty.
   static absl::StatusOr<std::unique_ptr<Wal>> create(const WalEnvironment& environment, const WalOptions& options,
                                                      const std::string& directory, std::string_view metadata,
                                                      const raft::HardState& state = {},
                                                      std::span<const raft::Entry> entries = {});
-  // Reads the log from the segment that contains `from`, and prepares it for appending: everything after the last valid
-  // record is overwritten with zeros. {0, 0} is the beginning of the log. After an error with Fault::torn_tail, call
+  // Reads the WAL from the segment that contains `from`, and prepares it for appending: everything after the last valid
+  // record is overwritten with zeros. {0, 0} is the beginning of the WAL. After an error with Fault::torn_tail, call
   // repair() and try again.
   static absl::StatusOr<Opened> open(const WalEnvironment& environment, const WalOptions& options,
                                      const std::string& directory, const SnapshotRecord& from);
   // Like open(), but repairs a torn tail once (WAL-10).
   static absl::StatusOr<Opened> open_repairing(const WalEnvironment& environment, const WalOptions& options,
                                                const std::string& directory, const SnapshotRecord& from);
-  // Opens the log from its newest committed snapshot, as a member does when it starts. The result is that of
-  // open_repairing() from newest_snapshot_entry(), but the log is read only once (replay.h). Older segments are
+  // Opens the WAL from its newest committed snapshot, as a member does when it starts. The result is that of
+  // open_repairing() from newest_snapshot_entry(), but the WAL is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
-  // log may have to be read again.
+  // WAL may have to be read again.
   static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
                                             const std::string& directory, Index guess = Index(0));
   ~Wal();  // closes the files without writing
 
-  // Appends the entries, and the state if it is not empty, with one write and at most one sync. Then starts the next
-  // segment if this one is full. If only the commit index has changed, the state stays in memory until the next sync or
-  // until 128 KiB are buffered.
+  // Appends the entries, and the state if it is not empty, with one write and at most one fsync. Then starts the next
+  // segment if this one is full. If only the commit index has changed, the state stays in memory until the next fsync
+  // or until 128 KiB are buffered.
   absl::Status save(const raft::HardState& state, std::span<const raft::Entry> entries, Sync sync = Sync::by_rule);
   // Records durably that a snapshot exists. Returns InvalidArgument if conf_state is missing and index > 0 (WAL-08).
   absl::Status save_snapshot(const SnapshotRecord& snapshot);
@@ -111,7 +111,7 @@ class Wal {
   absl::Status save_received(const SnapshotRecord& snapshot, const raft::HardState& state,
                              std::span<const raft::Entry> entries);
   absl::Status sync();
-  // Writes the buffered records without a sync. They then survive the process, but not a power failure.
+  // Writes the buffered records without an fsync. They then survive a process crash, but not a power failure.
   absl::Status write_buffered() { return health_.ok() ? flush() : health_; }
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
   void release_lock_to(Index index);
@@ -120,10 +120,10 @@ class Wal {
   absl::Status close();
 
   // Shared with the executor that runs SegmentPreparer::prepare(). Post that call whenever wants_segment() is true, so
-  // that the log's thread needn't create files. Without it, save() creates the next segment itself.
+  // that the WAL's thread needn't create files. Without it, save() creates the next segment itself.
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
   bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
-  // Returns the bytes that are left if the log has no spare segment, and its disk little space; otherwise nothing.
+  // Returns the bytes that are left if the WAL has no spare segment and its disk is low on space; otherwise nothing.
   std::optional<uint64_t> free_space_if_low();
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot
@@ -190,14 +190,14 @@ absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvi
                                                                    const std::string& directory);
 // Returns the newest of them (newest_of() in replay.h).
 absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& environment, const std::string& directory);
-// Checks the log from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
+// Checks the WAL from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
 absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const std::string& directory,
                                        const SnapshotRecord& from);
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
                                                       const SnapshotRecord& from);
-// Removes a torn tail from the last segment, after copying the segment to "{name}.broken" if there is room. Returns OK
-// if there is none.
+// Removes a torn tail from the last segment, after copying the segment to "{name}.broken" if there is enough free
+// space. Returns OK if there is no torn tail.
 absl::Status repair(const WalEnvironment& environment, const std::string& directory);
 
 }  // namespace holdfast::wal

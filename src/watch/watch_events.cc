@@ -170,7 +170,9 @@ WatchResponses::WatchResponses(const WatchEvents& events, size_t first, size_t c
 const std::string& WatchResponses::previous_of(uint32_t event) {
   if (previous_.empty()) previous_.resize(count_);
   Previous& previous = previous_[event - first_];
-  if (!std::exchange(previous.known, true) && !events_[event].created) {
+  if (previous.known) return previous.encoded;
+  previous.known = true;
+  if (!events_[event].created) {
     // The previous pair is the one at the revision before.
     const Revision at = events_.revision_of(event) - 1;
     absl::StatusOr<std::string> found = find_pair_(events_.key(events_[event]), at);

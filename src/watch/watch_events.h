@@ -66,7 +66,7 @@ class WatchEvents {
   size_t memory_bytes() const { return size_ + events_.size() * sizeof(Event); }
 
  private:
-  // Returns the end of the used bytes, with room for at least `bytes` more.
+  // Returns the end of the used bytes, with space for at least `bytes` more.
   char* space_for(size_t bytes);
 
   // Not a std::string: that would write each byte twice, on the apply thread and for every put.
@@ -124,7 +124,7 @@ enum class PreviousPairs : uint8_t { no, yes };
 
 // Builds serialized etcdserverpb.WatchResponse messages with events, once for all watchers that receive the same
 // events. Only the watch id differs between them: a few bytes at the front. The rest (header and events) is one shared
-// buffer. Private to mvcc/.
+// buffer. Private to watch/.
 class WatchResponses {
  public:
   // Returns the encoded pair of a key at a revision, or an empty string if it isn't available any more (WAT-13).
@@ -136,7 +136,7 @@ class WatchResponses {
                  const Thresholds& thresholds);
 
   const WatchEvents& events() const { return events_; }
-  // Returns an error if a previous pair was damaged. The bodies with previous pairs must then not be sent.
+  // Returns an error if a previous pair was corrupt. The bodies with previous pairs must then not be sent.
   const absl::Status& status() const { return status_; }
   // True if a response with these events would take too much memory; see LargeWatchResponse.
   bool is_large(std::span<const uint32_t> list, PreviousPairs previous);

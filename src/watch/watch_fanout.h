@@ -1,6 +1,6 @@
 // A WatchFanout sends events that match very many watchers of a group, over several turns of the event loop. A list of
 // all matches could have billions of entries, so each watcher looks up its own events instead (docs/decisions/0082). No
-// watcher may join the group meanwhile, unless it starts after these events. Private to mvcc/.
+// watcher may join the group meanwhile, unless it starts after these events. Private to watch/.
 #pragma once
 
 #include <cstdint>

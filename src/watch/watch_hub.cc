@@ -83,7 +83,10 @@ void WatchHub::create(Stream& stream, const WatchOptions& watch) {
   wire::Writer(fields).put_bool(watch_field::kCreated, true);
   sender_.send_control(stream, current, id, fields);
   if (table_[watcher].group == kIdle) post_scans();
-  if (watch.progress_notify && stream.progress_watchers++ == 0) arm_progress(stream);
+  if (watch.progress_notify) {
+    ++stream.progress_watchers;
+    if (stream.progress_watchers == 1) arm_progress(stream);
+  }
   report_metrics();
 }
 
@@ -101,8 +104,10 @@ void WatchHub::cancel(Stream& stream, int64_t id) {
 
 void WatchHub::forget(uint32_t watcher) {
   Stream& stream = table_.stream_of(table_[watcher]);
-  if ((table_[watcher].flags & kProgressNotify) != 0 && --stream.progress_watchers == 0)
-    executor_.cancel(std::exchange(stream.progress_timer, 0));
+  if ((table_[watcher].flags & kProgressNotify) != 0) {
+    --stream.progress_watchers;
+    if (stream.progress_watchers == 0) executor_.cancel(std::exchange(stream.progress_timer, 0));
+  }
   sender_.drop_large_response(watcher);
   table_.remove(watcher);
 }
@@ -278,8 +283,8 @@ bool WatchHub::may_report(const WatcherSlot& w, Revision revision) const {
   return (w.flags & kStartsAt) == 0 || w.min_revision <= revision.value;
 }
 
-// True if one of the stream's watchers starts after position(). Doesn't visit all watchers, because a client may ask
-// for the progress of a large stream thousands of times a second.
+// True if one of the stream's watchers starts after position(). Doesn't visit all watchers, because a client may
+// request the progress of a large stream thousands of times a second.
 bool WatchHub::starts_later(Stream& stream) const {
   while (!stream.starting_later.empty()) {
     const auto first = stream.starting_later.begin();
@@ -327,7 +332,7 @@ void WatchHub::request_progress(Stream& stream) {
   respond_to_progress();
 }
 
-// Answers the progress requests whose revision was reached (WAT-17).
+// Responds to the progress requests whose revision was reached (WAT-17).
 void WatchHub::respond_to_progress() {
   if (progress_wanted_.empty() || fanout_ != nullptr) return;
   std::erase_if(progress_wanted_, [&](uint32_t index) {

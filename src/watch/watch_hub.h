@@ -1,24 +1,24 @@
-// WatchHub serves the watchers of one I/O thread's streams: matches changes against the watchers and sends the events (etcd
-// mvcc/watchable_store.go; WAT-01..19). There is one hub for each I/O thread, and all its methods must run on that
-// thread's executor.
+// WatchHub serves the watchers of one I/O thread's streams: matches changes against the watchers and sends the events
+// (etcd mvcc/watchable_store.go; WAT-01..19). There is one hub for each I/O thread, and all its methods must run on
+// that thread's executor.
 //
 // A watcher is in one of two states:
 //   synced     It has received everything up to position() and gets new revisions from the feed.
 //   behind     It starts in the past, or its stream's outbox was full. The hub reads the missed changes from the store.
 //              The watcher waits for a scan, is parked until its stream has drained, or takes part in a scan. Up to
 //              kWatchScansMax scans run at the same time, in small slices. One scan serves many watchers.
-// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response, except for new events while its sink
-// has spare room. Events that don't fit aren't stored: their watcher falls behind and reads them later. So a slow client
-// doesn't delay others, and its memory is bounded.
+// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response, except for new events while its
+// sink has spare capacity. Events that don't fit aren't stored: their watcher falls behind and reads them later. So a
+// slow client doesn't delay others, and its memory is bounded.
 // A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
 // If events match too many watchers for one turn of the event loop, the hub serves those one by one in later turns.
 //
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
-// response (unless the client asked for fragments). The `created` response comes before all events. A progress response
+// response (unless the client requested fragments). The `created` response comes before all events. A progress response
 // with revision R comes after all events <= R.
 //
-// The hub handles requests, live events and progress itself. Its WatcherTable stores the watchers, its WatchSender sends
-// their responses, and its WatchScans serve those that are behind.
+// The hub handles requests, live events and progress itself. Its WatcherTable stores the watchers, its WatchSender
+// sends their responses, and its WatchScans serve those that are behind.
 #pragma once
 
 #include <cstdint>

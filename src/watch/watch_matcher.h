@@ -50,7 +50,7 @@ class WatchItems {
 
 // An interval tree for a WatchMatcher: finds all ranges that contain a key. It is a treap ordered by (begin, end); each
 // node knows the greatest end below it. A search costs the number of matches times the tree's height. Pure; private to
-// mvcc/.
+// watch/.
 class WatchRanges {
  public:
   // Returns the range's node, and creates it if there is none. The node's number stays valid until erase(). An `end` of

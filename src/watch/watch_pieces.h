@@ -1,8 +1,9 @@
-// LargeWatchResponse encodes one watcher's events of some revisions without holding them in memory. A revision must
-// arrive in one response, but it may have deleted a million keys, and the watcher may want all their previous values.
+// LargeWatchResponse streams one watcher's events for a range of revisions without holding them in memory. A revision
+// must arrive in one response, but it may have deleted a million keys, and the watcher may want all their previous
+// values.
 //
 // The events are read twice: first to find the size of the response, then while the client receives it. Private to
-// mvcc/. Use it on one executor.
+// watch/. Use it on one executor.
 #pragma once
 
 #include <memory>

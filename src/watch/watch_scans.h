@@ -1,6 +1,6 @@
-// WatchScans sends past changes from the store to the watchers of a WatchHub that are behind. A few scans run at the same
-// time, in small slices. One scan serves many watchers, and takes in others when it reaches their revisions. When it has
-// caught up, its watchers are synced. Private to mvcc/.
+// WatchScans catches up the watchers of a WatchHub that are behind, by reading past changes from the store. A few scans
+// run concurrently, in small slices. One scan serves many watchers, and more join it when it reaches their revisions.
+// When a scan has caught up, its watchers become synced. Private to watch/.
 #pragma once
 
 #include <array>
@@ -26,7 +26,8 @@ class WatchScans {
   bool run(mvcc::Store& store, Joining joining);
   // Makes the synced watchers read the changes after the table's position, up to `to`, from the store.
   void take_over_synced(Revision to);
-  // True while a scan's fan-out ends at the table's position. Live events must wait for it, or the scan might never catch up.
+  // True while a scan's fan-out ends at the table's position. Live events must wait for it, or the scan might never
+  // catch up.
   bool is_finishing() const;
   // Ends all scans. There must be no watchers.
   void clear() {

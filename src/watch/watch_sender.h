@@ -1,6 +1,6 @@
 // WatchSender matches events against a group of watchers, and encodes and sends the responses of one WatchHub. It
 // counts the matches and bytes of a turn of the event loop. A response of megabytes is first measured, in several
-// turns, and then encoded while the client reads it. Private to mvcc/.
+// turns, and then encoded while the client reads it. Private to watch/.
 #pragma once
 
 #include <cstdint>
@@ -63,7 +63,7 @@ class WatchSender {
   void send_control(WatchStream& stream, Revision revision, int64_t id, std::string_view fields);
   // Cancels a watcher whose next revision was compacted. The response header has revision 0 (WAT-11, TRP-16).
   void cancel_compacted(uint32_t watcher, Revision compacted);
-  // Ends the stream of a watcher whose events are damaged, so that its client continues at another member.
+  // Ends the stream of a watcher whose events are corrupt, so that its client continues on another member.
   void end_for_corruption(uint32_t watcher);
   size_t turn_bytes() const { return turn_bytes_; }
   void reset_turn_bytes() { turn_bytes_ = 0; }

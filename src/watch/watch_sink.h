@@ -47,7 +47,7 @@ class WatchSink {
   virtual size_t waiting_bytes() const = 0;
   // True if the stream counts as full although less than Thresholds::watch_outbox_bytes wait. on_drained must follow.
   virtual bool is_short_of_memory() const { return false; }
-  // True if it takes new events although it is full, so that a compaction can't take them from a client that pauses.
+  // True if the sink accepts new events even when full, so that a paused client doesn't lose them to a compaction.
   virtual bool has_spare_space() const { return false; }
   // The client's address, for statistics.
   virtual std::string_view client() const { return {}; }
@@ -70,7 +70,7 @@ inline constexpr int kWatchScansMax = 4;
 struct WatchHubOptions {
   // Appends the response header (field 1) with this revision.
   std::function<void(std::string&, Revision)> append_header;
-  // Responses of at least this size are split if the client asked for fragments (WAT-15).
+  // Responses of at least this size are split if the client requested fragments (WAT-15).
   size_t fragment_bytes_max = 0;
   env::Duration progress_interval = std::chrono::minutes(10);
   Thresholds thresholds = {};

@@ -29,7 +29,8 @@ void WatcherTable::remove_stream(WatchStream& stream) {
 }
 
 void WatcherTable::on_drained(WatchStream& stream) {
-  if (is_busy(stream) || stream.parked.empty() || std::exchange(stream.in_drained, true)) return;
+  if (is_busy(stream) || stream.parked.empty() || stream.in_drained) return;
+  stream.in_drained = true;
   drained_.push_back(stream.index);
   wake_();
 }
@@ -103,7 +104,7 @@ void WatcherTable::sample(size_t limit,
   const auto report = [&](const WatcherSlot& w, size_t weight) {
     if (w.group != kNoGroup) visit(w, *streams_[w.stream], weight);  // otherwise free, or compacted
   };
-  if (watcher_count_ <= limit) {  // watchers_ may have many more free places
+  if (watcher_count_ <= limit) {  // watchers_ may have many more free slots
     for (const auto& stream : streams_)
       if (stream != nullptr)
         for (const uint32_t watcher : stream->by_id) report(watchers_[watcher], 1);

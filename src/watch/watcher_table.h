@@ -1,6 +1,6 @@
 // WatcherTable stores the watchers and streams of one WatchHub, and knows where each watcher is: in the group of the
 // synced watchers, in the group of a scan, or idle. An idle watcher waits for a scan, is parked until its stream has
-// drained, or gets a large response. Watchers and streams are named by their indices. Private to mvcc/.
+// drained, or gets a large response. Watchers and streams are named by their indices. Private to watch/.
 #pragma once
 
 #include <array>
@@ -88,7 +88,8 @@ struct WatchStream {
   env::TimerId progress_timer = 0;
   const env::Duration progress_interval;
   uint32_t progress_watchers = 0;
-  // Revision of a client's progress request, which is answered once the table's position has reached it; 0: no request.
+  // Revision of a client's progress request, which gets its response once the table's position has reached it; 0: no
+  // request.
   int64_t progress_at = 0;
 };
 
@@ -107,8 +108,8 @@ class WatcherTable {
     const size_t waiting = stream.sink.waiting_bytes();
     return waiting >= thresholds_.watch_outbox_bytes || (waiting != 0 && stream.sink.is_short_of_memory());
   }
-  // True if a response with events may be sent now. Like is_full(), this can change between two calls, because it depends
-  // on the memory of other threads.
+  // True if a response with events may be sent now. Like is_full(), this can change between two calls, because it
+  // depends on the memory of other threads.
   bool takes_events(const WatchStream& stream, const WatcherSlot& w) const {
     return !is_full(stream) || (w.group == synced() && stream.sink.has_spare_space());
   }
@@ -117,8 +118,8 @@ class WatcherTable {
   void on_drained(WatchStream& stream);
 
   // --- watchers ---
-  // Adds a watcher that gets events from `min_revision` on. It is synced if that is after position(); otherwise it waits
-  // for a scan.
+  // Adds a watcher that gets events from `min_revision` on. It is synced if that is after position(); otherwise it
+  // waits for a scan.
   uint32_t add(WatchStream& stream, const WatchOptions& watch, int64_t id, int64_t min_revision);
   void remove(uint32_t watcher);
   // The watcher leaves its group, but its id stays taken.
@@ -129,8 +130,8 @@ class WatcherTable {
   size_t slots() const { return watchers_.size(); }  // all indices are below this
   size_t size() const { return watcher_count_; }
   size_t behind() const { return watcher_count_ - compacted_count_ - groups_[synced_].size(); }
-  // Visits all watchers that have a group, or a sample if there are more than `limit`. `weight` is the number of watchers
-  // that one stands for.
+  // Visits all watchers that have a group, or a sample if there are more than `limit`. `weight` is the number of
+  // watchers that one stands for.
   void sample(size_t limit, absl::FunctionRef<void(const WatcherSlot&, const WatchStream&, size_t weight)> visit) const;
 
   // --- groups ---
@@ -147,8 +148,8 @@ class WatcherTable {
   void wait_for_scan(uint32_t watcher);
   // The watchers that wait for a scan, by min_revision.
   const absl::btree_set<std::pair<int64_t, uint32_t>>& waiting() const { return waiting_; }
-  // Moves those that wait for a revision in [first, last] to a scan's group. Returns false if some are left for the next
-  // turn.
+  // Moves those that wait for a revision in [first, last] to a scan's group. Returns false if some are left for the
+  // next turn.
   bool admit(uint8_t group, int64_t first, int64_t last);
   void park(uint32_t watcher, Revision resume);
   bool has_drained_streams() const { return !drained_.empty(); }

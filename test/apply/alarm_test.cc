@@ -116,7 +116,7 @@ TEST_F(QuotaOf, WriteOverQuotaIsAppliedButReturnsAnError) {
   EXPECT_TRUE(machine->leases().contains(LeaseId(7)));
   // Its own error goes before.
   expect("put { key: 'd' lease: 99 }", "etcdserver: requested lease not found");
-  // What costs nothing has room.
+  // A request that costs nothing always fits the quota.
   EXPECT_NE(say("txn { success { request_delete_range { key: 'big' } } }").find("deleted: 1"), std::string::npos);
 }
 

@@ -113,7 +113,7 @@ struct ApplyWorld : backend::TestWorld {
 class ApplyTest : public testing::Test, protected ApplyWorld {
  protected:
   void SetUp() override { open(); }
-  // Checks that `request` returns `answer`.
+  // Checks that `request` returns `reply`.
   void expect(const std::string& request, const std::string& reply) { EXPECT_EQ(say(request), reply) << request; }
 };
 

@@ -148,7 +148,7 @@ TEST_F(Clusters, V2RequestsAreAppliedOnce) {
   EXPECT_EQ(lines.text(), skipped("dropping legacy v2 WAL request", "/0/members/11/attributes") +
                               skipped("dropping legacy v2 WAL request", "/0/version"));
 
-  // A client of a member of etcd 3.4 that runs with --enable-v2.
+  // A client of an etcd 3.4 member that runs with --enable-v2.
   lines.clear();
   append_put("/1/key", "value");
   EXPECT_EQ(lines.text(), skipped("keys of etcd's v2 API are not supported; skipping a request", "/1/key"));

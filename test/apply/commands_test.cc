@@ -138,7 +138,7 @@ TEST_F(Commands, PhysicalCompactionHasABarrier) {
   auto result = submit(parse("compaction { revision: 40 physical: true }"));
   ASSERT_TRUE(result->status.ok());
   ASSERT_NE(result->compaction, nullptr);
-  // Whoever asks again waits for the first one.
+  // A repeated request waits for the first compaction.
   auto again = submit(parse("compaction { revision: 40 physical: true }"));
   EXPECT_TRUE(is(again->status, EtcdError::compacted));
   ASSERT_NE(again->compaction, nullptr);

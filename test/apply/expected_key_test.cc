@@ -6,7 +6,7 @@ namespace {
 
 using Expecting = ApplyTest;
 
-// Enough keys for the store to ask for them; a matter of speed only, so that nothing may come out differently.
+// Uses enough keys for the store to prefetch them. Prefetching is only an optimization and must not change any result.
 TEST_F(Expecting, ChangesNothing) {
   constexpr int kKeys = 25'000;
   for (int i = 0; i < kKeys; ++i) say("put { key: 'key" + std::to_string(i * 7919 % kKeys) + "' value: 'x' }");

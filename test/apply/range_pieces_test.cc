@@ -1,4 +1,4 @@
-// Tests answers whose pairs stay in the store: they must have the same bytes as answers that are built in memory.
+// Tests responses whose pairs stay in the store: they must have the same bytes as responses that are built in memory.
 #include "apply/range_pieces.h"
 
 #include "apply/kv_operations.h"
@@ -97,7 +97,7 @@ constexpr env::Duration kDelayMax = std::chrono::milliseconds(limits::Limits().c
 constexpr env::Duration kPinIdleMax = kDelayMax / 3;
 
 struct UnreadResponse : testing::Test, mvcc::StoreWorld {
-  // By default, there is no memory to save the answer.
+  // By default, there is no memory to save the response.
   explicit UnreadResponse(uint64_t memory_bytes = 1) : memory({.total = {memory_bytes}}, no_metrics, "client") {
     options.response_memory = &memory;
     open();

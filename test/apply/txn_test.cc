@@ -227,7 +227,7 @@ TEST_F(Txns, WritesTheSameDataWithoutAWaiter) {
   EXPECT_EQ(get("d"), "(none)");
 }
 
-// protobuf can't encode an answer above 2 GiB. The limit is lower here.
+// protobuf can't encode a response above 2 GiB. The limit is lower here.
 TEST_F(Txns, ResponsesThatAreTooLargeAreErrors) {
   using Txn = etcdserverpb::TxnRequest;
   constexpr size_t kBytesMax = 30;
@@ -276,7 +276,7 @@ TEST_F(Txns, SortedRangesWithALimit) {
     }
 }
 
-// TXN-15: once something is written there is no way back, so that members who can't go on must not go their own ways.
+// TXN-15: writes can't be rolled back, so a member that can't complete the transaction must exit rather than diverge.
 TEST_F(Txns, LostRecordIsFatalOnlyIfTheChangesDependOnIt) {
   commit();
   auto& records = image->state->buckets[static_cast<size_t>(backend::Bucket::key)];

@@ -1,4 +1,4 @@
-// Compares the store with a reference that computes every answer from plain lists.
+// Compares the store with a reference that computes every result from plain lists.
 #include <map>
 #include <set>
 

@@ -113,7 +113,7 @@ TEST_F(PasswordsTest, PasswordChangeTakesEffectImmediately) {
   EXPECT_TRUE(check("ann", after, "after"));
 }
 
-// One worker, whose runs of bcrypt the test counts. `answers` lists the calls by name as they end.
+// One worker, whose runs of bcrypt the test counts. `responses` lists the calls by name as they complete.
 struct OneWorkerTest : PasswordsTest {
   void log_in(const std::string& name, const std::string& user, const std::string& password,
               const limits::Requester& client) {

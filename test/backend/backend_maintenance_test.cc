@@ -1,4 +1,4 @@
-// Tests when the caretaker gives free pages back to a full disk.
+// Tests when BackendMaintenance returns free pages to the file system because the disk is full.
 #include "backend/backend_maintenance.h"
 
 #include "gtest/gtest.h"
@@ -9,7 +9,7 @@ namespace {
 
 constexpr int64_t kMiB = 1 << 20;
 
-// Has many free pages, on a disk without room for a copy.
+// Has many free pages, on a disk without space for a copy.
 class CrampedEngine final : public Engine {
  public:
   EngineSizes sizes() override { return {.file_bytes = 900 * kMiB, .in_use_bytes = 500 * kMiB}; }
@@ -30,7 +30,7 @@ class CrampedEngine final : public Engine {
 
 class BackendMaintenanceTest : public testing::Test {
  protected:
-  // Meanwhile, another program writes `bytes` a second.
+  // Meanwhile, another process writes `bytes` a second.
   void pass_seconds(int seconds, uint64_t bytes) {
     for (; seconds > 0; --seconds) {
       engine.available -= std::min(engine.available, bytes);

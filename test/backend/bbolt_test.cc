@@ -1,4 +1,4 @@
-// Tests that our reader and etcd's own tools can read files of the bbolt writer, and that damaged files are rejected.
+// Tests that our reader and etcd's own tools can read files of the bbolt writer, and that corrupt files are rejected.
 #include <cstdio>
 #include <cstdlib>
 #include <fstream>

@@ -1,4 +1,4 @@
-// Damages every part of an LMDB file in turn. No read may return a wrong record, and the scrubber must find whatever a
+// Corrupts every part of an LMDB file in turn. No read may return a wrong record, and the scrubber must find whatever a
 // read could run into (docs/decisions/0096).
 #include <lmdb.h>
 
@@ -68,7 +68,7 @@ class LmdbCorruptionTest : public testing::Test {
     reader->end();
     return unreadable;
   }
-  // Returns true if the damage is noticed. Otherwise all records must be intact.
+  // Returns true if the corruption is detected. Otherwise all records must be intact.
   bool is_noticed() {
     const auto file = open_database_file(files, options.path);
     const bool passes_check =
@@ -224,7 +224,7 @@ TEST_F(LmdbCorruptionTest, ABranchOfTheFreeListIsChecked) {
   EXPECT_TRUE(is_corruption(status) && status.ToString().find("out of order") != std::string::npos) << status;
 }
 
-// Each of its records is sound, but the newest ones are missing.
+// Each of its records is intact, but the newest ones are missing.
 TEST_F(LmdbCorruptionTest, ScrubberNoticesALostWrite) {
   const std::string old = create();
   const auto engine = *open();

@@ -1,4 +1,4 @@
-// Tests which files the LMDB engine rejects, and that it doesn't damage them.
+// Tests which files the LMDB engine rejects, and that it doesn't corrupt them.
 #include "backend/lmdb_engine.h"
 
 #include <sys/fsuid.h>
@@ -111,7 +111,7 @@ TEST_F(LmdbEngineTest, TruncatedFileIsRejectedAndKept) {
   EXPECT_EQ(count(**opened), 2000);
 }
 
-// Pages that LMDB counted but never wrote are no damage.
+// Pages that LMDB counted but never wrote are not corruption.
 TEST_F(LmdbEngineTest, AcceptsFileShorterThanItsPageCount) {
   for (int round = 0; round < 30; ++round) {
     auto engine = open();

@@ -1,4 +1,4 @@
-// Tests the LMDB engine with an error in each file operation in turn, with exhausted resources, and with damaged files.
+// Tests the LMDB engine with an error in each file operation in turn, with exhausted resources, and with corrupt files.
 #include <sys/stat.h>
 
 #include <filesystem>

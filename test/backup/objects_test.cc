@@ -1,4 +1,4 @@
-// Tests that any damage of an object is found, and which objects expire.
+// Tests that any corruption of an object is detected, and which objects expire.
 #include <gtest/gtest.h>
 
 #include "backup/catalog.h"

@@ -1,4 +1,4 @@
-"""tools/benchmarks/bench reads what programs print, and computes its table, rightly."""
+"""tools/benchmarks/bench parses its tools' output and computes its table correctly."""
 import argparse
 import importlib.machinery
 import importlib.util

@@ -14,7 +14,7 @@ class Caller : public UnaryPipeEvents {
  public:
   static constexpr uint64_t kUnderWay = 100;
 
-  // The error, or nothing when all were answered.
+  // The error, or nothing if every request got a response.
   static std::string run(const env::Clock& clock, uint16_t port, std::string path, std::string request,
                          uint64_t wanted) {
     net::IoPool pool(clock, 1, "pipe");

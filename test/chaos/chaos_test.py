@@ -2,11 +2,11 @@
 frozen and full disks, power cuts, partitions, and swaps with etcd 3.7 (nemesis.py). Needs root.
 
     HOLDFAST_BIN          the server, which may be built with a sanitizer
-    HOLDFAST_TOOLS        folder with release builds of holdfast, holdfastutl and holdfast-sim
+    HOLDFAST_TOOLS        directory with release builds of holdfast, holdfastutl and holdfast-sim
     HOLDFAST_E2E_SEED     chooses the faults
-    HOLDFAST_E2E_SECONDS  how long they go on; longer if a kind of fault hasn't had its turn by then
+    HOLDFAST_E2E_SECONDS  how long they continue; longer if a kind of fault hasn't had its turn by then
 
-A failure names a folder with the list of rounds (chaos.log), the members' logs and data, and the history.
+A failure names a directory with the list of rounds (chaos.log), the members' logs and data, and the history.
 KV-05 RAFT-12..15 RAFT-17..19 RAL-04 TRP-44 TRP-46 TRP-58 WAT-11 MNT-07"""
 import json
 import os
@@ -26,7 +26,7 @@ from cluster_harness import harness_wait  # noqa: E402
 
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", "1"))
 SECONDS = float(os.environ.get("HOLDFAST_E2E_SECONDS", "200"))
-EXTRA_SECONDS_MAX = 1200  # only ends a run that hangs
+EXTRA_SECONDS_MAX = 1200  # only aborts a run that hangs
 # Prints the number of its loop device, and then waits for its own frozen disk.
 STUCK = """
 import disk, os

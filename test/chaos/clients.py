@@ -3,7 +3,7 @@ and backups. holdfast-sim checks the history.
 
 After a compaction, no member can list all changes any more. So they are taken from the watcher of all keys, and no
 compaction goes beyond what that watcher has received. The checker doesn't trust that list: it must have every revision,
-agree with all answers, and lead to the members' final data."""
+agree with all responses, and lead to the members' final data."""
 import itertools
 import os
 import random
@@ -12,7 +12,7 @@ import harness
 import history
 from cluster_harness import harness_wait
 from history import KEYS, text
-from members import PATIENCE_SECONDS, connect, run_tool
+from members import TIMEOUT_SECONDS, connect, run_tool
 from rpc import grpc, pb
 
 # Keys that are seldom written. They give compactions, Defragment and snapshots 2 MB to work on.
@@ -116,7 +116,7 @@ class Load(history.Load):
             call = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot",
                                                response_deserializer=pb.SnapshotResponse.FromString)
             try:
-                pieces = call(b"", timeout=PATIENCE_SECONDS)
+                pieces = call(b"", timeout=TIMEOUT_SECONDS)
                 first = next(pieces)
                 after_first_piece()
                 return first.blob + b"".join(piece.blob for piece in pieces)
@@ -136,13 +136,13 @@ class Load(history.Load):
                      "--initial-cluster", f"m={peer}", "--initial-advertise-peer-urls", peer)
             server.launch()
             request = pb.RangeRequest(key=BALLAST[-20], range_end=b"\0", serializable=True)
-            harness_wait(lambda: self.call(server, "Range", request), PATIENCE_SECONDS,
+            harness_wait(lambda: self.call(server, "Range", request), TIMEOUT_SECONDS,
                          lambda: f"a restored member doesn't serve:\n{server.log()[-3000:]}")
         finally:
             server.close()
 
     def finish(self):
-        """Ends the clients, and records the members' data and the last events. All faults must be healed."""
+        """Stops the clients, and records the members' data and the last events. All faults must be healed."""
         self.end()
 
         def final_stores():
@@ -156,11 +156,11 @@ class Load(history.Load):
         for watcher in self.watchers:
             watcher.complete_to = stores[0].header.revision
         # The checker names the event that a watcher is still waiting for.
-        self.cluster.happens(lambda: all(watcher.done() for watcher in self.watchers), PATIENCE_SECONDS)
+        self.cluster.happens(lambda: all(watcher.done() for watcher in self.watchers), TIMEOUT_SECONDS)
         self.check_watchers()
 
     def check_watchers(self):
-        """The checker accepts a watch that a compaction ends, but next_compaction() gives the long ones no reason."""
+        """The checker accepts a watch cancelled by compaction, but next_compaction() gives the long ones no reason."""
         for watcher in self.watchers:
             assert not any(response.compact_revision for response in watcher.told), f"watch {watcher.id} was cancelled"
 
@@ -169,7 +169,7 @@ class Load(history.Load):
         assert all(client.thread.is_alive() for client in self.watchers + self.workers), "a client has crashed"
 
     def save(self, path):
-        """Ends all clients and writes the history."""
+        """Stops all clients and writes the history."""
         self.abandon()
         for response in self.watchers[0].told:
             self.recorder.add("change", text(response.SerializeToString()))

@@ -9,7 +9,7 @@ import struct
 import subprocess
 
 FOLDER = pathlib.Path("/run/disks")  # in the sandbox's own tmpfs
-# Room for the log segments of 64 MB that etcd and Holdfast reserve. Only blocks that are written take memory.
+# Space for the 64 MB WAL segments that etcd and Holdfast reserve. Only blocks that are written take memory.
 DISK_BYTES = 512 << 20
 BLOCK_BYTES = 4096
 # From <linux/fs.h> and <linux/ext4.h>.
@@ -30,7 +30,7 @@ class Disk:
         return self
 
     def mount(self):
-        # The kernel frees such a loop device with its last mount. The journal is committed only when a program syncs,
+        # The kernel frees such a loop device with its last mount. The journal is committed only when a process fsyncs,
         # so that a power cut loses as much as it may.
         subprocess.run(["mount", "-o", "loop,commit=600,noinit_itable", self.image, self.path], check=True)
 
@@ -48,7 +48,7 @@ class Disk:
             os.close(descriptor)
 
     def freeze(self):
-        """Blocks all writes until thaw(). Not even SIGKILL ends a process that waits in one."""
+        """Blocks all writes until thaw(). Not even SIGKILL terminates a process that waits in one."""
         with self.root() as root:
             fcntl.ioctl(root, FIFREEZE, 0)
 
@@ -57,7 +57,7 @@ class Disk:
             fcntl.ioctl(root, FITHAW, 0)
 
     def fill(self):
-        """Takes all space that is free now, as another program might."""
+        """Takes all space that is free now, as another process might."""
         with self.root() as root:
             filler = os.open("filler", os.O_WRONLY | os.O_CREAT, dir_fd=root)
         step = DISK_BYTES
@@ -89,7 +89,7 @@ class Disk:
             fcntl.ioctl(root, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
 
     def restore_power(self):
-        """Mounts the disk again; its users must have ended. Returns whether the cut has lost unsynced data."""
+        """Mounts the disk again; its users must have exited. Returns whether the cut has lost unsynced data."""
         subprocess.run(["umount", self.path], check=True)
         self.mount()
         witness = self.path / "unsynced"

@@ -16,7 +16,7 @@ from history import QUICK
 from rpc import REQUESTS, Client, grpc, pb
 
 # Limit of every wait for something that must happen. The machine may be very busy, and the server built with TSan.
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 SANITIZER_REPORT = re.compile(r"\w+Sanitizer|: runtime error: ")
 # The only exit that a fault explains. A member with a full disk leaves on purpose if the others can continue, and when
 # it can't write its log.
@@ -24,7 +24,7 @@ NO_SPACE_EXIT = re.compile(r'"level":"fatal".*no space left on device', re.IGNOR
 
 
 def run_tool(*command):
-    result = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
     assert result.returncode == 0, f"{command}: {result.stdout}{result.stderr}"
 
 
@@ -39,7 +39,7 @@ class Member(cluster_harness.Member):
         self.number, self.disk = number, Disk(self.name).create()
         self.should_run = False
         self.had_full_disk = False  # in this round, and since this process started
-        self.log_begin = 0  # where the log of this process begins
+        self.log_begin = 0  # where this process's server log begins
 
     @property
     def data_dir(self):
@@ -58,11 +58,11 @@ class Member(cluster_harness.Member):
             return log.read().decode(errors="replace")
 
     def has_logged(self, offset, *texts):
-        """Returns whether the log has one of the texts after `offset`."""
+        """Returns whether the server log has one of the texts after `offset`."""
         return self.is_between(offset, texts, [])
 
     def is_between(self, offset, beginnings, ends):
-        """Returns whether the log after `offset` has one of the beginnings, and none of the ends after the last one."""
+        """Returns whether the server log after `offset` has a start message that no end message follows."""
         log = self.log_since(offset)
         return max(map(log.rfind, beginnings)) > max(map(log.rfind, ends), default=-1)
 
@@ -71,12 +71,12 @@ class Member(cluster_harness.Member):
         return super().start()
 
     def send(self, number):
-        """Sends a signal that ends the member. wait_for_exit() must follow."""
+        """Sterminates a signal that terminates the member. wait_for_exit() must follow."""
         self.should_run = False
         self.process.send_signal(number)
 
     def wait_for_exit(self, *expected):
-        if self.process.wait(PATIENCE_SECONDS) not in expected:
+        if self.process.wait(TIMEOUT_SECONDS) not in expected:
             self.explain_exit()
 
     def kill(self):
@@ -101,7 +101,7 @@ class Member(cluster_harness.Member):
             try:
                 states.append((task / "stat").read_text().rpartition(")")[2].split()[0])
             except OSError:
-                pass  # the thread has ended
+                pass  # the thread has exited
         return states
 
     def ask(self, method, **fields):
@@ -159,7 +159,7 @@ class Cluster(cluster_harness.Cluster):
         return [m for m in self.members if m is not member]
 
     def check_exits(self):
-        """Fails if a member has exited without a reason. Restarts one that had a reason, once its disk has room."""
+        """Fails if a member has exited unexpectedly. After an expected exit, restarts it once it has disk space."""
         for member in self.members:
             if member.should_run and not member.running() and not member.disk.is_filled():
                 member.explain_exit()
@@ -176,7 +176,7 @@ class Cluster(cluster_harness.Cluster):
 
     def wait_until(self, what, condition):
         """Waits for a condition that must come true, and returns its value."""
-        value = self.happens(condition, PATIENCE_SECONDS)
+        value = self.happens(condition, TIMEOUT_SECONDS)
         assert value, f"waited in vain until {what}"
         return value
 
@@ -205,7 +205,7 @@ class Cluster(cluster_harness.Cluster):
             assert not report, f"{path.name} has a sanitizer's report:\n{log[report.start():][:6000]}"
 
     def keep_data(self):
-        """Copies the data directories beside the logs, for the search for a fault."""
+        """Copies the data directories next to the server logs, for debugging."""
         thaw_all()
         for member in self.members:
             if member.running():

@@ -1,5 +1,5 @@
 """Injects faults in rounds. A round starts an activity on a member (compaction, Defragment, backup or Raft snapshot),
-stops the member with SIGSTOP in the middle of it, injects a fault, and lets the member go on. So the fault hits the
+stops the member with SIGSTOP in the middle of it, injects a fault, and resumes the member. So the fault hits the
 activity, however slow the machine is. Then the fault is healed, and the cluster must recover.
 
 The seed determines the activity, the fault and the other choices of each round, but not the timing."""
@@ -14,7 +14,7 @@ import threading
 import time
 
 import harness
-from members import PATIENCE_SECONDS, power_off, power_on
+from members import TIMEOUT_SECONDS, power_off, power_on
 from rpc import pb
 
 SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
@@ -70,7 +70,7 @@ class Nemesis:
         self.recover()
 
     def choose_victim(self, fault):
-        """Prefers the leader. The test isn't about etcd, so a member of etcd is only chosen to be swapped back."""
+        """Prefers the leader. The test isn't about etcd, so an etcd member is only chosen to be swapped back."""
         members = self.random.sample(self.cluster.members, len(self.cluster.members))
         if self.random.random() < 0.4:
             members.insert(0, self.cluster.leader())
@@ -91,7 +91,7 @@ class Nemesis:
             member.had_full_disk = False
 
     def disarm_space_alarms(self):
-        """Beside etcd, members don't clear NOSPACE by themselves (docs/alarms.md)."""
+        """In a cluster with etcd, members don't clear NOSPACE by themselves (docs/alarms.md)."""
         member = self.cluster.members[0]
         for alarm in self.cluster.wait_until("the alarms are listed", lambda: member.ask("Alarm")).alarms:
             self.cluster.wait_until("the alarm is disarmed", lambda: member.ask(
@@ -137,7 +137,7 @@ class Nemesis:
 
         def wait_for_fault():
             begun.set()
-            self.injected.wait(PATIENCE_SECONDS)
+            self.injected.wait(TIMEOUT_SECONDS)
         self.client_call = self.background.submit(self.load.back_up, victim, wait_for_fault)
         caught = begun.wait(HOPE_SECONDS)
         self.stop_member(victim)
@@ -151,11 +151,11 @@ class Nemesis:
         step = self.random.choice(('"receiving database snapshot"', '"applying snapshot"'))
 
         def has_begun_or_caught_up():
-            # It may need none: etcd keeps its whole log for 30 seconds after it has sent a snapshot. Then it goes on to
-            # make its own snapshots. The first one may still be of entries that it had before.
+            # It may need none: etcd keeps its whole Raft log for 30 seconds after it has sent a snapshot. Then it
+            # makes its own snapshots. The first one may still be of entries that it had before.
             log = receiver.log_since(offset)
             return step in log or log.count('"triggering snapshot"') >= 2
-        self.cluster.happens(has_begun_or_caught_up, PATIENCE_SECONDS, pause=0.002)
+        self.cluster.happens(has_begun_or_caught_up, TIMEOUT_SECONDS, pause=0.002)
         self.stop_member(receiver)
         caught = receiver.has_logged(offset, step) and not receiver.has_logged(offset, '"applied snapshot"')
         if hits_sender:
@@ -192,7 +192,7 @@ class Nemesis:
                 member.resume()
 
     def endure(self, victim):
-        """Lets the fault last for a while. The other two members must go on serving, if both are up to date."""
+        """Lets the fault last for a while. The other two members must continue serving, if both are up to date."""
         self.go_on(but=victim)
         time.sleep(self.random.uniform(0.2, 1.5))
         if self.lagging in (None, victim):

@@ -1,5 +1,5 @@
 """Runs a command in mount, network and PID namespaces of its own, with an empty /run. Its processes, mounts, networks
-and loop devices disappear when it ends, or when its caller ends, even by SIGKILL. Needs root.
+and loop devices disappear when it exits, or when its caller exits, even by SIGKILL. Needs root.
 
 The kernel does most of that when the namespaces' first process exits. But it never thaws a frozen disk, so that
 process must survive the caller. It is neither in the caller's session nor among its descendants, and learns of the
@@ -27,7 +27,7 @@ def run(command, log_path, seconds, environment=None):
 
 
 def guard(command):
-    """Runs the command until it ends or standard input is closed, and prints its exit status."""
+    """Runs the command until it exits or standard input is closed, and prints its exit status."""
     assert os.getpid() == 1, "not in a PID namespace of its own"
     subprocess.run(["mount", "-t", "tmpfs", "sandbox", "/run"], check=True)
     # `ip netns exec` copies all mounts. An unmount must reach the copies.
@@ -43,7 +43,7 @@ def guard(command):
         disk.thaw_all()  # the child may be waiting for a frozen disk
         child.wait()
         disk.thaw_all()  # or it may have been freezing one
-    with contextlib.suppress(BrokenPipeError):  # the caller has ended
+    with contextlib.suppress(BrokenPipeError):  # the caller has exited
         os.write(sys.stdout.fileno(), b"%d" % child.returncode)
 
 

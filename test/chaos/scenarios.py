@@ -18,7 +18,7 @@ from nemesis import CATCH_UP_ENTRIES, SNAPSHOT_COUNT, Nemesis  # noqa: E402
 # Makes rare work frequent, and a compaction long.
 SMALL_LIMITS = [f"--snapshot-count={SNAPSHOT_COUNT}", f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}", "--max-wals=2",
                 "--compaction-batch-limit=20", "--backend-batch-limit=20", "--watch-progress-notify-interval=200ms"]
-# The database is never committed and the log never cut, so the power cut leaves files from which a member can start.
+# The database is never committed and the WAL never cut, so the power cut leaves files from which a member can start.
 NO_FSYNC = ["--unsafe-no-fsync", "--backend-batch-interval=1h"]
 # Twice through all pairs of faults and activities.
 EXTRA_ROUNDS_MAX = 72
@@ -44,7 +44,7 @@ def no_fsync(nemesis, _):
     load.wait_for_writes(50, cluster.members)
     power_off(cluster.members)
     load.end()
-    # Only a majority returns, which would have every acknowledged write if it had synced. The third member might have
+    # Only a quorum returns, which would have every acknowledged write if it had fsynced. The third member might have
     # lost less than these two, and could then never follow them.
     del cluster.members[2], load.members[2]
     power_on(cluster.members)

@@ -1,4 +1,4 @@
-// Servers without a network: each test decides what they answer, and when they are down.
+// Fake transport that simulates servers without a network. Each test decides how they respond and when they are down.
 #pragma once
 
 #include <functional>

@@ -21,7 +21,7 @@ struct Renewals final : LeaseKeeper::Listener {
 
 struct Leases : testing::Test {
   FakeCall& stream() { return transport.servers["a"].last(); }
-  // Answers all requests that haven't been answered yet.
+  // Responds to all pending requests.
   void respond(int64_t ttl) {
     for (; responded < stream().messages.size(); ++responded) {
       pb::LeaseKeepAliveResponse response;

@@ -47,7 +47,7 @@ struct Scripted : testing::Test {
   AsyncClient client{transport, {.endpoints = {"a"}}};
 };
 
-// CNC-10. The first renewal is answered 3 s after it was sent.
+// CNC-10. The first renewal gets its response 3 s after it was sent.
 struct Claims : Scripted {
   Claims() {
     respond_to_lease<pb::LeaseGrantResponse>("/LeaseGrant", 7, 60);
@@ -55,7 +55,7 @@ struct Claims : Scripted {
     transport.clock.advance(seconds(3));
     respond_to_lease<pb::LeaseKeepAliveResponse>("/LeaseKeepAlive", 7, 60);
   }
-  // Starts a read, and returns whether it was answered from memory.
+  // Starts a read, and returns whether it was served from memory.
   bool is_cached() {
     const auto responded = std::make_shared<bool>(false);
     leasing.unary({path_of<pb::RangeRequest>, Retry::always, serialize_small(op::get("k").request_range())}, {},

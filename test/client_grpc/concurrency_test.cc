@@ -341,7 +341,7 @@ TEST_P(Concurrency, StmCommitsNothingAfterAFailedRead) {
   EXPECT_EQ(client->get("a", kLongTimeout)->count(), 0);
 }
 
-// Answers each call with an empty message.
+// Responds to each call with an empty message.
 class EmptyResponses final : public Transport {
  public:
   EmptyResponses() { pool_.start(); }

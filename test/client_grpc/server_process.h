@@ -1,4 +1,4 @@
-// Runs a member of Holdfast or etcd in a process of its own, on free ports and with a temporary data directory.
+// Runs a Holdfast or etcd member in a process of its own, on free ports and with a temporary data directory.
 #pragma once
 
 #include <arpa/inet.h>

@@ -94,7 +94,7 @@ class Library(unittest.TestCase):
             self.assertNotRegex(path.read_text(), r"(?m)^ *(static )?absl::Status(Or<.*>)? (?!await_)\w+\(", path)
 
     def test_it_links_into_a_shared_library_beside_other_protobuf_files(self):
-        """Protobuf ends a process at its start if two files have one name, or two options one number."""
+        """Protobuf aborts at startup if two files have the same name, or two options the same number."""
         names = "auth", "kv", "rpc", "version"
         for number, name in enumerate(names):
             (self.folder / f"{name}.proto").write_text(f"""syntax = "proto3"; import "google/protobuf/descriptor.proto";

@@ -1,9 +1,9 @@
-"""A client's watcher while the server is killed and comes back: what a test of a client asks of its script."""
+"""Shared check for the client library tests: a watcher must survive a kill and restart of the server."""
 
 
 def drive(test, server, script):
-    """`script` watches the prefix w/, says "watching" once it does and "seen N" at its Nth event, and goes on when it gets a
-    line. Six keys are put, half of them after the restart. Returns what it says at its end."""
+    """`script` watches the prefix w/, says "watching" once it does and "seen N" at its Nth event, and continues when it
+    gets a line. Six keys are put, half of them after the restart. Returns what it says at its end."""
     test.addCleanup(script.communicate)
     test.addCleanup(script.kill)
     test.assertEqual(script.stdout.readline(), "watching\n")

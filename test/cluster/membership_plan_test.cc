@@ -72,7 +72,7 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
 TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {
   set_up("abc", "abc");
   input.self.members[2].peer_urls = urls_of('x');
-  input.self.members[2].name = "x";  // so that step() gives that URL no answer
+  input.self.members[2].name = "x";  // so that step() gives that URL no response
   EXPECT_EQ(step(), "move to c");
   statuses['x'] = statuses['c'];
   EXPECT_EQ(step(), "") << "it answers at both";

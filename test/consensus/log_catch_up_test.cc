@@ -51,7 +51,7 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
     owner_->post_message(std::move(message));
     executor_.run();
   }
-  // The follower answers the next append. Returns false if there is none.
+  // The follower responds to the next append. Returns false if there is none.
   bool deliver() {
     if (appends_.empty()) return false;
     const raft::Message append = std::move(appends_.front());

@@ -14,7 +14,7 @@
 namespace holdfast::consensus {
 namespace {
 
-constexpr Index kBootstrapIndex{3};  // what founded the cluster is a snapshot here
+constexpr Index kBootstrapIndex{3};  // this cluster is bootstrapped from a snapshot
 constexpr uint64_t kCatchUp = 30, kEvery = 100, kCatchUpBytes = 1'000'000;
 
 raft::Snapshot bootstrap_snapshot(std::vector<MemberId> voters) {
@@ -466,8 +466,8 @@ TEST_F(RaftOwnerTest, IgnoresHeartbeatFromItself) {
   EXPECT_LT(owner_->node().term(), Term(9));
 }
 
-// The metrics port answers /readyz, and so asks for a read index, before the transport to the peers can take what
-// entries of the log say about members.
+// The metrics port serves /readyz, and so requests a read index, before the peer transport is ready for the membership
+// changes in the Raft log.
 TEST_F(RaftOwnerTest, AppliesNothingBeforeItIsStarted) {
   apply_up_to(10);
   storage_.set_hard_state({.term = owner_->node().term(), .vote = MemberId(1), .commit = Index(10)});
@@ -532,7 +532,7 @@ class FollowerOfReversingLeader : public OwnerTest {
   // Sent by the leader.
   size_t appends_ = 0;
   size_t entries_ = 0;
-  size_t rejections_ = 0;  // answered by the follower
+  size_t rejections_ = 0;  // acknowledged by the follower
 };
 
 // RAFT-26: it takes part all the same, and costs the leader little more than its messages. `batch`: how many arrive

@@ -163,7 +163,7 @@ TEST_F(ReadIndexTest, GivesUpAfterTheRequestTimeout) {
   EXPECT_EQ(executor_.timers(), 0u);
 }
 
-// Readers of a round are answered each on its own executor, in the order in which they came.
+// Each reader of a round gets its response on its own executor, in order of arrival.
 TEST_F(ReadIndexTest, RepliesOnTheCallersExecutor) {
   ManualExecutor other{clock_};
   std::string order;

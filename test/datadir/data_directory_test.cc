@@ -199,7 +199,7 @@ TEST_P(StartErrorTest, CheckReportsTheErrorAndChangesNothing) {
 
 INSTANTIATE_TEST_SUITE_P(Kinds, StartErrorTest, testing::ValuesIn(kDirectoryKinds), testing::PrintToStringParamName());
 
-// Each case damages a valid directory of etcd. `holdfastutl check` must give the same reason as the start.
+// Each case corrupts a valid etcd data directory. `holdfastutl check` must give the same reason as server startup.
 TEST(DataDirectory, UnusableDirectoriesAreRefusedAndKept) {
   const auto with_record = [](std::string bucket, std::string key, std::string value) {
     return [=](Directory& d) {

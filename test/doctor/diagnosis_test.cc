@@ -100,7 +100,7 @@ TEST(Diagnosis, AStalledMemberDoesNotCountForTheQuorum) {
   cluster.members[2].stall = "a proposal through it fails";
   EXPECT_EQ(summary(cluster), "critical member-stalled");
   EXPECT_TRUE(advice_to_replace(cluster, cluster.members[1], {}).starts_with("Don't stop m2"));
-  // With auth, it answers no call at all.
+  // With auth, it responds to no request at all.
   cluster = healthy();
   cluster.members[2].error = absl::DeadlineExceededError("");
   cluster.members[2].metrics[id_metric(3)] = 1;

@@ -51,7 +51,7 @@ class Mistakes(ThreeMembers):
         gone.resume()
         self.assertEqual(gone.process.wait(30), 0, gone.log())
         self.assert_serving(first, second)
-        # It restarts with its old directory, and then with an empty one, but as a founder.
+        # It restarts with its old directory, and then with an empty one, but as an initial member.
         gone.start()
         gone.process.wait(30)
         self.assert_serving(first, second)
@@ -68,7 +68,7 @@ class Mistakes(ThreeMembers):
     def test_a_copy_of_a_running_member(self):
         first, second, third = self.cluster.members
         third.stop()
-        elsewhere = Cluster()  # with its own folder and ports
+        elsewhere = Cluster()  # with its own directory and ports
         self.addCleanup(elsewhere.close)
         copy = Member(elsewhere, third.name, third.binary)
         elsewhere.members.append(copy)

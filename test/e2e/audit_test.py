@@ -106,7 +106,7 @@ class AuditLog(unittest.TestCase):
             harness_wait(lambda: sorted(line["request"]["name"] for line in lines_of(path)) == made, 20, path.read_text)
             self.assertEqual({line["code"] for line in lines_of(path)}, {"OK"})
 
-    def test_a_stranger_writes_little_and_the_file_is_rotated(self):
+    def test_an_unauthenticated_client_writes_little_and_the_file_is_rotated(self):
         server = self.start("--limit-audit-refusals=5", '--audit-log-rotation-json={"maxsize": 1, "compress": true}')
         for _ in range(20):
             post(server.url, "/v3/auth/authenticate", {"name": "n" * 1_000_000})

@@ -1,4 +1,4 @@
-"""Tests authentication beside etcd 3.7: random changes of users and roles, requests of users with and without
+"""Tests authentication against etcd 3.7: random changes of users and roles, requests of users with and without
 permission, and etcdctl's commands. All responses, errors and hashes must be equal. AUT-01..05 AUT-10..19 KV-14 KV-22
 KV-25 TXN-14 WAT-06 LEA-03 LEA-04 LEA-09 LEA-12 MNT-01 MNT-04 CLU-10"""
 import os

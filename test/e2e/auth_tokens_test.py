@@ -1,5 +1,5 @@
-"""Tests how clients identify themselves: simple tokens in a cluster with etcd, JSON web tokens beside etcd, and client
-certificates. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09 GW-11 TLS-14 TRP-29 TRP-31"""
+"""Tests how clients identify themselves: simple tokens in a cluster with etcd, JSON web tokens compared with etcd, and
+client certificates. AUT-06 AUT-07 AUT-09 GEN-11 GEN-16 GW-09 GW-11 TLS-14 TRP-29 TRP-31"""
 import base64
 import concurrent.futures
 import json
@@ -187,7 +187,7 @@ class Tokens(unittest.TestCase):
         harness_wait(lambda: late.has_said("applied snapshot") and reads(late.url, log_in(other.url)) is True, 60, late.log)
         self.assertEqual(reads(late.url, token), (401, "etcdserver: invalid auth token"))
 
-    def test_a_stranger_writes_nothing_to_the_log(self):
+    def test_an_unauthenticated_client_writes_nothing_to_the_log(self):
         server = self.start(harness.HOLDFAST)
         token = log_in(server.url, "root")
         before = post(server.url, "/v3/maintenance/status", {}, token)["raftIndex"]

@@ -5,7 +5,7 @@ import tempfile
 
 
 class Authority:
-    """A CA and its certificates in a temporary folder, which `folder.cleanup()` deletes."""
+    """A CA and its certificates in a temporary directory, which `folder.cleanup()` deletes."""
 
     def __init__(self, name="ca"):
         self.folder = tempfile.TemporaryDirectory(prefix="holdfast-tls-")

@@ -17,7 +17,7 @@ import urllib.request
 import harness
 from authority import Authority
 from cluster_harness import harness_wait
-from monitor_case import PATIENCE, MonitorCase, ctl, encoded, post, put
+from monitor_case import TIMEOUT, MonitorCase, ctl, encoded, post, put
 
 AUTO = "--initial-cluster-state=auto"
 
@@ -57,18 +57,18 @@ class Auto(MonitorCase):
         names = {member.name for member in members}
         self.eventually(lambda: (voters_of(members[0]), members[0].log()), lambda seen: set(seen[0]) == names)
         for member in members:
-            member.wait_ready(PATIENCE)
+            member.wait_ready(TIMEOUT)
 
     def wait_for_new_id(self, member, other, before):
         self.eventually(lambda: (voters_of(other), member.log()),
                         lambda seen: set(seen[0]) == set(before) and seen[0][member.name] != before[member.name])
-        self.assertEqual(member.wait_ready(PATIENCE).get("key"), "value")
+        self.assertEqual(member.wait_ready(TIMEOUT).get("key"), "value")
 
     def expect_waiting(self, member, reason):
         self.eventually(lambda: readiness(member), lambda text: reason in text)
         member.wait_until_said(reason)
         with self.assertRaises(ConnectionError):  # and no timeout, so that a balancer's clients move on
-            urllib.request.urlopen(member.url + "/health", timeout=PATIENCE)
+            urllib.request.urlopen(member.url + "/health", timeout=TIMEOUT)
 
     @contextlib.contextmanager
     def load(self, members):
@@ -215,17 +215,17 @@ class Auto(MonitorCase):
         before = voters_of(second)
         forced.start("--force-new-cluster")
         for member in (second, third):
-            harness_wait(lambda: member.has_said("has had a quorum since"), PATIENCE, member.log)
+            harness_wait(lambda: member.has_said("has had a quorum since"), TIMEOUT, member.log)
         # They don't give in while they have none.
         second.kill(), third.kill()
         second.start()
         time.sleep(5)
-        third.start().wait_ready(PATIENCE)
+        third.start().wait_ready(TIMEOUT)
         self.assertEqual((voters_of(third), third.get("key")), (before, "value"))
         self.assertIn("both lead", ctl(second, "doctor").stdout)
         wipe(forced)
         self.wait_for_new_id(forced.start(), second, before)
-        harness_wait(lambda: not os.path.exists(second.data_dir + "/member/wrongly-removed"), PATIENCE, second.log)
+        harness_wait(lambda: not os.path.exists(second.data_dir + "/member/wrongly-removed"), TIMEOUT, second.log)
 
     def test_members_move_to_other_peer_urls(self):
         cluster = self.auto_cluster(3)
@@ -254,7 +254,7 @@ class Auto(MonitorCase):
                        check=True, capture_output=True)
         restored.start()
         self.eventually(lambda: ctl(second, "doctor", "--command-timeout=1s").stdout, lambda report: "another cluster" in report)
-        time.sleep(5)  # longer than a founder waits before it gives up
+        time.sleep(5)  # longer than a bootstrapping member waits before it gives up
         self.assertFalse(restored.has_said("needs a new ID"))
 
     def test_scaling_under_load(self):
@@ -284,7 +284,7 @@ class Auto(MonitorCase):
         stuck = pathlib.Path(second.data_dir + ".stuck")
         stuck.touch()
         self.use_file(cluster, [first, second])
-        harness_wait(lambda: any(each.has_said("the quorum needs it") for each in (first, third)), PATIENCE, first.log)
+        harness_wait(lambda: any(each.has_said("the quorum needs it") for each in (first, third)), TIMEOUT, first.log)
         put(first, "key")
         stuck.unlink()
         self.wait_for_voters([first, second])
@@ -361,13 +361,13 @@ class WithoutTheFlag(MonitorCase):
         put(leader, "key", "acknowledged")
         wipe(wiped)
         wiped.start(state="existing")
-        harness_wait(lambda: wiped.has_said("lacks entries"), PATIENCE, wiped.log)
+        harness_wait(lambda: wiped.has_said("lacks entries"), TIMEOUT, wiped.log)
         leader.kill(), wiped.kill()
         behind.start(), wiped.start()
-        harness_wait(lambda: wiped.has_said("doesn't vote until"), PATIENCE, wiped.log)
+        harness_wait(lambda: wiped.has_said("doesn't vote until"), TIMEOUT, wiped.log)
         leader.start()
         self.assertEqual(behind.wait_ready().get("key"), "acknowledged")
-        harness_wait(lambda: not os.path.exists(wiped.data_dir + "/member/lacks-entries"), PATIENCE, wiped.log)
+        harness_wait(lambda: not os.path.exists(wiped.data_dir + "/member/lacks-entries"), TIMEOUT, wiped.log)
 
     def test_writes_in_flight_survive_the_leader(self):
         for binary in filter(None, [harness.HOLDFAST, harness.ETCD_37]):

@@ -44,7 +44,7 @@ class BackupCase(unittest.TestCase):
         return json.loads(self.backup("list", "-w", "json", status=None) or "[]")
 
     def wait_for_backup(self, member, histories=1):
-        """Returns the newest history, once it has the member's revision."""
+        """Returns the newest timeline, once it has the member's revision."""
         revision = member.json("get", "none")["header"]["revision"]
         harness_wait(lambda: any(h["lastRevision"] >= revision for h in self.histories()[histories - 1:]), 90, member.log, member)
         return self.histories()[-1]

@@ -52,7 +52,7 @@ class NameServer:
         return head + question[12:at + 5] + body
 
     def close(self):
-        """Ends the thread first: while it waits in recvfrom(), the port stays in use."""
+        """Stops the thread first: while it waits in recvfrom(), the port stays in use."""
         self.closing = True
         self.socket.sendto(b"", self.socket.getsockname())
         self.thread.join()
@@ -155,23 +155,23 @@ class Refusals(unittest.TestCase):
     def test_another_token_is_another_cluster(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)
-        first, second, stranger = cluster.members
+        first, second, foreign = cluster.members
         for member in (first, second):
             member.start()
-        stranger.start("--initial-cluster-token", "another")
+        foreign.start("--initial-cluster-token", "another")
         for member in (first, second):
             member.wait_ready()
         first.put("k", "v")
-        harness_wait(lambda: "cluster ID mismatch" in stranger.log() or "cluster id mismatch" in stranger.log().lower(),
-                     20, stranger.log, stranger)
-        self.assertNotEqual(stranger.etcdctl("get", "k", check=False, timeout="1s").returncode, 0)
+        harness_wait(lambda: "cluster ID mismatch" in foreign.log() or "cluster id mismatch" in foreign.log().lower(),
+                     20, foreign.log, foreign)
+        self.assertNotEqual(foreign.etcdctl("get", "k", check=False, timeout="1s").returncode, 0)
 
     # MEM-15
     def test_clients_leave_a_removed_member(self):
         cluster = self.start(3)
         leader, gone = cluster.leader(), cluster.followers()[0]
         leader.etcdctl_when_healthy("member", "remove", gone.hex_id())
-        # A call that stays at the removed member fails: etcdctl gives up before the member's usual patience ends.
+        # A call that stays at the removed member fails: etcdctl gives up before the member's default timeout expires.
         readers = [subprocess.Popen(["etcdctl", f"--endpoints={gone.url},{leader.url}", "--command-timeout=6s", "get", "k"],
                                     env={**os.environ, "ETCDCTL_API": "3"}) for _ in range(12)]
         self.assertEqual([reader.wait() for reader in readers], [0] * 12)
@@ -206,7 +206,7 @@ class Readiness(unittest.TestCase):
         first.prefix = ["env", f"NOTIFY_SOCKET={path}"]
         first.start()
         harness_wait(lambda: first.has_said("became pre-candidate"), 20, first.log, first)
-        # Connections wait in the backlog. The member doesn't answer and sends no notification.
+        # Connections wait in the backlog. The member doesn't respond and sends no notification.
         self.assertNotEqual(first.etcdctl("get", "k", check=False, timeout="500ms").returncode, 0)
         socket.create_connection(("127.0.0.1", first.client_port), timeout=5).close()
         with self.assertRaises(BlockingIOError):

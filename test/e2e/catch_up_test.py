@@ -126,7 +126,7 @@ class CatchUp(unittest.TestCase):
             client.Put(key=b"big%d" % number, value=b"%06d" % number * (VALUE_BYTES // 6))
         client.Put(key=b"last", value=b"")
         others = [m for m in cluster.members if m is not behind]
-        # The next snapshots release the log entries that were kept for the stopped member.
+        # The next snapshots release the Raft log entries that were kept for the stopped member.
         for _ in range(50):
             client.Put(key=b"last", value=b"here")
         before = {m.name: anonymous_bytes(m) for m in others}

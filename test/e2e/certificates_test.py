@@ -18,7 +18,7 @@ EC = ["ec", "-pkeyopt", "ec_paramgen_curve:P-256"]
 
 
 class Certificate:
-    """Makes the files NAME.pem and NAME.key in the current folder."""
+    """Makes the files NAME.pem and NAME.key in the current directory."""
     count = 0
 
     def __init__(self, extensions, issuer=None, subject=None, like=None, kind=EC, options=()):

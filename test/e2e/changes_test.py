@@ -95,7 +95,7 @@ class Changes(unittest.TestCase):
         shutil.rmtree(lost.data_dir)
         rest = [m for m in self.cluster.members if m is not lost]
         self.clients_use(rest)
-        # More entries than the log keeps, so it needs a snapshot.
+        # More entries than the Raft log keeps, so it needs a snapshot.
         self.load.wait_for_progress(900)
         by.etcdctl_when_healthy("member", "remove", number)
         by.etcdctl_when_healthy("member", "add", lost.name, f"--peer-urls={lost.peer_url}")

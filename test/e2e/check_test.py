@@ -88,9 +88,9 @@ class CheckBesidePeers(unittest.TestCase):
     check = Check.check
 
     def setUp(self):
-        self.authority, self.stranger = Authority(), Authority("stranger")
+        self.authority, self.foreign_authority = Authority(), Authority("stranger")
         self.addCleanup(self.authority.folder.cleanup)
-        self.addCleanup(self.stranger.folder.cleanup)
+        self.addCleanup(self.foreign_authority.folder.cleanup)
         flags = ["--peer-client-cert-auth", f"--peer-trusted-ca-file={self.authority.certificate}",
                  *self.flags_for(self.authority.issue("peer"))]
         self.cluster = Cluster(*[harness.ETCD_37] * 3, flags=flags, peer_scheme="https")
@@ -106,7 +106,7 @@ class CheckBesidePeers(unittest.TestCase):
         self.check(0, r"(?s)ok +peers: m2 runs etcd 3.7.*ok +peers: m2 can call this member.*convert etcd's data")
         good = self.flags_for(self.authority.issue("good"), "client-")
         for problem, flags in [
-                ("can't talk to m2", self.flags_for(self.stranger.issue("foreign"), "client-")),
+                ("can't talk to m2", self.flags_for(self.foreign_authority.issue("foreign"), "client-")),
                 ("can't talk to m2", self.flags_for(self.authority.issue("far", "IP:10.1.1.1"), "client-")),
                 ("m2 can't call this member .*bad certificate", [*self.flags_for(self.authority.issue("named", "DNS:other")), *good]),
                 ("m2 can't call this member .*no call arrived", [f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"])]:
@@ -117,7 +117,8 @@ class CheckBesidePeers(unittest.TestCase):
         for other in self.others:
             other.stop()
         self.check(0, "untested peers: m2 doesn't answer")
-        for flags in (self.flags_for(self.stranger.issue("foreign")), self.flags_for(self.authority.issue("far", "IP:10.1.1.1")),
+        for flags in (self.flags_for(self.foreign_authority.issue("foreign")),
+                      self.flags_for(self.authority.issue("far", "IP:10.1.1.1")),
                       self.flags_for(self.authority.issue("server", usage="serverAuth")), ["--peer-cert-allowed-cn=other"]):
             with self.subTest(flags):
                 self.check(1, "PROBLEM +certificates: a peer with this member's settings rejects", *flags)

@@ -13,7 +13,7 @@ import harness
 
 
 class Member:
-    """One member's process and its folder, which remains after the process ends."""
+    """One member's process and its directory, which remains after the process exits."""
 
     def __init__(self, cluster, name, binary):
         self.cluster, self.name, self.binary = cluster, name, binary
@@ -92,11 +92,11 @@ class Member:
             return f.read()[-4000:]
 
     def has_said(self, text):
-        """Returns whether the log contains the text."""
+        """Returns whether the server log contains the text."""
         return self.times_said(text) > 0
 
     def wait_until_said(self, text):
-        """Another thread writes the log, so a line can appear after what it reports."""
+        """Another thread writes the server log, so a line can appear after what it reports."""
         harness_wait(lambda: self.has_said(text), 30, lambda: f"{self.name} hasn't said {text!r}:\n{self.log()}")
 
     def times_said(self, text):
@@ -104,10 +104,10 @@ class Member:
             return f.read().count(text)
 
     def etcdctl(self, *arguments, check=True, stdin=None, timeout=None):
-        patience = [f"--command-timeout={timeout}"] if timeout else harness.etcdctl_patience(check)
+        timeout_flags = [f"--command-timeout={timeout}"] if timeout else harness.etcdctl_timeout_flags(check)
         result = subprocess.run(
-            ["etcdctl", "--endpoints", self.url, *patience, *arguments], input=stdin, capture_output=True, text=True,
-            env={**os.environ, "ETCDCTL_API": "3"})
+            ["etcdctl", "--endpoints", self.url, *timeout_flags, *arguments], input=stdin, capture_output=True,
+            text=True, env={**os.environ, "ETCDCTL_API": "3"})
         if check and result.returncode != 0:
             raise AssertionError(f"{self.name}: etcdctl {arguments}: {result.stderr}\n{self.log()}")
         return result
@@ -119,7 +119,7 @@ class Member:
 
         def done():
             results.append(self.etcdctl(*arguments, check=False))
-            # An earlier attempt may have removed the member although its answer was lost.
+            # An earlier attempt may have removed the member although its response was lost.
             first, last = ("member not found" in result.stderr for result in (results[0], results[-1]))
             return results[-1].returncode == 0 or (arguments[:2] == ("member", "remove") and last and not first)
         harness_wait(done, 40, lambda: f"{self.name}: etcdctl {arguments}: {results[-1].stderr}\n{self.log()}")

@@ -101,7 +101,7 @@ class PeerPort(unittest.TestCase):
         self.assertEqual(answer.status, 200)
         members = json.loads(body)
         self.assertEqual([m["peerURLs"] for m in members], sorted([[m.peer_url] for m in self.cluster.members]))
-        # VER-01: the leader decides it after it has asked all members.
+        # VER-01: the leader decides it after it has queried all members.
         harness_wait(lambda: json.loads(self.ask("GET", "/version")[1])["etcdcluster"] == "3.7.0", 30,
                      lambda: "the cluster's version stays " + self.ask("GET", "/version")[1])
         self.assertEqual(self.ask("GET", "/downgrade/enabled")[1], "false")

@@ -2,7 +2,7 @@
 """Runs the commands in ctl_commands.txt with holdfastctl, and compares output and exit code with those of etcdctl 3.7.4,
 which are in the same file.
 
-    test/e2e/ctl_test.py    # writes the file again, with the answers of etcdctl and etcd in build/etcd-3.7.*
+    test/e2e/ctl_test.py    # writes the file again, with the output of etcdctl and etcd in build/etcd-3.7.*
 
 The file looks like a terminal. A command begins with "$ "; after "$~ ", all numbers count as equal. "< " precedes the
 command's input, "! " the first error on standard error, "= " the exit code unless it is 0."""
@@ -183,7 +183,7 @@ class LongCommands(unittest.TestCase):
         self.wait_for_pairs(copy, {"copy/1": "x", "copy/2": "new"})
 
     def wait_for_pairs(self, server, pairs):
-        """Waits until the server has these pairs. The test's time limit ends it otherwise."""
+        """Waits until the server has these pairs. The test's time limit aborts it otherwise."""
         while server.pairs() != pairs:
             pass
 

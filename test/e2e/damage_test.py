@@ -1,4 +1,4 @@
-"""Damages the database of a member. No answer and no backup may be wrong, and the member must repair itself from the
+"""Corrupts the database of a member. No response and no backup may be wrong, and the member must repair itself from the
 others, or say what to do (docs/damage.md)."""
 import collections
 import contextlib
@@ -66,7 +66,7 @@ class Damage(unittest.TestCase):
         return leader
 
     def reads_all(self, member):
-        """Returns False if the member is unavailable. It must not answer anything wrong."""
+        """Returns False if the member is unavailable. It must not return wrong data."""
         with connect(member) as client:
             try:
                 values = [pair.value for pair in client.Range(**ALL).kvs]
@@ -77,7 +77,7 @@ class Damage(unittest.TestCase):
         return True
 
     def backs_up(self, member):
-        """Returns False if the backup is refused. Otherwise it must be sound."""
+        """Returns False if the backup is refused. Otherwise it must not be corrupt."""
         path = f"{self.cluster.folder}/backup.db"
         if tool(harness.CTL, "--endpoints", member.url, "snapshot", "save", path)[0] != 0:
             self.assertFalse(os.path.exists(path))
@@ -127,7 +127,7 @@ class Damage(unittest.TestCase):
     def test_a_single_member_names_the_key_and_serves_the_others(self):
         member = self.start(1)
         overwrite(member, value_of(77), b"!")
-        with connect(member) as client:  # applying these would stop the member, which knows of no damage yet
+        with connect(member) as client:  # applying these would stop the member, which has detected no corruption yet
             for call in (lambda: client.Put(key=b"k00077", ignore_lease=True), lambda: client.Put(key=b"k00077", ignore_value=True),
                          *(lambda keys=keys: client.Txn(compare=[{**keys, "target": "VALUE", "result": "NOT_EQUAL", "value": b""}],
                                                         failure=[{"request_put": {"key": b"other"}}])
@@ -188,7 +188,7 @@ class Damage(unittest.TestCase):
         return done.returncode, done.stdout + done.stderr
 
     def test_recover_takes_damaged_values_from_the_other_directories(self):
-        self.start(3, "--snapshot-count=5")  # otherwise the log would be enough
+        self.start(3, "--snapshot-count=5")  # otherwise the Raft log would be enough
         self.cluster.assert_equal_hashes(self)
         for number, member in enumerate(self.cluster.members):
             member.stop()

@@ -1,5 +1,5 @@
 """Tests invalid data directories and broken disks: the member must print a clear message, exit with an error, and
-damage nothing. DIR-01 DIR-02 DIR-05 DIR-06 WAL-06 WAL-10 PUT-21 F-002 F-003"""
+corrupt nothing. DIR-01 DIR-02 DIR-05 DIR-06 WAL-06 WAL-10 PUT-21 F-002 F-003"""
 import concurrent.futures
 import contextlib
 import glob
@@ -22,7 +22,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def contents(folder):
-    """Returns the contents of all files in the folder, except LMDB's lock file, which changes when it is read."""
+    """Returns the contents of all files in the directory, except LMDB's lock file, which changes when it is read."""
     found = {}
     for path in sorted(glob.glob(folder + "/**", recursive=True)):
         if os.path.isfile(path) and not path.endswith("-lock"):
@@ -32,7 +32,7 @@ def contents(folder):
 
 
 def as_nobody(server):
-    """Returns the prefix of a command that runs as user nobody. A coverage build needs a folder that it may write."""
+    """Returns the prefix of a command that runs as user nobody. A coverage build needs a writable directory."""
     counters = os.path.join(server.folder, "counters")
     os.mkdir(counters)
     shutil.chown(counters, "nobody")
@@ -100,14 +100,14 @@ class DataDir(unittest.TestCase):
         data = self.data(server)
         os.chmod(server.folder, 0o755)
         os.mkdir(data, 0o700)
-        server.binary = shutil.copy(harness.HOLDFAST, server.folder)  # the user may have no access to the build folder
+        server.binary = shutil.copy(harness.HOLDFAST, server.folder)  # the user may lack access to the build directory
         server.prefix = as_nobody(server)
         self.refused(server, f"{data} belongs to user root, but this process runs as user nobody; to change that, run: "
                              f"chown -R nobody:nogroup {data}")
         subprocess.run(["chown", "-R", "nobody:nogroup", data], check=True)
         server.start()
 
-    # DIR-05: it waits until the first one has ended.
+    # DIR-05: it waits until the first one has exited.
     def test_second_process(self):
         first = self.server().start()
         first.etcdctl("put", "k", "v")
@@ -283,7 +283,7 @@ class DataDir(unittest.TestCase):
             finally:
                 subprocess.run(["umount", "-l", folder], check=True)
 
-    # Reads, deletes and compactions continue, and make room for writes.
+    # Reads, deletes and compactions continue, and free space for writes.
     def fill(self, folder):
         server = self.server()
         shutil.rmtree(self.data(server), ignore_errors=True)
@@ -372,7 +372,7 @@ class Flags(unittest.TestCase):
                 pass
         self.assertRegex(entry, rb'\APRIORITY=6\nSYSLOG_IDENTIFIER=holdfast\nMESSAGE={"level":"info",.*}\n\Z')
         server.stop()
-        self.assertIn('"level":"info"', server.log())  # without the journal, the log goes to the standard error
+        self.assertIn('"level":"info"', server.log())  # without the journal, the server log goes to standard error
 
     # F-029
     @unittest.skipUnless(os.geteuid() == 0 and harness.have("setpriv"), "only root can start a server as another user")

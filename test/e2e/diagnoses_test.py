@@ -15,7 +15,7 @@ from authority import Authority
 from bench_case import BENCH
 from cluster_harness import Member, harness_wait
 from corruption_test import WRITTEN, alter
-from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, post, put
+from monitor_case import TIMEOUT, MonitorCase, ctl, enable_auth, post, put
 from proxy_harness import Proxy
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -46,7 +46,7 @@ class Diagnoses(MonitorCase):
 
     def load(self, member, puts):
         subprocess.run([BENCH, "put", f"--endpoint=127.0.0.1:{member.client_port}", f"--requests={puts}",
-                        "--key-space=10", "--value-size=1"], capture_output=True, timeout=PATIENCE)
+                        "--key-space=10", "--value-size=1"], capture_output=True, timeout=TIMEOUT)
 
     def test_each_finding_has_a_case_and_is_documented(self):
         source = "".join(path.read_text() for path in (HERE / "../../apps/holdfastctl").glob("*diagnosis.cc"))
@@ -213,7 +213,7 @@ class Diagnoses(MonitorCase):
         member.scheme = "https"
         member.start(f"--listen-client-urls={member.url},{secure}", f"--advertise-client-urls={secure}").wait_ready()
         self.expect(member, {"certificate-expires": "--peer-cert-file of m1"}, f"--cacert={authority.certificate}")
-        # Also if the certificate is why the member can't be asked.
+        # Even if the certificate is why the member can't be queried.
         member.stop()
         member.start(f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}")
         self.expect(member, {"certificate-expires": "--cert-file of", "no-answer": "x509"}, f"--endpoints={secure}", SHORT)

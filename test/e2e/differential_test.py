@@ -22,7 +22,7 @@ ROLES = ["reader", "writer", "spare"]
 
 
 def previous_release():
-    """Returns the program of the newest release from which etcd can be upgraded to VERSION, or None."""
+    """Returns the binary of the newest release from which etcd can be upgraded to VERSION, or None."""
     releases = [tuple(map(int, release.split("."))) for release in reference_etcd.other_releases()]
     older = [release for release in releases if release < VERSION and release[1] >= VERSION[1] - 1]
     path = older and reference_etcd.ROOT / "build" / f"etcd-{'.'.join(map(str, max(older)))}" / "etcd"
@@ -169,7 +169,7 @@ class Differential(unittest.TestCase):
         member.start().wait_ready()
 
     def build_cluster(self):
-        """Ends with one member of etcd, one of Holdfast that took over from etcd, and one that joined."""
+        """Ends with one etcd member, one Holdfast member that took over from etcd, and one that joined."""
         self.etcd.binary = previous_release() or harness.ETCD
         self.cluster.start()
         second = self.add_voter(self.etcd.binary)

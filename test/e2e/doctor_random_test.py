@@ -9,7 +9,7 @@ import subprocess
 
 import harness
 import network
-from monitor_case import PATIENCE, MonitorCase, ctl, enable_auth, put
+from monitor_case import TIMEOUT, MonitorCase, ctl, enable_auth, put
 
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", 1))
 ROUNDS = 6
@@ -98,11 +98,11 @@ class RandomFaults(MonitorCase):
         router = network.Router(cluster.members)
         self.addCleanup(router.close)
         first, *others = cluster.start().members
-        stranger = self.single()
-        for member in first, stranger:
+        foreign = self.single()
+        for member in first, foreign:
             enable_auth(member)
         self.login = ["--user=root:pw"]
-        self.eventually(lambda: [each["id"] for each in self.doctor([first, stranger])], lambda ids: "separate-clusters" in ids)
+        self.eventually(lambda: [each["id"] for each in self.doctor([first, foreign])], lambda ids: "separate-clusters" in ids)
         router.cut(first, others)
         for asked in cluster.members, others:
             self.expect(asked, {("member-unreachable", "m1"), ("broken-link", "m1", "m2"), ("broken-link", "m1", "m3")})
@@ -115,7 +115,7 @@ class Advice(MonitorCase):
         for command in re.findall(r"`(.*?)`", finding["advice"]):
             with subprocess.Popen(["sh", "-c", f"PATH={harness.PROGRAMS}; {command}"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
                 meanwhile(process)
-                output = process.communicate(timeout=PATIENCE)[0]
+                output = process.communicate(timeout=TIMEOUT)[0]
             self.assertEqual(process.returncode, 0, command + output)
 
     def test_a_lost_member_is_replaced(self):

@@ -46,7 +46,7 @@ class DoctorTest(unittest.TestCase):
         self.assertEqual(sum(b"etcd_server_has_leader 1" in page for page in metrics), 2)
 
     def interrupt_replace(self, endpoints, command):
-        """Ends `member replace` while it waits for the new member. Returns its output."""
+        """Terminates `member replace` while it waits for the new member. Returns its output."""
         printed = ""
         with subprocess.Popen([PROGRAM, f"--endpoints={endpoints}", "--command-timeout=2s", *command],
                               stdout=subprocess.PIPE, text=True) as process:

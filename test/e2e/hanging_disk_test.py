@@ -11,7 +11,7 @@ from cluster_harness import Cluster, harness_wait
 @unittest.skipUnless(harness.have("etcdctl", "cc"), "etcdctl or cc is not installed")
 class HangingDisk(unittest.TestCase):
     def start(self, members, election_timeout=5000):
-        """A member stops answering its peers when its disk has hung for three election timeouts."""
+        """A member stops responding to its peers when its disk has hung for three election timeouts."""
         self.cluster = Cluster(*[harness.PRELOADABLE] * members, flags=[f"--election-timeout={election_timeout}"])
         self.addCleanup(self.cluster.close)
         library = self.cluster.folder + "/disk.so"

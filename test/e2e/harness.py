@@ -1,6 +1,6 @@
 """Starts and stops the servers for end-to-end tests: holdfast, and etcd for comparison (Debian's, or built by
-tools/reference_etcd.py). Servers listen on free ports of 127.0.0.1, keep their data in temporary folders and are
-ended by their process id."""
+tools/reference_etcd.py). Servers listen on free ports of 127.0.0.1, keep their data in temporary directories and are
+terminated by their process id."""
 import base64
 import json
 import os
@@ -17,16 +17,16 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import reference_etcd  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 
-# The folder of the programs. $HOLDFAST_BIN names another server, such as one with a sanitizer.
+# The directory of the binaries. $HOLDFAST_BIN names another server, such as one with a sanitizer.
 PROGRAMS = os.path.abspath(os.environ.get("HOLDFAST_TOOLS", reference_etcd.ROOT / "build/release/bin"))
 HOLDFAST = os.path.abspath(os.environ.get("HOLDFAST_BIN", f"{PROGRAMS}/holdfast"))
-# For LD_PRELOAD, which has no effect on a static program.
+# For LD_PRELOAD, which has no effect on a static binary.
 PRELOADABLE = HOLDFAST if "HOLDFAST_BIN" in os.environ else f"{PROGRAMS}/holdfast-dynamic"
 OURS = {HOLDFAST, PRELOADABLE}
 CTL, UTL, BENCH, SIM = (f"{PROGRAMS}/holdfast{name}" for name in ("ctl", "utl", "-bench", "-sim"))
 # As on a machine with eight cores, whatever this one has.
 IO_THREADS = int(os.environ.get("HOLDFAST_E2E_IO_THREADS", "4"))
-# The programs of the release that Holdfast matches, or "" if they aren't built.
+# The binaries of the release that Holdfast matches, or "" if they aren't built.
 ETCD_37, ETCDCTL_37, ETCDUTL_37 = (reference_etcd.find_program(name) for name in ("etcd", "etcdctl", "etcdutl"))
 NO_ETCD = "no etcd 3.7: tools/reference_etcd.py builds it"
 # The server for the tests that run with several releases of etcd.
@@ -64,10 +64,10 @@ class Server:
                  "--initial-cluster", f"m={peer}", *own_flags(self.binary), *self.flags],
                 stdout=log, stderr=log, env=self.environment, pass_fds=self.inherited)
 
-    def start(self, patience=30):
-        """Starts the member and waits until it serves, at most `patience` seconds."""
+    def start(self, timeout=30):
+        """Starts the member and waits until it serves, at most `timeout` seconds."""
         self.launch()
-        end = time.monotonic() + patience
+        end = time.monotonic() + timeout
         while time.monotonic() < end and self.process.poll() is None:
             # etcdctl is slow if nobody listens on the port.
             if self.listens() and serves(self):
@@ -82,7 +82,7 @@ class Server:
     def memory(self):
         """Bytes of memory that the member has allocated. Mapped files don't count: the kernel can drop them."""
         with open(f"/proc/{self.process.pid}/status") as f:
-            return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)  # 0: it has ended
+            return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)  # 0: it has exited
 
     def listens(self):
         return listens(self.client_port)
@@ -100,8 +100,8 @@ class Server:
 
     def etcdctl(self, *arguments, check=True, stdin=None):
         result = subprocess.run(
-            ["etcdctl", "--endpoints", self.url, *etcdctl_patience(check), *arguments], input=stdin, capture_output=True,
-            text=True, env={**os.environ, "ETCDCTL_API": "3"})
+            ["etcdctl", "--endpoints", self.url, *etcdctl_timeout_flags(check), *arguments], input=stdin,
+            capture_output=True, text=True, env={**os.environ, "ETCDCTL_API": "3"})
         if check and result.returncode != 0:
             raise AssertionError(f"etcdctl {arguments}: {result.stderr}\n{self.log()[-3000:]}")
         return result
@@ -160,14 +160,14 @@ def end(process, read_log):
     note_crash(process, read_log)
 
 
-def etcdctl_patience(must_succeed):
+def etcdctl_timeout_flags(must_succeed):
     """Returns etcdctl's timeout: long if the command must succeed, because the machine may be busy, and short if the
     caller polls."""
     return ["--dial-timeout=20s", "--command-timeout=20s"] if must_succeed else ["--command-timeout=5s"]
 
 
 def serves(member):
-    """Returns whether the member answers a linearizable read. Since 3.5, etcdctl also fails for an alarm."""
+    """Returns whether the member serves a linearizable read. Since 3.5, etcdctl also fails for an alarm."""
     result = member.etcdctl("endpoint", "health", check=False)
     return result.returncode == 0 or "Active Alarm(s)" in result.stdout + result.stderr
 
@@ -191,7 +191,7 @@ def have(*programs):
 
 
 def version_of(binary):
-    """Returns a version such as (3, 4, 23), or an empty tuple if the program is missing."""
+    """Returns a version such as (3, 4, 23), or an empty tuple if the binary is missing."""
     if not os.path.exists(binary):
         return ()
     line = subprocess.run([binary, "--version"], capture_output=True, text=True).stdout.splitlines()[0]

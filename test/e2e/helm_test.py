@@ -21,7 +21,7 @@ from small_kubernetes import DOMAIN, ControlPlane, Node
 KUBERNETES = reference_etcd.ROOT / "build" / "kubernetes-1.34" / "bin"
 HELM = reference_etcd.ROOT / "build" / "helm" / "bin" / "helm"
 CHART = reference_etcd.ROOT / "contrib" / "helm" / "holdfast"
-PATIENCE = 240  # seconds; only a limit
+TIMEOUT = 240  # seconds; only a limit
 
 
 def setUpModule():
@@ -101,7 +101,7 @@ class Cluster(unittest.TestCase):
         return {uid for uid, pod in list(self.node.pods.items()) if pod.is_ready()}
 
     def wait(self, condition):
-        harness_wait(lambda: self.node.failure or condition(), PATIENCE, lambda: self.node.logs() + self.ctl("doctor").stdout)
+        harness_wait(lambda: self.node.failure or condition(), TIMEOUT, lambda: self.node.logs() + self.ctl("doctor").stdout)
         self.assertIsNone(self.node.failure)
 
     def wait_for_members(self, count):
@@ -118,7 +118,7 @@ class Cluster(unittest.TestCase):
                                                             "enableAuthentication=true")]
 
     def start_load(self):
-        """Returns a function that ends the load and returns the acknowledged keys."""
+        """Returns a function that stops the load and returns the acknowledged keys."""
         stopping, acknowledged = threading.Event(), set()
 
         def write():

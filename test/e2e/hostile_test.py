@@ -211,7 +211,7 @@ class Hostile(unittest.TestCase):
             self.assertRegex(self.rest(s), b"^HTTP/1.1 412 " if target.startswith(b"/raft") else b"^HTTP/1.1 413 ")
 
     # Messages with ever new sender ids must not create a metric each.
-    def test_messages_from_many_strangers(self):
+    def test_messages_from_many_unknown_peers(self):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.server.peer_port}/members", timeout=20) as answer:
             cluster = answer.headers["X-Etcd-Cluster-ID"]
         connection = http.client.HTTPConnection("127.0.0.1", self.server.peer_port, timeout=20)

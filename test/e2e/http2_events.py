@@ -13,7 +13,7 @@ ERRORS = ("NO_ERROR PROTOCOL_ERROR INTERNAL_ERROR FLOW_CONTROL_ERROR SETTINGS_TI
 class Http2Events:
     """Turns the input of one connection into texts such as these:
 
-    "HTTP 200"                    an answer begins
+    "HTTP 200"                    a response begins
     "gRPC OK", "gRPC <message>"   a call ends
     "overtaken"                   a call ends after one that began later
     "RST_STREAM REFUSED_STREAM"

@@ -155,7 +155,7 @@ class Kubeadm(unittest.TestCase):
         harness_wait(lambda: kubectl("get", "--raw=/readyz", check=False).returncode == 0, 180, self.logs)
 
     def assert_runs(self, program):
-        """Checks the member's program, that the API has all earlier writes, and that it takes another."""
+        """Checks the member's binary, that the API has all earlier writes, and that it takes another."""
         harness_wait(lambda: "etcd" in self.kubelet.processes and harness.listens(2379), 60, self.logs)
         self.assertEqual(str(self.kubelet.processes["etcd"].args[0]), str(program))
         self.wait_for_api()

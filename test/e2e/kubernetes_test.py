@@ -58,7 +58,7 @@ class Pod:
 
     def mount(self, volume, source=None):
         """Copies the files of a volume to its mount points, with owner and permissions. Without a source, creates an
-        empty folder."""
+        empty directory."""
         mounts = [mount for mount in self.description["volumeMounts"] if mount["name"] == volume]
         assert mounts, f"nothing mounts {volume}"
         for mount in mounts:

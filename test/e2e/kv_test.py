@@ -1,5 +1,5 @@
-"""Tests the KV API with the real etcdctl: results as a user sees them, also after kill -9 and compared with Debian's
-etcd. KV-20 KV-26 KV-08 TXN-05 TXN-12 KV-27 MNT-07 PUT-21 TRP-14"""
+"""Tests the KV API with the real etcdctl: results as a user sees them, including after kill -9 and compared with
+Debian's etcd. KV-20 KV-26 KV-08 TXN-05 TXN-12 KV-27 MNT-07 PUT-21 TRP-14"""
 import random
 import threading
 import unittest

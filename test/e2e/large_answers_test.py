@@ -1,4 +1,4 @@
-"""Tests that large answers arrive completely and add at most 10 MB to the member's memory.
+"""Tests that large responses arrive completely and add at most 10 MB to the member's memory.
 
 HOLDFAST_KEYS sets the number of small keys. With HOLDFAST_BIN=etcd, the printed figures are etcd's."""
 import base64
@@ -15,7 +15,7 @@ from gateway_test import Gateway, Stream, WebSocket, b64
 
 KEYS = int(os.environ.get("HOLDFAST_KEYS", 30_000))
 ALL = {"key": b"k", "range_end": b"l"}
-PATIENCE = 200
+TIMEOUT = 200
 # Large values follow small ones, which makes RangeStream's chunks large.
 PAIRS = [(b"k%07d" % i, b"%08d" % (i * 7919 % KEYS) * 64) for i in range(KEYS)]
 PAIRS += [(b"kz%02d" % i, b"%02d" % i * 500_000) for i in range(15)]
@@ -43,17 +43,17 @@ class LargeAnswers(unittest.TestCase):
         client = rpc.Client(f"127.0.0.1:{cls.server.client_port}")
         for batch in [PAIRS[i:min(i + 1000, KEYS)] for i in range(0, KEYS, 1000)] + [[pair] for pair in PAIRS[KEYS:]]:
             puts = [{"request_put": {"key": key, "value": value}} for key, value in batch]
-            cls.full = client.call("Txn", rpc.pb.TxnRequest(success=puts), PATIENCE).header.revision
-        cls.deleted = client.call("DeleteRange", rpc.pb.DeleteRangeRequest(**ALL, prev_kv=True), PATIENCE)
+            cls.full = client.call("Txn", rpc.pb.TxnRequest(success=puts), TIMEOUT).header.revision
+        cls.deleted = client.call("DeleteRange", rpc.pb.DeleteRangeRequest(**ALL, prev_kv=True), TIMEOUT)
         client.close()
 
     def setUp(self):
-        """Restarts the member, because memory that it has freed would hide what an answer takes."""
+        """Restarts the member, because memory that it has freed would hide what a response takes."""
         self.server.stop()
-        self.server.start(PATIENCE)
+        self.server.start(TIMEOUT)
         self.client = rpc.Client(f"127.0.0.1:{self.server.client_port}", **{"grpc.use_local_subchannel_pool": 1})
         self.addCleanup(self.client.close)
-        self.client.call("Put", rpc.pb.PutRequest(key=b"ready"), PATIENCE)
+        self.client.call("Put", rpc.pb.PutRequest(key=b"ready"), TIMEOUT)
 
     @contextlib.contextmanager
     def little_memory(self):
@@ -76,11 +76,11 @@ class LargeAnswers(unittest.TestCase):
 
     def call(self, method, request):
         with self.little_memory():
-            return self.client.call(method, request, PATIENCE)
+            return self.client.call(method, request, TIMEOUT)
 
     def stream(self, path, request, response):
         answers = self.client.channel.stream_stream(path, type(request).SerializeToString, response.FromString)(
-            iter([request]), timeout=PATIENCE)
+            iter([request]), timeout=TIMEOUT)
         self.addCleanup(answers.cancel)
         return answers
 

@@ -133,7 +133,7 @@ class Cluster(unittest.TestCase):
         harness_wait(lambda: others[0].etcdctl("get", "k", check=False).returncode == 0)
         while True:
             answer = others[0].etcdctl("get", "k").stdout
-            if time.monotonic() > killed + 7:  # the old TTL has passed, and the new one ends after killed + 9
+            if time.monotonic() > killed + 7:  # the old TTL has passed, and the new one expires after killed + 9
                 break
             self.assertEqual(answer, "k\nv\n")
             time.sleep(0.2)

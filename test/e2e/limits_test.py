@@ -147,7 +147,7 @@ class Limits(unittest.TestCase):
             with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
                 compare(130, **fields)
 
-    def test_a_stranger_is_refused_before_its_copies_are_proposed(self):
+    def test_an_unauthenticated_client_is_refused_before_its_copies_are_proposed(self):
         self.client.UserAdd(name="root", password="p")
         self.client.UserGrantRole(user="root", role="root")
         self.client.AuthEnable()

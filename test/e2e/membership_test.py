@@ -67,7 +67,7 @@ class Membership(unittest.TestCase):
         self.assertIn("ETCD_INITIAL_CLUSTER_STATE=\"existing\"", answer.stdout)
         second.start(state="existing").wait_ready()
 
-        # A learner answers only few requests, there may be only one, and it is promoted after it has caught up.
+        # A learner serves only a few request types, there may be only one, and it is promoted after it has caught up.
         learner = self.new_member(cluster, "m3")
         self.add(second, learner, "--learner")
         self.assertIn("too many learner members in cluster",
@@ -220,7 +220,7 @@ class Membership(unittest.TestCase):
             except urllib.error.HTTPError as error:
                 return json.load(error)["message"]
 
-        # The log's own records decide which segments it needs, not the .snap files, which an operator may have deleted.
+        # The WAL's own records decide which segments it needs, not the .snap files, which an operator may have deleted.
         for number in range(20):
             member.put(f"key{number}", "value")
         folder = os.path.join(member.data_dir, "member", "snap")

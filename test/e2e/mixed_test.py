@@ -200,7 +200,7 @@ class Mixed(unittest.TestCase):
         self.write_by_all(5)
 
     def miss_and_catch_up(self, member, prefix):
-        """Stops the member until the log has more new entries than the leader keeps."""
+        """Stops the member until the Raft log has more new entries than the leader keeps."""
         member.kill()
         leader = self.cluster.leader([m for m in self.cluster.members if m is not member])
 

@@ -10,7 +10,7 @@ import harness
 from cluster_harness import Cluster, harness_wait
 
 CTL = harness.CTL
-PATIENCE = 90  # seconds; only a limit
+TIMEOUT = 90  # seconds; only a limit
 
 
 def encoded(data):
@@ -18,11 +18,11 @@ def encoded(data):
 
 
 def connect(member, source="127.0.0.1"):
-    return http.client.HTTPConnection("127.0.0.1", member.client_port, PATIENCE, (source, 0))
+    return http.client.HTTPConnection("127.0.0.1", member.client_port, TIMEOUT, (source, 0))
 
 
 def post(member, method, source="127.0.0.1", token="", **request):
-    """Calls the JSON gateway from the address `source`, and returns its answer or error."""
+    """Calls the JSON gateway from the address `source`, and returns its response or error."""
     with contextlib.closing(connect(member, source)) as connection:
         connection.request("POST", "/v3/" + method, json.dumps(request), {"Authorization": token} if token else {})
         return json.load(connection.getresponse())
@@ -34,7 +34,7 @@ def put(member, key, value="v", **more):
 
 def ctl(member, *arguments):
     return subprocess.run([CTL, f"--endpoints={member.url}", "--command-timeout=20s", *arguments],
-                          capture_output=True, text=True, timeout=2 * PATIENCE)
+                          capture_output=True, text=True, timeout=2 * TIMEOUT)
 
 
 def enable_auth(member):
@@ -72,5 +72,5 @@ class MonitorCase(unittest.TestCase):
         def look():
             last[0] = get()
             return accept(last[0])
-        harness_wait(look, PATIENCE, lambda: f"the last result was: {last[0]}")
+        harness_wait(look, TIMEOUT, lambda: f"the last result was: {last[0]}")
         return last[0]

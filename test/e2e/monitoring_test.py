@@ -1,5 +1,5 @@
-"""Runs Prometheus beside a cluster. Every query of the Grafana dashboard in contrib/monitoring must return data, and each
-alert must find the metrics that it needs. alerts_test.yaml shows when the alerts fire."""
+"""Runs Prometheus against a cluster. Every query of the Grafana dashboard in contrib/monitoring must return data, and
+each alert must find the metrics that it needs. alerts_test.yaml shows when the alerts fire."""
 import json
 import os
 import re

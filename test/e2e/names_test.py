@@ -19,7 +19,7 @@ SERVER_FAILURE, NO_SUCH_NAME = 0x8182, 0x8183
 DEAD = "10.9.9.9"  # packets to it vanish
 GOOD, NOT_RECURSIVE, ONLY_TCP = "127.0.0.53", "127.0.0.54", "127.0.0.55"  # name servers
 RESOLV_CONF = tempfile.NamedTemporaryFile()
-RECORDS = {}  # lists of addresses or names, by name; None: queries get no answer
+RECORDS = {}  # lists of addresses or names, by name; None: queries get no response
 
 
 def encoded(kind, value):

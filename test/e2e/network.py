@@ -59,7 +59,7 @@ class Router:
         return None
 
     def drop_large_packets(self, member):
-        """Makes the way to the member a black hole for full packets, as a wrong MTU does. fast() ends that."""
+        """Makes the route to the member a black hole for full packets, as a wrong MTU does. fast() undoes that."""
         sh(f"tc qdisc replace dev r{member.host.split('.')[2]} root tbf rate 10mbit burst 1450 latency 1s")
 
     def fast(self, member):

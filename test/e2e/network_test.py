@@ -38,7 +38,7 @@ class Partition(unittest.TestCase):
         heir = self.cluster.leader(self.followers)
         self.followers[0].etcdctl("put", "k", "during")
         self.assertEqual(self.followers[1].get("k"), "during")
-        # The old leader must step down and must not answer writes or linearizable reads.
+        # The old leader must step down and must not serve writes or linearizable reads.
         harness_wait(lambda: not self.leader.leads(), 30, lambda: self.leader.log())
         self.assertNotEqual(self.leader.etcdctl("put", "k", "lost", timeout="1s", check=False).returncode, 0)
         self.assertNotEqual(self.leader.etcdctl("get", "k", timeout="1s", check=False).returncode, 0)
@@ -54,7 +54,7 @@ class Partition(unittest.TestCase):
         self.router.drop(self.leader, deaf)
         for i in range(20):
             other.put("k", str(i))
-        # Pre-vote: it asks for votes, and the others reject it because they have a leader.
+        # Pre-vote: it requests votes, and the others reject it because they have a leader.
         harness_wait(lambda: "MsgPreVote" in deaf.log(), 30, lambda: deaf.log())
         self.assertEqual(self.leader.status()["raftTerm"], term)
         self.assertTrue(self.leader.leads())
@@ -66,7 +66,7 @@ class Partition(unittest.TestCase):
         preferred.kill()
         self.router.cut(preferred, [other])
         preferred.start("--leader-priority=2").wait_ready()
-        time.sleep(6)  # twice its patience
+        time.sleep(6)  # twice its timeout
         self.assertFalse(preferred.has_said("asking for leadership"))
         self.router.heal()
         harness_wait(preferred.leads, 60, preferred.log)
@@ -89,7 +89,7 @@ class Partition(unittest.TestCase):
             w.start()
         for w in writers:
             w.join()
-        # 60 MB were written. The log keeps them in memory for a follower that catches up, but only once.
+        # 60 MB were written. The Raft log keeps them in memory for a follower that catches up, but only once.
         self.assertLess(self.leader.rss() - before, 200e6)
         self.assertEqual(alive.get("big3")[-3:], "149")
         self.settled()

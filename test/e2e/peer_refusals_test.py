@@ -1,4 +1,4 @@
-"""What the peer port answers to requests that it refuses: the same as etcd 3.7, with status, fields and body. A member that
+"""The peer port must refuse requests as etcd 3.7 does, with the same status, fields and body. A member that
 misreads a refusal may end itself or others. RAFT-07 RAFT-16 RAFT-17 RAFT-21 CLU-09"""
 import socket
 import struct
@@ -63,7 +63,7 @@ def ask(port, method, path, fields, body):
 def is_whole(answer):
     head, end, body = answer.partition(b"\r\n\r\n")
     length = [int(line.split(b":")[1]) for line in head.split(b"\r\n") if line.startswith(b"Content-Length:")]
-    # A refused message is answered with one chunk, and no last one.
+    # The response to a refused message has one chunk, and no terminating chunk.
     return bool(end) and (len(body) >= length[0] if length else body.endswith(b"\r\n"))
 
 

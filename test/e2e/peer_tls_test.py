@@ -120,7 +120,7 @@ class PeerTls(unittest.TestCase):
         shutil.copy(others.certificate, trusted)
         self.assertTrue(self.may_ask(member, (others.file("friend.pem"), others.file("friend.key"))))
         self.assertFalse(self.may_ask(member, (authority.file("friend.pem"), authority.file("friend.key"))))
-        member.stop()  # completes the log
+        member.stop()  # flushes the server log
         for error in ("tls: client didn't provide a certificate",
                       "tls: failed to verify certificate: x509: certificate signed by unknown authority",
                       "client certificate authentication failed", "revoked",
@@ -157,7 +157,7 @@ class PeerTls(unittest.TestCase):
         for member in others:
             harness_wait(lambda: member.has_said(f"x509: certificate is valid for 127.0.0.1, not {here}"), 20, member.log)
         # Other rejections are possible: on a busy machine, a member may give up a handshake after its dial timeout.
-        first.stop()  # completes the log
+        first.stop()  # flushes the server log
         self.assertFalse(first.has_said("x509: "), first.log())
 
     # A peer gives up just after its part of the handshake. The kernel then no longer tells its address.

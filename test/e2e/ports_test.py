@@ -129,7 +129,7 @@ class PeerPort(unittest.TestCase):
                     "/members/promote/1": 405, "/leases": 405, "/leases/internal": 405, "/downgrade/enabled": 200,
                     "/version": 200, "/": 404, "/health": 404, "/metrics": 404, "/v3/kv/range": 404, "/debug/vars": 404,
                     "/v2/members": 404, "/etcdserverpb.KV/Range": 404}
-        # Go's ServeMux redirects unclean paths, and folders without the final slash.
+        # Go's ServeMux redirects unclean paths, and directories without the final slash.
         ways = {"/raft/stream": "/raft/stream/", "/members/promote": "/members/promote/",
                 "/members/promote?a=b": "/members/promote/?a=b", "//version?x": "/version?x", "/raft/../members": "/members"}
         without_cluster = [path for path, status in statuses.items() if status in (404, 405)]

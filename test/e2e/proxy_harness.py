@@ -11,13 +11,13 @@ import harness
 import rpc
 from cluster_harness import harness_wait
 
-PATIENCE = 60  # seconds
+TIMEOUT = 60  # seconds
 
 
 def page(url, context=None):
     """Returns the status and the text."""
     try:
-        with urllib.request.urlopen(url, timeout=PATIENCE, context=context) as answer:
+        with urllib.request.urlopen(url, timeout=TIMEOUT, context=context) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -42,7 +42,7 @@ class Proxy:
             return log.read()
 
     def wait_for(self, text):
-        harness_wait(lambda: text in self.log(), PATIENCE, self.log)
+        harness_wait(lambda: text in self.log(), TIMEOUT, self.log)
         return self
 
     def metric(self, name):
@@ -51,7 +51,7 @@ class Proxy:
     def stop(self):
         self.process.terminate()
         try:
-            assert self.process.wait(PATIENCE) == 0, self.log()[-5000:]
+            assert self.process.wait(TIMEOUT) == 0, self.log()[-5000:]
         finally:
             self.process.kill()
 
@@ -62,7 +62,7 @@ class Stream:
     def __init__(self, client, path, response, metadata=None):
         self.requests = queue.Queue()
         self.call = client.channel.stream_stream(path, lambda m: m.SerializeToString(), response.FromString)(
-            iter(self.requests.get, None), timeout=2 * PATIENCE, metadata=metadata)
+            iter(self.requests.get, None), timeout=2 * TIMEOUT, metadata=metadata)
 
     def next(self):
         return next(self.call)
@@ -117,7 +117,7 @@ class ProxyCase(unittest.TestCase):
         return stream
 
     def eventually(self, condition):
-        harness_wait(condition, PATIENCE, self.proxy.log)
+        harness_wait(condition, TIMEOUT, self.proxy.log)
 
     def enable_auth(self):
         """Returns the metadata of root, of ann, who may use the key "k", and of bob, who may use nothing."""

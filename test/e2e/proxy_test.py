@@ -11,7 +11,7 @@ import urllib.request
 import harness
 import rpc
 from authority import Authority
-from proxy_harness import PATIENCE, ProxyCase, Stream, metric, page
+from proxy_harness import TIMEOUT, ProxyCase, Stream, metric, page
 
 if rpc.available:
     import v3lock_pb2
@@ -116,7 +116,7 @@ class ProxyTest(ProxyCase):
         for _ in range(8):
             self.client.Put(key=b"k", value=b"x" * 1000000)
         self.assertIn("RESOURCE_EXHAUSTED", self.client.answer("Put", pb.PutRequest(key=b"k", value=b"x" * 1200000)))
-        pieces = self.client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=PATIENCE)
+        pieces = self.client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=TIMEOUT)
         snapshot = b"".join(pb.SnapshotResponse.FromString(piece).blob for piece in pieces)
         self.assertEqual(hashlib.sha256(snapshot[:-32]).digest(), snapshot[-32:])
 
@@ -125,12 +125,12 @@ class ProxyTest(ProxyCase):
             request = v3lock_pb2.LockRequest(name=b"lock", lease=self.client.LeaseGrant(TTL=600).ID)
             return self.client.channel.unary_unary("/v3lockpb.Lock/Lock").future(request.SerializeToString())
         self.start()
-        lock().result(PATIENCE)
+        lock().result(TIMEOUT)
         waiting, watch = lock(), self.watch_stream()
         watch.create(key=b"k")
         self.eventually(lambda: self.direct.Range(key=b"lock/", range_end=b"lock0").count == 2)
 
-        # The member answers so many cancelled streams with GOAWAY.
+        # The member responds to this many cancelled streams with GOAWAY.
         leaving = self.connect(self.proxy, **{"grpc.use_local_subchannel_pool": 1})
         start = leaving.channel.unary_stream("/etcdserverpb.Watch/Watch", pb.WatchRequest.SerializeToString)
         calls = [start(pb.WatchRequest(create_request={"key": b"%d" % i}), metadata=[("token", str(i))])
@@ -204,7 +204,7 @@ class ProxyTest(ProxyCase):
             self.assertNotIn("etcd_server_has_leader", page(url + "/proxy/metrics")[1])
             self.assertEqual(page(url + "/debug/pprof/")[0], 404)
         profile = self.start_proxy(self.server.url, "--enable-pprof").url + "/debug/pprof/profile?seconds=1"
-        with urllib.request.urlopen(profile, timeout=PATIENCE) as answer:
+        with urllib.request.urlopen(profile, timeout=TIMEOUT) as answer:
             self.assertIn(b"nanoseconds", gzip.decompress(answer.read()))
         self.server.kill()
         self.assertEqual(page(extra + "/health"),
@@ -220,7 +220,7 @@ class ProxyTest(ProxyCase):
         put = self.client.channel.unary_unary("/etcdserverpb.KV/Put").future(b"\n\1k")
         self.proxy.stop()
         self.assertRaises(grpc.RpcError, watch.next)
-        self.assertRaises(grpc.RpcError, put.result, PATIENCE)
+        self.assertRaises(grpc.RpcError, put.result, TIMEOUT)
 
     def test_tls_on_both_sides(self):
         ca = Authority()
@@ -235,7 +235,7 @@ class ProxyTest(ProxyCase):
         self.proxy = self.start_proxy(secure, *serving, *dialling, f"--cacert={ca.certificate}")
         url = f"https://{self.proxy.address}"
         subprocess.run(["etcdctl", f"--endpoints={url}", f"--cacert={ca.certificate}", *dialling,
-                        *harness.etcdctl_patience(True), "put", "k", "v"], check=True, capture_output=True)
+                        *harness.etcdctl_timeout_flags(True), "put", "k", "v"], check=True, capture_output=True)
         self.assertEqual(server.pairs(), {"k": "v"})
         context = ssl.create_default_context(cafile=ca.certificate)
         self.assertRaises(OSError, page, url + "/metrics", context)
@@ -252,7 +252,7 @@ class ProxyTest(ProxyCase):
 
     def expect_refusal(self, text, *flags):
         result = subprocess.run([harness.HOLDFAST, "grpc-proxy", "start", "--listen-addr=127.0.0.1:0", *flags],
-                                capture_output=True, text=True, timeout=PATIENCE)
+                                capture_output=True, text=True, timeout=TIMEOUT)
         self.assertEqual(result.returncode, 1, result.stderr)
         self.assertIn(text, result.stderr)
 

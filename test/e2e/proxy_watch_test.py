@@ -112,8 +112,8 @@ class ProxyWatchTest(ProxyCase):
     def test_each_user_needs_the_permission(self):  # PRX-11
         self.start()
         root, ann, bob = self.enable_auth()
-        founder, other = self.watch_stream(ann), self.watch_stream(root)
-        for stream in (founder, other):
+        first_subscriber, other = self.watch_stream(ann), self.watch_stream(root)
+        for stream in (first_subscriber, other):
             self.assertFalse(stream.create(key=b"k").canceled)
         self.expect_server_watchers(1)
         self.client.call("UserRevokeRole", pb.AuthUserRevokeRoleRequest(name="ann", role="k"), metadata=root)
@@ -124,8 +124,8 @@ class ProxyWatchTest(ProxyCase):
     def test_a_watcher_does_not_live_on_the_token_of_its_group(self):  # PRX-07
         self.start()
         root, ann, _ = self.enable_auth()
-        founder, other = self.watch_stream(root), self.watch_stream(ann)
-        for stream in (founder, other):
+        first_subscriber, other = self.watch_stream(root), self.watch_stream(ann)
+        for stream in (first_subscriber, other):
             stream.create(key=b"k")
         self.expect_server_watchers(1)
         self.client.call("UserDelete", pb.AuthUserDeleteRequest(name="ann"), metadata=root)
@@ -133,10 +133,10 @@ class ProxyWatchTest(ProxyCase):
         self.server.launch()
         self.eventually(lambda: self.server.listens() and "ready to serve" in self.server.log().rpartition("Running: ")[2])
         self.connect(self.server).call("Put", pb.PutRequest(key=b"k"), metadata=root)
-        self.assertEqual(len(founder.next().events), 1)
+        self.assertEqual(len(first_subscriber.next().events), 1)
         self.assertRaisesRegex(Exception, "invalid auth token", other.next)
 
-    def test_a_group_outlives_its_member_and_the_rights_of_its_founder(self):  # PRX-07
+    def test_a_group_outlives_its_member_and_the_rights_of_its_first_subscriber(self):  # PRX-07
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         self.addCleanup(cluster.close)
         cluster.flags = ["--bcrypt-cost=4"]
@@ -144,8 +144,8 @@ class ProxyWatchTest(ProxyCase):
         self.proxy = self.start_proxy(",".join(member.url for member in members))
         self.client = self.connect(self.proxy)
         root, ann, _ = self.enable_auth()
-        founder, other = self.watch_stream(ann), self.watch_stream(root)
-        for stream in (founder, other):
+        first_subscriber, other = self.watch_stream(ann), self.watch_stream(root)
+        for stream in (first_subscriber, other):
             stream.create(key=b"k")
 
         def watching():
@@ -155,7 +155,7 @@ class ProxyWatchTest(ProxyCase):
         for member in members:  # all have applied it
             self.connect(member).call("Range", pb.RangeRequest(key=b"k"), metadata=root)
         members.pop(members.index(watching()[0])).kill()
-        self.assertRaisesRegex(grpc.RpcError, "(?s)UNAVAILABLE.*permission denied", founder.next)
+        self.assertRaisesRegex(grpc.RpcError, "(?s)UNAVAILABLE.*permission denied", first_subscriber.next)
         self.eventually(lambda: "header" in self.client.answer("Put", pb.PutRequest(key=b"k"), root))
         self.assertEqual(other.next().events[0].kv.version, 1)
 

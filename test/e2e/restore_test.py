@@ -30,7 +30,7 @@ def write(path, content):
 
 
 def digests(folder):
-    """Returns the hash of each file below the folder."""
+    """Returns the hash of each file below the directory."""
     return {str(path): hashlib.sha256(path.read_bytes()).hexdigest() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
 
 

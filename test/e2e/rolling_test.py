@@ -35,7 +35,7 @@ class Rolling(unittest.TestCase):
         self.load.wait_for_progress(30)
         self.cluster.assert_equal_hashes(self)
 
-    # Stops the member and starts the other program with its data.
+    # Stops the member and starts the other binary with its data.
     def change(self, member, binary):
         member.stop()
         if member.binary == HOLDFAST:

@@ -6,7 +6,7 @@ import subprocess
 
 import harness
 from cluster_harness import harness_wait
-from monitor_case import PATIENCE, MonitorCase, put
+from monitor_case import TIMEOUT, MonitorCase, put
 
 
 class Scripts(MonitorCase):
@@ -24,7 +24,7 @@ class Scripts(MonitorCase):
 
     def sh(self, script, status=0):
         process = self.start(script)
-        output = process.communicate(timeout=PATIENCE)[0]
+        output = process.communicate(timeout=TIMEOUT)[0]
         self.assertEqual(process.returncode, status, f"{script}\n{output}")
         return output
 
@@ -48,11 +48,11 @@ class Scripts(MonitorCase):
             (self.folder / "child").unlink(missing_ok=True)
             holder = self.start("""exec holdfastctl lock --ttl=2 l -- sh -c \
                 '(trap "" TERM; exec sleep 600) & echo $! >new; mv new child; wait'""")
-            harness_wait((self.folder / "child").exists, PATIENCE, self.member.log)
+            harness_wait((self.folder / "child").exists, TIMEOUT, self.member.log)
             for _ in range(3):
                 holder.terminate()
             self.sh(f"holdfastctl {loss}") if loss else self.member.kill()
-            self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+            self.assertIn("the lock was lost", holder.communicate(timeout=TIMEOUT)[0])
             self.assertEqual(holder.returncode, 1)
 
     def test_a_job_ends_with_its_lock_after_its_watch_has_ended(self):
@@ -63,19 +63,19 @@ class Scripts(MonitorCase):
         self.member.kill()
         self.member.start().wait_ready()
         self.sh("holdfastctl del l/ --prefix")
-        self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+        self.assertIn("the lock was lost", holder.communicate(timeout=TIMEOUT)[0])
 
     def test_a_lost_lock_spares_the_children_of_the_script(self):
         holder = self.start("mkfifo log; cat log & exec holdfastctl lock l -- sh -c 'echo locked; exec sleep 600' >log 2>&1")
         self.assertEqual(holder.stdout.readline(), "locked\n")
         self.sh("holdfastctl del l/ --prefix")
-        self.assertIn("the lock was lost", holder.communicate(timeout=PATIENCE)[0])
+        self.assertIn("the lock was lost", holder.communicate(timeout=TIMEOUT)[0])
 
     def test_a_hangup_reaches_the_job(self):
         holder = self.start("exec env --default-signal=HUP holdfastctl lock --ttl=600 l -- sh -c 'echo locked; exec sleep 600'")
         self.assertEqual(holder.stdout.readline(), "locked\n")
         holder.send_signal(signal.SIGHUP)
-        self.assertIn("signal: Hangup", holder.communicate(timeout=PATIENCE)[0])
+        self.assertIn("signal: Hangup", holder.communicate(timeout=TIMEOUT)[0])
         self.sh("holdfastctl lock l true")
 
     def test_snapshots_go_to_pipes_and_need_no_standard_descriptors(self):

@@ -69,7 +69,7 @@ class ControlPlane:
         return "".join(f"\n--- {log.name}\n{log.read_text()[-2000:]}" for log in self.folder.glob("kube-*.log"))
 
     def call(self, method, path, body=None):
-        """Returns the answer, or None after an error. A path without a slash in front is in the namespace."""
+        """Returns the response, or None after an error. A path without a slash in front is in the namespace."""
         with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", 6443, timeout=60, context=self.tls)) as connection:
             connection.request(method, path if path.startswith("/") else f"/api/v1/namespaces/{NAMESPACE}/{path}",
                                body and json.dumps(body),

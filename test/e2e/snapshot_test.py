@@ -1,4 +1,4 @@
-"""A member that has missed more entries than the log keeps catches up by a snapshot from holdfast or etcd. So does
+"""A member that has missed more entries than the Raft log keeps catches up by a snapshot from holdfast or etcd. So does
 one that lost its disk. Writes continue meanwhile. (SNP-03, RAFT-17, RAFT-18, BKT-16, TRP-46)"""
 import json
 import os

@@ -1,4 +1,4 @@
-"""Stops a member with signals, also while calls of each kind and background jobs are in progress. OPS-17"""
+"""Stops a member with signals, including while requests of each kind and background jobs are in progress. OPS-17"""
 import concurrent.futures
 import contextlib
 import http.client
@@ -41,7 +41,7 @@ class WhileWorking(unittest.TestCase):
         pb, numbers = rpc.pb, itertools.count()
 
         def stream(path, request, response):
-            # Streams that share a channel of python3-grpcio can hang after the server has ended.
+            # Streams that share a channel of python3-grpcio can hang after the server has exited.
             own = rpc.Client(address, **{"grpc.use_local_subchannel_pool": 1})
             self.addCleanup(own.close)
             call = own.channel.unary_stream(path, lambda m: m.SerializeToString(), response.FromString)

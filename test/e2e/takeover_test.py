@@ -145,7 +145,7 @@ class TakeOver(unittest.TestCase):
         self.assertEqual(len(self.kept(etcd)), 1)
 
     def test_after_kill_with_everything_in_the_log(self):
-        # Only what etcd commits at once is in the database; the rest is in the log.
+        # Only what etcd commits at once is in the database; the rest is in the WAL.
         etcd = self.member("--backend-batch-interval", "1h", "--backend-batch-limit", "100000")
         for i in range(50):
             etcd.etcdctl("put", f"key{i}", f"value {i}")
@@ -235,7 +235,7 @@ class TakeOver(unittest.TestCase):
             subprocess.run(["etcdctl", "--endpoints", etcd.url, *command], check=True, capture_output=True,
                            env={**os.environ, "ETCDCTL_API": "2"})
 
-        # The keys are in a snapshot, or only in the log, as in every cluster that is still small.
+        # The keys are in a snapshot, or only in the WAL, as in every cluster that is still small.
         for snapshot_count, reason in (("10", "it holds keys of etcd's v2 API"),
                                        ("100000", "its log holds keys of etcd's v2 API, which would be lost (entry ")):
             with self.subTest(snapshot_count=snapshot_count):
@@ -405,7 +405,7 @@ class Snapshots(unittest.TestCase):
         server.etcdctl("put", "k", "v")
         path = os.path.join(server.folder, "saved.db")
         server.etcdctl("snapshot", "save", path)
-        strangers = {m["ID"] for m in server.json("member", "list")["members"]}
+        old_member_ids = {m["ID"] for m in server.json("member", "list")["members"]}
         cluster = Cluster(*[HOLDFAST] * 3)
         self.addCleanup(cluster.close)
         for member in cluster.members:
@@ -418,7 +418,7 @@ class Snapshots(unittest.TestCase):
         self.assertEqual(third.get("k"), "v")
         members = first.json("member", "list")["members"]
         self.assertEqual({m["name"] for m in members}, {"m1", "m2", "m3"})
-        self.assertFalse(strangers & {m["ID"] for m in members})
+        self.assertFalse(old_member_ids & {m["ID"] for m in members})
         first.put("k", "w")
         cluster.assert_equal_hashes(self)
 

@@ -121,7 +121,7 @@ class Tls(unittest.TestCase):
         self.addCleanup(server.close)
         with self.assertRaises(RuntimeError):
             server.client = self.as_client("client")
-            server.start(patience=3)
+            server.start(timeout=3)
 
     # F-059, TLS-02
     def test_revoked_client(self):

@@ -10,11 +10,11 @@ import termios
 import urllib.request
 
 import harness
-from monitor_case import CTL, PATIENCE, MonitorCase, ctl, enable_auth, encoded, post, put
+from monitor_case import CTL, TIMEOUT, MonitorCase, ctl, enable_auth, encoded, post, put
 
 
 def metrics(url):
-    with urllib.request.urlopen(url + "/metrics", timeout=PATIENCE) as answer:
+    with urllib.request.urlopen(url + "/metrics", timeout=TIMEOUT) as answer:
         return answer.read().decode()
 
 
@@ -108,7 +108,7 @@ class Top(MonitorCase):
             frame = self.eventually(lambda: os.read(screen, 65536).decode(), lambda text: expected in text)
             self.assertLessEqual(max(map(len, re.sub(r"\x1b\[\d?\w", "", frame).splitlines())), 80)
         os.write(screen, b"q")
-        self.assertEqual((process.wait(PATIENCE), termios.tcgetattr(terminal)), (0, settings))
+        self.assertEqual((process.wait(TIMEOUT), termios.tcgetattr(terminal)), (0, settings))
 
     def test_only_root_sees_prefixes(self):
         separate = f"http://127.0.0.1:{harness.free_ports(1)[0]}"

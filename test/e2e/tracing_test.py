@@ -1,4 +1,4 @@
-"""Runs members with distributed tracing beside a collector. TLS-15 F-090..094"""
+"""Runs members with distributed tracing and a collector. TLS-15 F-090..094"""
 import concurrent.futures
 import os
 import subprocess

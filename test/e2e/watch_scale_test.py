@@ -57,7 +57,7 @@ class Scale(BenchCase):
         self.assertLess(most - before, 100 << 20)
         self.assertGreater(self.metric("etcd_debugging_mvcc_slow_watcher_total"), 0)
         watch.send_signal(signal.SIGCONT)
-        self.server.etcdctl("del", "bench/", "--prefix")  # ends the watches
+        self.server.etcdctl("del", "bench/", "--prefix")  # cancels the watches
         out, err = watch.communicate(timeout=120)
         self.assertEqual(watch.returncode, 0, err)
         self.assertEqual(json.loads(out)["calls"], (written + keys) * 10)

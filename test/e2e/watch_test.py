@@ -63,7 +63,7 @@ class Watcher:
 
 
 def until_watching(server, count):
-    """Waits until the server has this many watchers. Only then is "from now on" a defined moment."""
+    """Waits until the server has this many watchers. Only then is "from now on" well defined."""
     for _ in range(600):
         page = subprocess.run(["curl", "-s", server.url + "/metrics"], capture_output=True, text=True).stdout
         if f"\netcd_debugging_mvcc_watcher_total {count}\n" in page:

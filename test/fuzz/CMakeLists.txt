@@ -1,4 +1,4 @@
-# holdfast_fuzz(name SOURCES ... DEPENDS library...): a libFuzzer program with HOLDFAST_FUZZ. Otherwise a unit test that
+# holdfast_fuzz(name SOURCES ... DEPENDS library...): a libFuzzer binary with HOLDFAST_FUZZ. Otherwise a unit test that
 # runs the corpus and mutations of it from a fixed seed.
 function(holdfast_fuzz name)
   holdfast_app(${name} PROFILE test ${ARGN})

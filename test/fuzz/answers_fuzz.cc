@@ -1,4 +1,4 @@
-// Gives the gRPC proxy and the client library odd answers from their cluster: well-formed messages with any content,
+// Gives the gRPC proxy and the client library odd responses from their cluster: well-formed messages with any content,
 // raw bytes, and errors, in any order. There must be no crash and no endless loop.
 #include <deque>
 
@@ -14,7 +14,7 @@ namespace {
 
 using namespace holdfast;
 
-// An encoded message, for FakeCall::answer().
+// An encoded message, for FakeCall::respond().
 struct Encoded {
   std::string SerializeAsString() const { return bytes; }  // NOLINT(readability-identifier-naming)
   std::string bytes;

@@ -1,5 +1,5 @@
-// Verifies an arbitrary certificate in DER form, as a stranger may send it. It is also trusted itself, and its names
-// are compared with its own constraints, because no mutation has a valid signature.
+// Verifies an arbitrary certificate in DER form, as an unauthenticated client may send it. It is also trusted itself,
+// and its names are compared with its own constraints, because no mutation has a valid signature.
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 

@@ -1,4 +1,4 @@
-// Answers a call of the HTTP/2 or the HTTP/1.1 client with arbitrary bytes, over a unix socket. The call must end,
+// Responds to a call of the HTTP/2 or the HTTP/1.1 client with arbitrary bytes, over a unix socket. The call must end,
 // without a crash. The first byte selects the protocol.
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -58,7 +58,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   std::vector<int> connections;
   run_steps(thread, [&] {
     if (const int accepted = accept(listener.socket, nullptr, nullptr); accepted >= 0) connections.push_back(accepted);
-    // The answer follows the request. Further connections get nothing.
+    // The response follows the request. Further connections get nothing.
     if (char request[4096];
         !connections.empty() && recv(connections.back(), request, sizeof request, MSG_DONTWAIT) > 0) {
       send(connections.back(), response.data(), response.size(), MSG_NOSIGNAL);

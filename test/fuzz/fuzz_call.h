@@ -1,4 +1,4 @@
-// FuzzCall makes a gRPC call inside the process and collects its answers. run_steps() drives an I/O thread for it.
+// FuzzCall makes a gRPC call inside the process and collects its responses. run_steps() drives an I/O thread for it.
 #pragma once
 
 #include <functional>

@@ -1,6 +1,6 @@
 // Drives a whole member through its gRPC services with valid but odd requests, while auth is on. The callers are root,
-// a user with rights to some keys, a stranger and a forger. The member must not crash, and only root may read the
-// secret or change users, until root itself has changed them.
+// a user with permissions on some keys, an unauthenticated client and one with a forged token. The member must not
+// crash, and only root may read the secret or change users, until root itself has changed them.
 #include <deque>
 
 #include "absl/strings/escaping.h"

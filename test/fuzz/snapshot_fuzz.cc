@@ -1,5 +1,5 @@
 // Makes a snapshot's database from arbitrary records, and loads it as a member does. A database that passes the check
-// must load without a crash. bbolt_fuzz damages the pages around the records.
+// must load without a crash. bbolt_fuzz corrupts the pages around the records.
 #include "apply/database_check.h"
 #include "apply/state_machine.h"
 #include "test/backend/bbolt_fixture.h"

@@ -1,4 +1,4 @@
-// Tests the exact answers of the HTTP endpoints over a real socket.
+// Tests the exact responses of the HTTP endpoints over a real socket.
 #include <gmock/gmock.h>
 
 #include "http/gzip.h"

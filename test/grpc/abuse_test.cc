@@ -132,7 +132,8 @@ TEST(AbuseLimits, RapidResetsAreSlowedDown) {
   EXPECT_EQ(server.listener->stats().connections_refused, 0u);
 }
 
-// The client interleaves its requests. A stream that has used much of its window before must go on beside them.
+// The client interleaves its requests. A stream that has used much of its window must still progress concurrently with
+// them.
 TEST(AbuseLimits, LargeRequestsTakeTurns) {
   limits::ActionCounter throttles;
   EchoServer server(1, {}, {.unfinished_requests = {2 << 20, &throttles}});

@@ -1,4 +1,4 @@
-// Tests the server with other clients: curl, nghttp and h2load. A test is skipped if its program isn't installed.
+// Tests the server with other clients: curl, nghttp and h2load. A test is skipped if its binary isn't installed.
 #include <gtest/gtest.h>
 
 #include "test/grpc/programs.h"

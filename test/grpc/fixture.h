@@ -145,7 +145,7 @@ struct EchoServer {
       call->write("must not arrive");
       return std::make_unique<Silent>();
     });
-    // Both answer with a megabyte. Only the read can be held back.
+    // Both respond with a megabyte. Only the read can be held back.
     grpc.register_unary("/test.Echo/LargeRead", [](UnaryCallRef call) {
       net::IoThread& thread = call->executor();
       thread.post([call = std::move(call)] {

@@ -87,7 +87,7 @@ TEST_F(GrpcServerTest, AnUnreadableResponseIsAnErrorDespiteTheServersOk) {
                "grpc: received message larger than max (3 vs. 2)");
 }
 
-// Makes a call to a server that answers it with these frames.
+// Makes a call to a server that responds with these frames.
 CallResult call_responded_with(const std::string& frames) {
   const int listener = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   sockaddr_in address{.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
@@ -138,7 +138,7 @@ TEST_F(GrpcServerTest, CancelledAndLostCallsReachTheHandler) {
     EXPECT_TRUE(eventually([&] { return server.cancelled == 1; }));
   }
   EXPECT_TRUE(eventually([&] { return server.cancelled == 2; }));
-  // Answering what is gone does nothing.
+  // Responding to a call that is gone has no effect.
   std::lock_guard lock(server.mutex);
   for (auto& call : server.hanging) {
     EXPECT_TRUE(call->cancelled());
@@ -262,7 +262,7 @@ TEST_F(GrpcServerTest, TooManyPings) {
   for (int i = 0; i < 4; ++i) raw.send(h2_frame(6, 0, 0, "12345678"));
   std::string got = raw.read_all();
   EXPECT_NE(got.find("too_many_pings"), std::string::npos);
-  // Within a call, after each answer, the strikes are forgotten.
+  // Within a call, after each response, the strikes are forgotten.
   RawSocket fine(server.listener->port());
   fine.send(std::string(kPrefaceText) + h2_settings() + h2_headers(1, "/test.Echo/Bidi"));
   std::string echo = h2_frame(0, 0, 1, std::string("\0\0\0\0\2ok", 7));

@@ -1,5 +1,5 @@
-// Tests clients that don't read their answers. The memory for each connection and for all together must be limited, and
-// other clients must not be affected.
+// Tests clients that don't read their responses. The memory for each connection and for all together must be limited,
+// and other clients must not be affected.
 #include <gtest/gtest.h>
 
 #include "grpc/grpc_wire.h"
@@ -124,7 +124,7 @@ TEST(UnreadResponses, AFullStreamDeliversNoRequests) {
   EXPECT_LT(unread(server), kOutboxFullBytes + message.size());
 }
 
-// The answers of pipelined requests, and what a tunnel sends.
+// The responses to pipelined requests, and what a tunnel sends.
 TEST(UnreadResponses, Http1) {
   EchoServer server;
   RawSocket raw(server.listener->port());

@@ -1,5 +1,5 @@
 """Runs the heaviest honest load for each limit: at a member, through the proxy, and with 100 ms between the members. No
-client may see an error. The same tests run on etcd, to show that they ask for nothing more than it gives."""
+client may see an error. The same tests run on etcd, to show that they require no more than etcd provides."""
 import concurrent.futures
 import http.client
 import json
@@ -19,7 +19,7 @@ from cluster_harness import Cluster, harness_wait  # noqa: E402
 from proxy_harness import Proxy, WatchStream, metric  # noqa: E402
 from relay import Relay  # noqa: E402
 
-PATIENCE = 240  # seconds
+TIMEOUT = 240  # seconds
 # Each client has a connection of its own, and takes no more than its small window while it doesn't read.
 OPTIONS = {"grpc.use_local_subchannel_pool": 1, "grpc.http2.bdp_probe": 0}
 # With a longer election timeout, the members also wait longer for a proposal on a busy machine.
@@ -30,12 +30,12 @@ resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_N
 
 def start(client, path, request, **options):
     """Starts a unary call, and returns its future."""
-    return client.channel.unary_unary("/etcdserverpb." + path).future(request.SerializeToString(), PATIENCE, **options)
+    return client.channel.unary_unary("/etcdserverpb." + path).future(request.SerializeToString(), TIMEOUT, **options)
 
 
 def open_stream(client, path, request, response):
     """Starts a stream with one request. It needs no thread, unlike a Stream."""
-    return client.channel.unary_stream("/etcdserverpb." + path, None, response.FromString)(request.SerializeToString(), PATIENCE)
+    return client.channel.unary_stream("/etcdserverpb." + path, None, response.FromString)(request.SerializeToString(), TIMEOUT)
 
 
 class Case:
@@ -147,7 +147,7 @@ class WithoutTheProxy(Loads):
     def test_paused_list_beside_a_compaction(self):
         for n in range(20):
             self.client.Put(key=b"k%02d" % n, value=b"v" * 900_000)
-        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=PATIENCE)
+        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=TIMEOUT)
         self.addCleanup(paused.close)
         paused.request("POST", "/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
         answer = paused.getresponse()
@@ -155,7 +155,7 @@ class WithoutTheProxy(Loads):
         self.assertEqual([len(pair["value"]) for pair in json.load(answer)["kvs"]], [1_200_000] * 20)
 
     def test_paused_json_watcher_beside_a_compaction(self):
-        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=PATIENCE)
+        paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=TIMEOUT)
         self.addCleanup(paused.close)
         paused.request("POST", "/v3/watch", '{"create_request":{"key":"YnVzeQ=="}}')
         answers = paused.getresponse()
@@ -198,7 +198,7 @@ class AtAMember(WithoutTheProxy):
 
     def test_connections_of_one_host_with_few_descriptors(self):
         server = self.start_server(prefix=["prlimit", "--nofile=1024"])
-        connections = [http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=PATIENCE) for _ in range(850)]
+        connections = [http.client.HTTPConnection("127.0.0.1", server.client_port, timeout=TIMEOUT) for _ in range(850)]
         for connection in connections:
             self.addCleanup(connection.close)
             connection.request("GET", "/version")
@@ -206,7 +206,7 @@ class AtAMember(WithoutTheProxy):
 
     def test_burst_of_more_connections_than_descriptors(self):
         server = self.start_server(prefix=["prlimit", "--nofile=400"])
-        connections = [socket.create_connection(("127.0.0.1", server.client_port), PATIENCE) for _ in range(300)]
+        connections = [socket.create_connection(("127.0.0.1", server.client_port), TIMEOUT) for _ in range(300)]
         for connection in connections:
             self.addCleanup(connection.close)
             connection.sendall(b"GET /version HTTP/1.0\r\n\r\n")
@@ -222,7 +222,7 @@ class ThroughTheProxy(Loads):
         self.addCleanup(proxy.output.close)
         self.addCleanup(proxy.process.wait)
         self.addCleanup(proxy.process.kill)
-        harness_wait(lambda: harness.listens(proxy.client_port), PATIENCE, proxy.log)
+        harness_wait(lambda: harness.listens(proxy.client_port), TIMEOUT, proxy.log)
         return proxy
 
 
@@ -294,7 +294,7 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         self.wait_for([start(client, "KV/Txn", swap) for _ in range(600)])
         self.wait_for([start(client, "Lease/LeaseTimeToLive", rpc.pb.LeaseTimeToLiveRequest(ID=7, keys=True)) for _ in range(600)])
         leader = client.channel.unary_unary("/v3electionpb.Election/Leader")
-        self.wait_for([leader.future(b"\x0a\x08election", PATIENCE) for _ in range(600)])
+        self.wait_for([leader.future(b"\x0a\x08election", TIMEOUT) for _ in range(600)])
         chunks = [open_stream(client, "KV/RangeStream", rpc.pb.RangeRequest(key=b"old/0"), rpc.pb.RangeStreamResponse)
                   for _ in range(600)]
         with concurrent.futures.ThreadPoolExecutor(600) as threads:

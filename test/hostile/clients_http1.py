@@ -45,7 +45,7 @@ def headers(target):
 
 @hostile(sees("bytes received", 150 << 20))
 def idle_after_large_answers(target):
-    "Connections that stay open after they have read an answer of 670 KB."
+    "Connections that stay open after they have read a response of 670 KB."
     target.put(b"http-medium", b"v" * 500_000)
     body = json.dumps({"key": base64.b64encode(b"http-medium").decode()}).encode()
     for _ in range(250):
@@ -56,7 +56,7 @@ def idle_after_large_answers(target):
 
 @hostile(sees("blocked"))
 def empty_messages(target):
-    "Empty requests in a stream whose answers nobody reads."
+    "Empty requests in a stream whose responses nobody reads."
     piece = b"%x\r\n" % 100_000 + b"{}" * 50_000 + b"\r\n"
     target.connect(CHUNKED.replace(b"kv/range", b"lease/keepalive")).flood(piece)
 
@@ -79,7 +79,7 @@ def one_byte_chunks(target):
 
 @hostile(sees("HTTP 200"), sees("blocked"))
 def pipelined_requests(target):
-    "Requests whose answers, of 1.4 MB each, nobody reads."
+    "Requests whose responses, of 1.4 MB each, nobody reads."
     body = json.dumps({"key": base64.b64encode(b"grpc-large").decode()}).encode()
     request = POST + b"Content-Length: %d\r\n\r\n" % len(body) + body
     target.connect().flood(request * 1000)

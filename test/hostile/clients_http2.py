@@ -51,7 +51,7 @@ WATCH_REQUESTS = 'grpc_server_msg_received_total{grpc_method="Watch"'
 
 @hostile(sees("HTTP 200", 20), sees("GOAWAY PROTOCOL_ERROR"), megabytes=300)
 def unread_answers(target):
-    "Range calls whose answers, of 1.4 MB each, nobody reads; more than the 65,536 streams that a connection may have."
+    "Range calls whose responses, of 1.4 MB each, nobody reads; more than the 65,536 streams a connection may have."
     s = target.connect(OPEN)
     for stream in range(1, 1 << 20, 2):
         if target.over() or not s.send(frame(HEADERS, END_HEADERS, stream, RANGE) +
@@ -59,10 +59,10 @@ def unread_answers(target):
             return
 
 
-# If it sends faster than the member answers, up to 65,536 streams of 2 KiB are open.
+# If it sends faster than the member responds, up to 65,536 streams of 2 KiB are open.
 @hostile(sees("gRPC OK", 4000), megabytes=200)
 def thousands_of_calls(target):
-    "Range calls, thousands in each packet, whose answers are read."
+    "Range calls, thousands in each packet, whose responses are read."
     while not target.over():
         s = target.connect(OPEN_AND_READ)
         for first in range(1, 1 << 20, 4000):
@@ -99,7 +99,7 @@ def idle_after_large_requests(target):
 
 @hostile(sees("HTTP 200", 20), megabytes=250)
 def nearly_read_answers(target):
-    "Range calls whose answers, of 400 KB each, are read except for the last bytes."
+    "Range calls whose responses, of 400 KB each, are read except for the last bytes."
     target.put(b"grpc-medium", b"v" * 400_000)
     s = target.connect(OPEN_AND_READ, frame(SETTINGS, 0, 0, b"\0\4" + struct.pack(">I", 399_000)))
     for stream in range(1, 2000, 2):
@@ -113,7 +113,7 @@ def nearly_read_answers(target):
 
 @hostile(sees("bytes sent", 400 << 20), megabytes=300)
 def cancelled_held_reads(target):
-    "Range calls of 1 MB that are held back behind unread answers, and then cancelled."
+    "Range calls of 1 MB that are held back behind unread responses, and then cancelled."
     target.put(b"grpc-medium", b"v" * 400_000)
     large = message(b"\x0a\x0bgrpc-medium")
     padded = message(large[5:] + b"\x7a\xc0\x84\x3d" + b"x" * 1_000_000)
@@ -186,16 +186,16 @@ def small_frames(target):
     "Frames of one byte of data."
     while not target.over():
         s = target.connect(OPEN, frame(HEADERS, END_HEADERS, 1, RANGE), frame(DATA, 0, 1, b"\0\0\x10\0\0"))
-        s.send(frame(DATA, 0, 1, b"x") * 10_000 + frame(PING, 0, 0, bytes(8)))  # the answer shows that they were read
+        s.send(frame(DATA, 0, 1, b"x") * 10_000 + frame(PING, 0, 0, bytes(8)))  # the response shows they were read
         s.flood(frame(DATA, 0, 1, b"x") * 10_000)
 
 
 @hostile(sees("bytes sent", 20 << 20), sees("PING"))
 def window_updates(target):
-    "Frames that need no answer."
+    "Frames that need no response."
     frames = frame(WINDOW_UPDATE, 0, 0, b"\0\0\0\1") * 10_000
     while not target.over():
-        target.connect(OPEN, frames, frame(PING, 0, 0, bytes(8))).flood(frames)  # the answer shows that they were read
+        target.connect(OPEN, frames, frame(PING, 0, 0, bytes(8))).flood(frames)  # the response shows they were read
 
 
 @hostile(acts("limit-cancelled-calls"))

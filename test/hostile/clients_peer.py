@@ -4,14 +4,14 @@ import urllib.request
 
 from clients_http1 import HEADERS, endless
 from defences import closes_for_memory, logs, sees
-from frame import PATIENCE, hostile
+from frame import TIMEOUT, hostile
 
 POST = b"POST /raft HTTP/1.1\r\nHost: x\r\n"
 
 
 def introduce(target):
     """Returns the member's ID, and the begin of a POST whose body it reads."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{target.server.peer_port}/members", timeout=PATIENCE) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{target.server.peer_port}/members", timeout=TIMEOUT) as answer:
         fields = ("X-Server-From: 1234\r\nX-Server-Version: 3.7.0\r\nX-Min-Cluster-Version: 3.0.0\r\n"
                   f"X-Etcd-Cluster-ID: {answer.headers['X-Etcd-Cluster-ID']}\r\n")
         return json.load(answer)[0]["id"], POST + fields.encode()
@@ -44,7 +44,7 @@ def peer_headers(target):
 
 @hostile(sees("HTTP 200"), sees("blocked"))
 def peer_pipelined_requests(target):
-    "Requests to the peer port whose answers nobody reads."
+    "Requests to the peer port whose responses nobody reads."
     target.connect(peer=True).flood(b"GET /members HTTP/1.1\r\nHost: x\r\n\r\n" * 1000)
 
 

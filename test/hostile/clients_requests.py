@@ -6,7 +6,7 @@ import urllib.request
 
 from clients_http2 import DATA, END_HEADERS, END_STREAM, HEADERS, OPEN, frame, message, request
 from defences import Condition, counts, sees
-from frame import PATIENCE, hostile
+from frame import TIMEOUT, hostile
 
 EVERYTHING = b"d/", b"d0"  # begin and end of the keys that fill() puts
 NOT_EQUAL, VALUE, DESCEND = 3, 3, 2
@@ -46,7 +46,7 @@ def fill(target):
         puts = [{"request_put": {"key": text(b"d/%06d" % key), "value": text(b"v" * 100)}}
                 for key in range(first, first + 100)]
         body = json.dumps({"success": puts}).encode()
-        urllib.request.urlopen(target.server.url + "/v3/kv/txn", body, PATIENCE).close()
+        urllib.request.urlopen(target.server.url + "/v3/kv/txn", body, TIMEOUT).close()
     target.start_clock()
 
 
@@ -105,7 +105,7 @@ def sorted_reads(target):
 
 @hostile(sees("HTTP 200", 4), sees("bytes received", 65535))
 def unread_lists(target):
-    "Transactions that read everything 128 times, 80 MB each, and whose answers nobody reads."
+    "Transactions that read everything 128 times, 80 MB each, and whose responses nobody reads."
     fill(target)
     begin, end = EVERYTHING
     payload = txn(field(1, field(1, begin) + field(2, end))) * 128

@@ -1,4 +1,4 @@
-"""Runs honest clients beside hostile ones, and checks the member's defences and its memory.
+"""Runs honest clients concurrently with hostile ones, and checks the member's defences and its memory.
 
 A hostile client is a function with the decorator @hostile, in one of the modules that clients.py imports. It gets a
 Target, attacks until target.over() is true, and may leave connections open: the frame closes them. The decorator names
@@ -30,7 +30,7 @@ import harness  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 from http2_events import Http2Events  # noqa: E402
 
-PATIENCE = 120  # seconds for anything that must happen: the machine may be busy
+TIMEOUT = 120  # seconds for anything that must happen: the machine may be busy
 MEMORY_MAX = 2 << 30  # an attack doesn't wait for its defence while the member has more
 HOSTILE = []  # all hostile clients, in the order of their definition
 
@@ -52,7 +52,7 @@ class Connection:
 
     "connections", "bytes sent", "bytes received"
     "blocked"     the member has taken no input for a second
-    "HTTP 400"    the status of the first answer over HTTP/1.1
+    "HTTP 400"    the status of the first response over HTTP/1.1
     and those of Http2Events."""
     KEPT_BYTES = 32 << 20  # if more arrives between two calls of decode(), the rest is never decoded
 
@@ -97,8 +97,8 @@ class Connection:
             pass
 
     def decode(self):
-        """Counts the member's answers. Unread answers stay with the member: over HTTP/2 no window is returned, and over
-        HTTP/1.1 only the first status is read."""
+        """Counts the member's responses. Unread responses stay with the member: over HTTP/2 no window is returned, and
+        over HTTP/1.1 only the first status is read."""
         if self.decoded or self.socket.fileno() < 0:
             return
         if self.events:
@@ -121,21 +121,21 @@ class Target:
     """The attacked member, as a hostile client sees it."""
     numbers = itertools.count()
 
-    def __init__(self, server, defence, seconds, patience):
+    def __init__(self, server, defence, seconds, timeout):
         self.server, self.address = server, f"127.0.0.{next(self.numbers) % 250 + 2}"
         self.connections, self.seen = [], collections.Counter()
         self.missing = list(defence)  # the conditions that haven't held yet
         self.first_metrics, self.log_start = self.metrics(), len(server.log())
-        self.seconds, self.patience, self.ended = seconds, patience, False
+        self.seconds, self.timeout, self.ended = seconds, timeout, False
         self.start_clock()
 
     def start_clock(self):
         """A client calls this after long preparations."""
         self.next_look = time.monotonic() + self.seconds
-        self.end = self.next_look + self.patience
+        self.end = self.next_look + self.timeout
 
     def over(self):
-        """An attack lasts for its seconds, and then until all conditions have held or the patience is used up."""
+        """An attack lasts for its seconds, and then until all conditions have held or the timeout expires."""
         if not self.ended and time.monotonic() >= self.next_look:
             for connection in self.connections:
                 connection.decode()
@@ -149,7 +149,7 @@ class Target:
     def connect(self, *first, peer=False, tls=False):
         """Opens a connection to the client port (the peer port, the TLS client port) and sends the given bytes."""
         port = self.server.peer_port if peer else self.server.tls_port if tls else self.server.client_port
-        s = socket.create_connection(("127.0.0.1", port), PATIENCE, source_address=(self.address, 0))
+        s = socket.create_connection(("127.0.0.1", port), TIMEOUT, source_address=(self.address, 0))
         if tls and tls != "raw":
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -165,10 +165,10 @@ class Target:
 
     def put(self, key, value):
         body = json.dumps({"key": base64.b64encode(key).decode(), "value": base64.b64encode(value).decode()})
-        urllib.request.urlopen(f"{self.server.url}/v3/kv/put", body.encode(), PATIENCE).close()
+        urllib.request.urlopen(f"{self.server.url}/v3/kv/put", body.encode(), TIMEOUT).close()
 
     def metrics(self):
-        with urllib.request.urlopen(self.server.url + "/metrics", timeout=PATIENCE) as answer:
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=TIMEOUT) as answer:
             return answer.read().decode().splitlines()
 
     def growth(self, series):
@@ -210,15 +210,15 @@ class Honest:
         return self
 
     def __exit__(self, *_):
-        out = self.process.communicate(timeout=2 * PATIENCE)[0]  # closes stdin, which ends it
+        out = self.process.communicate(timeout=2 * TIMEOUT)[0]  # closes stdin, which makes it exit
         if self.process.returncode != 0:
             raise RuntimeError(f"the honest clients ended with status {self.process.returncode}")
         self.report = json.loads(out)
 
 
-def steady(server, patience=20):
+def steady(server, timeout=20):
     """Waits until the honest clients don't make the member's memory grow any more. Returns the largest amount."""
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     most = grown = 0
     while time.monotonic() < min(end, grown + 2 if grown else end):
         if (now := server.memory()) > most * 1.02:
@@ -231,9 +231,9 @@ def steady(server, patience=20):
 Outcome = collections.namedtuple("Outcome", "seen missing peak")
 
 
-def attack(server, client, seconds, patience=PATIENCE):
+def attack(server, client, seconds, timeout=TIMEOUT):
     """Runs one hostile client, as long as Target.over() says. Returns an Outcome, or raises the client's exception."""
-    target = Target(server, client.defence, seconds, patience)
+    target = Target(server, client.defence, seconds, timeout)
     samples, ended = [server.memory()], threading.Event()
 
     def watch():
@@ -258,9 +258,9 @@ def allowed(before):
     return before * 1.2
 
 
-def settled(server, before, patience=PATIENCE):
+def settled(server, before, timeout=TIMEOUT):
     """Waits until the member has no more memory than it may have. Returns the last measurement."""
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     while (now := server.memory()) > allowed(before) and time.monotonic() < end:
         time.sleep(0.1)
     return now

@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."
 import rpc  # noqa: E402
 
 PORT = int(sys.argv[1])
-PATIENCE = 60  # seconds for a request: the machine may be busy
+TIMEOUT = 60  # seconds for a request: the machine may be busy
 LARGE = b"v" * 1_400_000  # --max-request-bytes is 1.5 MiB
 LARGE_PAUSE = 1  # seconds
 
@@ -42,7 +42,7 @@ def client(function):
 
 
 def json_call(path, **fields):
-    connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=PATIENCE)
+    connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=TIMEOUT)
     try:
         body = {name: base64.b64encode(value).decode() for name, value in fields.items()}
         connection.request("POST", path, json.dumps(body))
@@ -70,14 +70,14 @@ if rpc.available:
     grpc = rpc.Client(f"127.0.0.1:{PORT}")
 
     def grpc_put():
-        grpc.call("Put", rpc.pb.PutRequest(key=b"grpc", value=b"v"), timeout=PATIENCE)
+        grpc.call("Put", rpc.pb.PutRequest(key=b"grpc", value=b"v"), timeout=TIMEOUT)
 
     def grpc_range():
-        grpc.call("Range", rpc.pb.RangeRequest(key=b"grpc"), timeout=PATIENCE)
+        grpc.call("Range", rpc.pb.RangeRequest(key=b"grpc"), timeout=TIMEOUT)
 
     def grpc_large_put_and_range():
-        grpc.call("Put", rpc.pb.PutRequest(key=b"grpc-large", value=LARGE), timeout=PATIENCE)
-        if grpc.call("Range", rpc.pb.RangeRequest(key=b"grpc-large"), timeout=PATIENCE).kvs[0].value != LARGE:
+        grpc.call("Put", rpc.pb.PutRequest(key=b"grpc-large", value=LARGE), timeout=TIMEOUT)
+        if grpc.call("Range", rpc.pb.RangeRequest(key=b"grpc-large"), timeout=TIMEOUT).kvs[0].value != LARGE:
             raise RuntimeError("the value has changed")
 
     clients += [grpc_put, grpc_range, grpc_large_put_and_range]

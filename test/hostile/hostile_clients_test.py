@@ -29,12 +29,12 @@ class Attacked(unittest.TestCase):
         cls.running.close()
         assert cls.honest.report["errors"] == []
 
-    def check(self, client, patience=frame.PATIENCE):
-        seen, missing, peak = frame.attack(self.server, client, SECONDS, patience)
+    def check(self, client, timeout=frame.TIMEOUT):
+        seen, missing, peak = frame.attack(self.server, client, SECONDS, timeout)
         report = f"{client.__name__} added {(peak - self.before) >> 20} MB and saw {seen}"
         print(report)
         self.assertIsNone(self.server.process.poll(), self.server.log()[-3000:])
-        after = frame.settled(self.server, self.before)  # also after a failure, for the next attack
+        after = frame.settled(self.server, self.before)  # even after a failure, for the next attack
         self.assertFalse(missing, f"the defence was not reached: {report}")
         self.assertLess(peak - self.before, client.peak_bytes, f"too much memory: {report}")
         self.assertLess(after, frame.allowed(self.before))
@@ -70,9 +70,9 @@ class Controls(Attacked):
         self.assertTrue(all(client.defence for client in HOSTILE))
         idle = self.attacker(lambda target: None, conditions)
         # The honest clients fulfil none of the conditions.
-        self.assertEqual(len(frame.attack(self.server, idle, 2, patience=0).missing), len(conditions))
+        self.assertEqual(len(frame.attack(self.server, idle, 2, timeout=0).missing), len(conditions))
         with self.assertRaisesRegex(AssertionError, "the defence was not reached"):
-            self.check(idle, patience=0)
+            self.check(idle, timeout=0)
 
     def test_an_attacker_that_takes_too_much_memory(self):
         def large_headers(target):

@@ -1,5 +1,5 @@
-"""`make hostile`: runs each hostile client for some seconds beside honest ones, and prints the honest clients' latencies
-and the member's memory, and how much the hostile client sent; for Holdfast, and for etcd 3.7 if it is there.
+"""`make hostile`: runs each hostile client for some seconds concurrently with honest ones, and prints the honest
+clients' latencies, the member's memory and how much the hostile client sent; for Holdfast, and for etcd 3.7 if built.
 
     report.py [--seconds N] [NAME...]"""
 import argparse
@@ -20,12 +20,12 @@ def run(binary, client, seconds):
         with frame.Honest(server) as honest:
             before = frame.steady(server)
             try:
-                seen, missing, most = frame.attack(server, client, seconds, patience=0)
+                seen, missing, most = frame.attack(server, client, seconds, timeout=0)
             except OSError as error:
                 return f"the attacker failed: {error!r}; the member's exit status: {server.process.poll()}"
             if server.process.poll() is not None:
                 return f"ended with status {server.process.returncode}"
-            after = frame.settled(server, before, patience=5)
+            after = frame.settled(server, before, timeout=5)
         small = [s for name, all_of_it in honest.report["latencies"].items() if "large" not in name
                  for s in all_of_it]
         return (f"{milliseconds(small, 0.5):7.1f} {milliseconds(small, 0.99):7.1f} {milliseconds(small, 1):7.0f} ms"

@@ -14,8 +14,8 @@ namespace {
 
 constexpr auto kWaitTimeout = std::chrono::seconds(30);
 
-// /count answers how many bytes it got, in pieces; /refuse answers 412 before the body's end; /flood sends a body of 64
-// MiB, never holding more than 256 KiB of it.
+// /count responds, in pieces, with the number of bytes received; /refuse responds with 412 before the end of the body;
+// /flood sends a body of 64 MiB, never holding more than 256 KiB of it.
 class Pieces final : public HttpHandler {
  public:
   void handle(HttpExchangeRef exchange) override {
@@ -165,7 +165,7 @@ TEST_F(HttpClientTest, PausedResponseWaitsAtTheServer) {
   run([&] {
     client_->send({.target = "/flood"}, std::make_unique<Counter>([&](size_t size) {
                     bytes += size;
-                    // Reads the end slowly: the server has ended its answer by then, but isn't idle.
+                    // Reads the end slowly: the server has ended its response by then, but isn't idle.
                     if (bytes > next_rest && bytes < (63 << 20)) {
                       next_rest = bytes + (64 << 10);
                       client_->pause();

@@ -68,7 +68,7 @@ TEST(WebSocket, ProtocolErrors) {
   EXPECT_EQ(read_all(client_frame(0x81, "x", false) + "     ", 100), failed);  // not masked
   EXPECT_EQ(read_all(client_frame(0x83, "x"), 100), failed);                   // no such opcode
   EXPECT_EQ(read_all(client_frame(0xc1, "x"), 100), failed);                   // an extension's bit
-  EXPECT_EQ(read_all(client_frame(0x80, "x"), 100), failed);                   // goes on with nothing
+  EXPECT_EQ(read_all(client_frame(0x80, "x"), 100), failed);                   // stray continuation frame
   EXPECT_EQ(read_all(client_frame(0x09, "x"), 100), failed);                   // a ping in pieces
   EXPECT_EQ(read_all(client_frame(0x89, std::string(126, 'x')), 1000), failed);
   EXPECT_EQ(read_all(client_frame(0x88, "x"), 100), failed);  // half a close code

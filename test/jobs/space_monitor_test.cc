@@ -1,4 +1,4 @@
-// Tests warnings about the quota, full disks, and the alarm NOSPACE.
+// Tests warnings about the quota, full disks, and the NOSPACE alarm.
 #include "jobs/space_monitor.h"
 
 #include <gmock/gmock.h>

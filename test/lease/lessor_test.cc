@@ -173,7 +173,7 @@ TEST(Lessor, Checkpoints) {  // LEA-15
   EXPECT_EQ(lessor.renew(LeaseId(1), kStart + minutes(6)).outcome, Outcome::checkpointed);
   EXPECT_EQ(lessor.checkpoints_due(kStart + minutes(11), 10).size(), 1u);
 
-  // The next primary goes on from the checkpoint.
+  // The next primary continues from the checkpoint.
   lessor.demote();
   lessor.promote(seconds(2), kStart + minutes(20));
   EXPECT_EQ(lessor.status(LeaseId(1), kStart + minutes(20))->remaining, seconds(3302));

@@ -26,13 +26,13 @@ struct FailingMember : MemberWorld {
   ~FailingMember() { end(); }  // closes the files while `failing` exists
 
   bool runs() const { return member != nullptr && death.empty(); }
-  // Returns false if the process has ended first.
+  // Returns false if the process has exited first.
   template <class Done>
   bool wait_until(Done done) {
     EXPECT_TRUE(run_until([&] { return !runs() || done(); })) << "the member hangs";
     return runs() && done();
   }
-  // Returns null if the process has ended first.
+  // Returns null if the process has exited first.
   std::unique_ptr<apply::Result> propose(api::Command command, const google::protobuf::Message& request) {
     const auto result = std::make_shared<std::unique_ptr<apply::Result>>();
     if (runs())
@@ -72,7 +72,7 @@ struct FailingMember : MemberWorld {
 
   Failure& failure;
   FailingFileSystem failing{disk, failure};
-  std::string death;  // the message with which the process has ended
+  std::string death;  // the message with which the process has exited
 };
 
 bool log_sync_failed(const Failure& failure) {
@@ -241,7 +241,7 @@ TEST(MemberErrors, FullDiskOnlyPostponesASnapshot) {
   EXPECT_GT(wal::newest_snapshot_file(world.disk, world.config.snap_dir()), Index(0));
 }
 
-// The proposer doesn't check the quota, like a member whose own database still has room.
+// The proposer doesn't check the quota, like a member whose own database still has free space.
 TEST(MemberErrors, EntryAboveTheQuotaRaisesTheAlarmBeforeTheResponse) {
   MemberWorld world(1);
   world.config.quota_backend_bytes = 2000;

@@ -1,6 +1,6 @@
 // Compares a complete member with a reference. Random requests run concurrently, with stops and crashes between them.
 // After a crash, the store must have the state after some prefix of the requests, which must include all that were
-// answered. KV-20 KV-26 TXN-09 PUT-16 PUT-21 RD-06 TRP-54 WAL-10
+// acknowledged. KV-20 KV-26 TXN-09 PUT-16 PUT-21 RD-06 TRP-54 WAL-10
 #include <deque>
 
 #include "apply/kv_operations.h"
@@ -48,10 +48,10 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     world_.io->post([this, &v3, request, done, bytes] {
       const consensus::CallContext context = world_.context();
       if (request.has_put()) {
-        const auto view = bytes(request.put());  // must live until the answer
+        const auto view = bytes(request.put());  // must live until the response
         v3.put(context, *api::parse_put(*view), as_text<pb::PutResponse>(done, view));
       } else if (request.has_range()) {
-        const auto view = bytes(request.range());  // must live until the answer
+        const auto view = bytes(request.range());  // must live until the response
         v3.range(context, *api::parse_range(*view), limits::kOwnRequest, as_text<pb::RangeResponse>(done, view));
       } else if (request.has_delete_range()) {
         v3.delete_range(context, request.delete_range(), *bytes(request.delete_range()),
@@ -99,7 +99,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
     else
       write(request);
     Random& random = requests_.random();
-    // A compaction's header tells the revision at the time of its answer (KV-31).
+    // A compaction's header has the revision at the time of its response (KV-31).
     if (request.has_compaction() || writes_.size() - responded_ >= 12 || random.chance(1, 4)) wait_for_writes();
     if (random.chance(1, 20)) world_.run_for(std::chrono::milliseconds(random.between(0, 300)));
   }
@@ -163,7 +163,7 @@ class MemberModel : public testing::TestWithParam<uint64_t> {
   apply::KvOracle oracle_;
   std::deque<Write> writes_;
   size_t responded_ = 0;
-  int life_ = 0;  // answers of earlier ones no longer count
+  int life_ = 0;  // responses from earlier ones no longer count
 };
 
 TEST_P(MemberModel, StopsAndCrashes) {

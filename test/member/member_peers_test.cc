@@ -1,5 +1,5 @@
 // Tests a member whose two peers are played by the test: which messages it sends, and what happens without their
-// answers.
+// responses.
 #include <algorithm>
 #include <set>
 #include <vector>
@@ -132,7 +132,7 @@ class MemberPeers : public testing::Test {
       world->run_for(milliseconds(100));
     }
   }
-  // In intervals of heartbeats, from the start to the first question for votes.
+  // In heartbeat intervals, from startup to the first vote request.
   int64_t ticks_to_campaign(uint64_t seed, bool advance, bool connected) {
     prepare(seed);
     phantoms->connected = connected;
@@ -148,7 +148,7 @@ class MemberPeers : public testing::Test {
   std::optional<Phantoms> phantoms;
 };
 
-// It asks the others for their versions ten times a second.
+// It queries the others for their versions ten times a second.
 TEST_F(MemberPeers, MemberThatStartsFirstLogsFewWarnings) {
   prepare(1);
   phantoms->silent = true;
@@ -186,7 +186,7 @@ TEST_F(MemberPeers, AcknowledgesWhatIsOnTheDisk) {
   }
 }
 
-// RAFT-27: nobody is asked for a vote in a term that a crash could take away, and that would begin a second time.
+// RAFT-27: no vote is requested in a term that a crash could lose, because that term would then begin a second time.
 TEST_F(MemberPeers, RequestsVotesAfterPersistingItsOwn) {
   for (uint64_t seed = 1; seed <= 10; ++seed) {
     prepare(seed);
@@ -243,8 +243,8 @@ TEST_F(MemberPeers, ConnectedMembersSkipElectionTicks) {
   EXPECT_GE(*cut_off.begin(), timeout - 1);
 }
 
-// OPS-10: votes are asked for twice, a leader that hears nobody steps down, and what is under way to a follower is
-// bounded in messages and in the size of each.
+// OPS-10: elections use pre-vote, a leader that hears from no peer steps down, and the messages in flight to a follower
+// are bounded in number and size.
 TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
   lead();
   EXPECT_GT(phantoms->count(MessageType::pre_vote), 0u);

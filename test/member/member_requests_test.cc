@@ -194,8 +194,8 @@ TEST_F(MemberRequests, ReadsWaitForWhatIsCommitted) {
   }
 }
 
-// RD-01. A member without others answers each write after it has applied it, so its reads don't wait for raft. A
-// restarted one first applies what was answered before. When another member joins, reads need confirmation again.
+// RD-01. A single member responds to each write after applying it, so its reads don't wait for raft. After a restart,
+// it first applies all acknowledged writes. When another member joins, reads need confirmation again.
 TEST_F(MemberRequests, MemberWithoutOthersReadsAtOnce) {
   const auto can_read_now = [this] { return world_.member->proposer().can_read_now(); };
   const auto revision = [this] { return world_.member->info().store()->current_revision().value; };
@@ -279,7 +279,7 @@ TEST_F(MemberRequests, PutsThatCopyValuesWaitForTheirTurn) {
     world_.block_apply(seconds(3));
     for (int i = 0; i < 2100; ++i) {
       consensus::CallContext context = world_.context();
-      context.deadline = world_.clock.now() + milliseconds(1);  // giving up makes no room
+      context.deadline = world_.clock.now() + milliseconds(1);  // giving up frees no capacity
       world_.member->v3().put(context, *api::parse_put(bytes),
                               [&](const absl::StatusOr<api::EncodedResponse>& response) {
                                 late += is(response.status(), EtcdError::timeout);

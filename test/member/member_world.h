@@ -65,7 +65,7 @@ struct MemberWorld {
     });
     ASSERT_TRUE(run_until([this] { return member != nullptr || !refused.ok(); }));
   }
-  // Cuts the power: ends the process and loses a random part of the unsynced data.
+  // Cuts the power: kills the process and loses a random part of the unsynced data.
   void crash() {
     end();
     disk.crash();
@@ -78,7 +78,7 @@ struct MemberWorld {
     end();
     disk.end_process();
   }
-  // Ends the process and leaves the disk as it is.
+  // Kills the process and leaves the disk as it is.
   void end() {
     if (process) process->kill();
     member.reset();

@@ -118,7 +118,7 @@ class Cluster {
       if (m.get() != leader()) return *m;
     return *machines[0];
   }
-  // Until all are answered.
+  // Until all have a response.
   void put(int from, int to) {
     int responded = 0;
     for (int i = from; i < to; ++i) {
@@ -257,7 +257,7 @@ void Machine::send_snapshot(consensus::OutgoingSnapshot snapshot) {
     if (std::exchange(transfer->reported, true) || member_ == nullptr) return;
     member_->report_snapshot(to_id, status);
   };
-  // The connection breaks, or nobody answers.
+  // The connection breaks, or nobody responds.
   cluster_.scheduler.after(seconds(2), [report] { report(raft::SnapshotStatus::failed); });
   cluster_.scheduler.after(milliseconds(20), [this, transfer, to_id, report] {
     Machine* to = cluster_.find(to_id);
@@ -289,7 +289,7 @@ TEST(SnapshotCluster, AMemberFarBehindCatchesUp) {
   cluster.run_until_converged();
   EXPECT_GE(late.snapshots_received, 1);
   EXPECT_EQ(late.died, "");
-  // And goes on as before: entries, restarts.
+  // And continues as before: entries, restarts.
   cluster.put(500, 550);
   cluster.run_until_converged();
   EXPECT_EQ(databases(late), std::set<std::string>{});

@@ -168,7 +168,7 @@ class Model : public StoreWorld {
     start();
     EXPECT_LE(applied_, log_entries_.size());
     while (applied_ < log_entries_.size()) apply(log_entries_[applied_]);
-    pass(milliseconds(5000));  // a compaction that goes on has nobody to tell
+    pass(milliseconds(5000));  // a compaction that resumes has no caller to notify
     EXPECT_EQ(store->current_revision().value, oracle_.current);
     EXPECT_EQ(store->compacted_revision().value, oracle_.compacted);
     std::map<std::string, LeaseId, std::less<>> leased;

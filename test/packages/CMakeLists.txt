@@ -1,4 +1,4 @@
-# The files of a release, for the programs in this build folder.
+# The files of a release, for the binaries in this build directory.
 set(dist ${CMAKE_BINARY_DIR}/dist)
 set(shipped programs holdfast-client)
 holdfast_command_test(package_build COMMAND tools/release --output=${dist} ${CMAKE_BINARY_DIR} NEEDS ${shipped} PARTS packages BUSY)

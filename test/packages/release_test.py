@@ -1,4 +1,4 @@
-"""Tests the files of a release in $HOLDFAST_DIST as their users would. Programs of another architecture run under qemu."""
+"""Tests the release files in $HOLDFAST_DIST as their users would. Binaries of another architecture run under qemu."""
 import json
 import os
 import pathlib

@@ -15,7 +15,7 @@ TEST(LeaseMessages, Renewal) {
   EXPECT_EQ(decode_renew_request("\x08\x07"), LeaseId(7));
   EXPECT_EQ(decode_renew_request(""), LeaseId(0));
   EXPECT_EQ(decode_renew_request("\x08"), std::nullopt);
-  // etcd's answer has no header, but may have one.
+  // etcd's response has no header, but may have one.
   EXPECT_EQ(encode_renew_response(LeaseId(7), 30), "\x10\x07\x18\x1e");
   const auto response = decode_renew_response("\x0a\x02\x08\x01\x10\x07\x18\x1e");
   ASSERT_TRUE(response);

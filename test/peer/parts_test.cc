@@ -133,7 +133,7 @@ TEST(HashMessages, ResponsesAreReadAndWritten) {
   const std::string json = hash_response_json(hash);
   EXPECT_EQ(json, R"({"header":{"revision":9},"hash":4275878552,"compact_revision":-1,"hash_revision":7})");
   EXPECT_EQ(parse_hash_response(json), hash);
-  // As 3.4 answers.
+  // The response of etcd 3.4.
   const auto old = parse_hash_response(R"({"header":{"cluster_id":1,"revision":9},"hash":5,"compact_revision":3})");
   EXPECT_EQ(old, (mvcc::HashResult{5, Revision(3), Revision(0), Revision(9)}));
   EXPECT_FALSE(parse_hash_response(R"({"hash":4294967296})"));

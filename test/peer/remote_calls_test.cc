@@ -10,7 +10,7 @@
 namespace holdfast::peer {
 namespace {
 
-// Answers what the test says.
+// Sends the response that the test has set.
 class Scripted : public http::HttpHandler {
  public:
   struct Response {

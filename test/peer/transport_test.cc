@@ -227,7 +227,7 @@ TEST(Transport, APeerThatIsHeardBecomesActiveAgain) {
   ASSERT_TRUE(a.wait_streams());
   ASSERT_TRUE(b.wait_streams());
   a.transport->update(b.id, {"http://127.0.0.1:1"});
-  a.send(b.id, MessageType::snap, 1);  // is posted, and fails beside the open streams
+  a.send(b.id, MessageType::snap, 1);  // is posted, and fails while the streams are open
   ASSERT_TRUE(a.host.wait([&](const Notes& n) { return n.unreachable_.contains(b.id); }));
   const auto deadline = std::chrono::steady_clock::now() + kWaitTimeout;
   for (size_t sent = 1;
@@ -270,7 +270,7 @@ int open_connection(uint16_t port, const std::string& request) {
   return fd;
 }
 
-// Of the answer that comes: "413".
+// Returns the status code of the next response, such as "413".
 std::string status_of(int fd) {
   std::string line(12, '\0');
   EXPECT_EQ(::recv(fd, line.data(), line.size(), MSG_WAITALL), static_cast<ssize_t>(line.size()));
@@ -342,7 +342,7 @@ TEST(Transport, PostsReachAMemberThatDoesNotKnowUs) {
   a.add(b);
   a.send(b.id, MessageType::pre_vote, 5);
   ASSERT_TRUE(b.host.wait([](const Notes& n) { return n.messages_.size() == 1; }));
-  // By its introduction b knows now where a is; but a must be served to be answered.
+  // b has learned a's address from its request headers, but a must be serving to receive the response.
   a.serve();
   b.send(a.id, MessageType::pre_vote_resp, 6);
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return n.messages_.size() == 1; }));
@@ -357,7 +357,7 @@ TEST(Transport, UnreachablePeerIsReported) {
   EXPECT_TRUE(a.host.wait([&](const Notes& n) { return n.gone_.contains(b.id); }));
 }
 
-// Answers every request alike: what an address says that isn't a peer's any more.
+// Sends the same response to every request, like an address that no longer belongs to a peer.
 class SameResponse final : public http::HttpHandler {
  public:
   SameResponse() : io_(clock_, 1, "stranger"), listener_(io_, {}, log_) {
@@ -392,7 +392,7 @@ class SameResponse final : public http::HttpHandler {
   net::Listener listener_;
 };
 
-// RAFT-07, RAFT-16. Taking another refusal for a removal ends the member for good.
+// RAFT-07, RAFT-16. Mistaking another refusal for a removal would stop the member permanently.
 TEST(Transport, IgnoresRemovalNoticeFromAnotherCluster) {
   SameResponse foreign;
   Node a(1);
@@ -557,7 +557,7 @@ class Glutton {
                                   "/3 HTTP/1.1\r\nHost: x\r\nX-Server-From: 3\r\nX-Server-Version: 3.7.1\r\n"
                                   "X-Min-Cluster-Version: 3.0.0\r\nX-Etcd-Cluster-ID: 7\r\nX-Raft-To: 1\r\n\r\n");
     char byte = 0;
-    ASSERT_EQ(::recv(fd, &byte, 1, 0), 1);  // the answer begins
+    ASSERT_EQ(::recv(fd, &byte, 1, 0), 1);  // the response begins
     streams_.push_back(fd);
   }
   std::string url;

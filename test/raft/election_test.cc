@@ -190,7 +190,7 @@ TEST(PreVote, AsksForTheNextTermAndChangesNothing) {
   EXPECT_EQ(requests[0].term, Term(2));
   EXPECT_EQ(cluster[1].term(), Term(1));
   EXPECT_FALSE(ready.hard_state);
-  // Granted with the term that was asked for, refused with the own one.
+  // A grant carries the requested term, a rejection the voter's own.
   EXPECT_EQ(cluster[2].step(requests[0]), StepResult::ok);
   const auto granted = of_type(cluster[2].ready().messages, MessageType::pre_vote_resp);
   EXPECT_EQ(granted.at(0).term, Term(2));
@@ -257,7 +257,7 @@ TEST(CheckQuorum, AStuckCandidateIsFreedByItsHigherTerm) {  // RAL-06
   cluster.settle();
   const Term stuck = cluster[3].term();
   cluster.heal();
-  // The leader's heartbeat is answered with the higher term, which deposes it.
+  // The response to the leader's heartbeat has the higher term, which deposes it.
   cluster.tick(1);
   cluster.settle();
   EXPECT_EQ(cluster[1].state(), StateType::follower);

@@ -159,7 +159,7 @@ TEST(Transfer, ToAnUpToDateMemberAtOnce) {
   cluster.settle();
   EXPECT_EQ(cluster.leader(), 3u);
   EXPECT_EQ(cluster[1].lead(), MemberId(3));
-  // Asked of a follower, which forwards.
+  // Sent to a follower, which forwards it.
   cluster[2].transfer_leader(MemberId(1));
   cluster.settle();
   EXPECT_EQ(cluster.leader(), 1u);

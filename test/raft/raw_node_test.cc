@@ -216,7 +216,7 @@ TEST(AsyncStorage, EntriesAreAppliedOnceStableAndCommitted) {
   EXPECT_EQ(first.entries.size(), 2u);
   EXPECT_EQ(find(first, MessageType::storage_apply), nullptr);
   EXPECT_FALSE(s.node->has_ready());
-  // The next write is asked for while the first is on its way.
+  // The next write is requested while the first is in flight.
   EXPECT_EQ(s.node->propose(SharedBytes("b")), StepResult::ok);
   const Ready second = s.node->ready();
   ASSERT_EQ(second.entries.size(), 1u);

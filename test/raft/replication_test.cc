@@ -15,7 +15,7 @@ TEST(Replication, ProposalsReachEverybodyInOrder) {
   Strings all;
   for (int i = 0; i < 20; ++i) {
     all.push_back(std::to_string(i));
-    // Any voter or learner may be asked: it forwards.
+    // Any voter or learner accepts a proposal and forwards it.
     EXPECT_EQ(cluster.propose(1 + i % 4, all.back()), StepResult::ok);
   }
   for (size_t id : {1, 2, 3, 4}) EXPECT_EQ(cluster.at(id).applied, all);

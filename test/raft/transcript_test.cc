@@ -32,12 +32,12 @@ std::string environment(const char* name, const std::string& otherwise = "") {
   return value != nullptr && *value != '\0' ? value : otherwise;
 }
 
-// The folder of etcd's transcripts: $HOLDFAST_RAFT_TRANSCRIPTS, or the published Go module in Go's module cache, or a
-// copy beside this repository. May be a folder that doesn't exist.
+// The directory of etcd's transcripts: $HOLDFAST_RAFT_TRANSCRIPTS, or the published Go module in Go's module cache, or
+// a copy next to this repository. May be a directory that doesn't exist.
 fs::path etcd_transcripts() {
   const std::string named = environment("HOLDFAST_RAFT_TRANSCRIPTS");
   if (!named.empty()) return named;
-  // GOPATH may be a list; modules are in its first folder.
+  // GOPATH may be a list; modules are in its first directory.
   const std::string go_path = environment("GOPATH", environment("HOME") + "/go");
   const fs::path modules = environment("GOMODCACHE", go_path.substr(0, go_path.find(':')) + "/pkg/mod");
   const fs::path published = modules / "go.etcd.io/raft/v3@v3.7.0";

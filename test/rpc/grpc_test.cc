@@ -32,7 +32,7 @@ class GrpcTest : public testing::Test {
     return rpc.call(path, request, &response);
   }
   // Metrics of a call are counted when it is over for the server, which may be after the client has
-  // its answer.
+  // its response.
   void expect_metric(const std::string& key, double value) {
     for (int i = 0; i < 10'000 && rpc.w.metrics.value(key) != value; ++i) {
       pb::StatusResponse response;
@@ -266,7 +266,7 @@ TEST(LeaderMonitorTest, StreamsEndAfterProlongedLeaderLoss) {  // GEN-09
   const ::grpc::Status status = careful->Finish();
   EXPECT_EQ(status.error_code(), ::grpc::UNAVAILABLE);
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
-  // The other one goes on.
+  // The other one continues.
   rpc.services.health().set(GrpcHealth::Serving::no);
   EXPECT_TRUE(careless->Read(&response));
   EXPECT_EQ(response.status(), ::grpc::health::v1::HealthCheckResponse::NOT_SERVING);
@@ -470,7 +470,7 @@ TEST_F(GrpcTest, Services) {  // GEN-01
   }
 }
 
-// Knows one token, and remembers what it was asked.
+// Knows one token, and records the queries.
 class OneToken : public auth::TokenProvider {
  public:
   absl::StatusOr<std::string> complete(std::string, const auth::Caller&) const override { return "good"; }

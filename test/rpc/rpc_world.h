@@ -42,7 +42,7 @@ struct RpcWorld {
     gateway::HttpEndpoints::Options http;
     grpc::GrpcOptions net;
     WatchService::Options watch;
-    auth::TokenProvider* tokens;  // not null: auth is on, with the user root
+    auth::TokenProvider* tokens;  // not null: auth is on, with the root user
   };
   explicit RpcWorld(Options options = {})
       : pool(clock, 1),

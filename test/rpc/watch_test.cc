@@ -65,14 +65,14 @@ TEST_F(WatchTest, CreateEventsCancel) {
   // What the server doesn't understand doesn't end the stream.
   ASSERT_TRUE(stream->Write(pb::WatchRequest()));
   request.Clear();
-  request.mutable_cancel_request()->set_watch_id(5);  // unknown: no answer
+  request.mutable_cancel_request()->set_watch_id(5);  // unknown: no response
   ASSERT_TRUE(stream->Write(request));
   request.mutable_progress_request();
   ASSERT_TRUE(stream->Write(request));
   pb::WatchResponse progress = read(*stream);
   EXPECT_EQ(progress.watch_id(), -1);
   EXPECT_EQ(progress.header().revision(), 3);
-  // The stream lives on when the client has nothing more to ask.
+  // The stream stays open after the client's last request.
   request.mutable_cancel_request()->set_watch_id(0);
   pb::WatchRequest last = create("a", "b");
   ASSERT_TRUE(stream->Write(request));
@@ -182,8 +182,8 @@ TEST_F(WatchTest, LearnersAndMembersWithoutLeader) {
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
 }
 
-// A client that doesn't read, over HTTP/2's windows: the server keeps a bounded part for it, others go on, and it
-// misses nothing.
+// A client stops reading and exhausts its HTTP/2 windows. The server buffers a bounded amount for it, other clients
+// continue, and it misses no event.
 TEST_F(WatchTest, ClientThatDoesNotRead) {
   GrpcWorld world;
   ::grpc::ClientContext slow_context, quick_context;

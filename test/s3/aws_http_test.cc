@@ -1,4 +1,4 @@
-// Tests signatures against the examples in AWS's "Signature Calculations for the Authorization Header", and the parsers.
+// Tests signatures against examples in AWS's "Signature Calculations for the Authorization Header", and the parsers.
 #include "s3/aws_http.h"
 
 #include <gtest/gtest.h>

@@ -70,7 +70,7 @@ TEST_F(LeaseRequestsTest, TheLeaderRenewsAtOnce) {
   EXPECT_EQ(w.metrics.value("etcd_debugging_lease_renewed_total{}"), 2);
 }
 
-// FG-08: a lease that isn't there may be on its way; the answer waits for what is committed.
+// FG-08: a missing lease may just not be applied yet, so the response waits for the committed entries.
 TEST_F(LeaseRequestsTest, WaitsForApplyIfLeaseIsMissing) {
   l.raft_state.set_committed(Index(5));
   EXPECT_FALSE(l.requests.renew_at_once(w.context(), LeaseId(7)));
@@ -125,7 +125,7 @@ TEST_F(LeaseRequestsTest, AnExpiredLeaseWaitsForItsRevocation) {
   w.world.run_ready();
   EXPECT_TRUE(failed(seven, EtcdError::lease_not_found));
   EXPECT_FALSE(eight->response);
-  // The leader changes before it is revoked: whoever leads now is asked.
+  // The leader changes before it is revoked: the request goes to the new leader.
   l.leader.ttls.push_back(2);
   w.member.leader_id = 0xfff;
   l.follow(MemberId(0xfff));
@@ -135,7 +135,7 @@ TEST_F(LeaseRequestsTest, AnExpiredLeaseWaitsForItsRevocation) {
   EXPECT_EQ(l.leader.asked.size(), 1u);
 }
 
-// A leader whose ticks are late asks the others whether it still is one.
+// A leader whose ticks are late confirms its leadership with the other members.
 TEST_F(LeaseRequestsTest, PausedLeaderConfirmsLeadership) {
   grant(7, 10);
   w.world.pass(milliseconds(301));  // no tick

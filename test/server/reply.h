@@ -1,4 +1,4 @@
-// These helpers turn the encoded answers of etcd's services into response messages.
+// These helpers turn the encoded responses of etcd's services into response messages.
 #pragma once
 
 #include <memory>
@@ -25,7 +25,7 @@ absl::StatusOr<Response> parse_reply(const absl::StatusOr<api::EncodedResponse>&
                                                         : absl::StatusOr<std::string>(reply->bytes));
 }
 
-// Keeps the answer to one request.
+// Keeps the response to one request.
 template <class Response>
 class Reply {
  public:

@@ -137,14 +137,15 @@ TEST_F(V3ServerTest, CancelledRangeStops) {  // KV-15
   EXPECT_EQ(response.status().code(), absl::StatusCode::kCancelled);
 }
 
-// A read of many keys goes on on a thread of its own, and holds nobody up who asks for little; a short one stays.
+// A read of many keys continues on a separate thread, so that it doesn't block small requests; a short read runs
+// inline.
 TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   for (int i = 0; i < 2 * int{Thresholds().short_read_steps}; ++i) w.put(fmt::format("k{:06}", i), "v");
   ManualExecutor readers{w.world.clock};
   ServerWorld threaded(w, {.readers = {&readers}});
   pb::RangeRequest all = all_keys();
   all.set_serializable(true);
-  std::deque<std::string> requests;  // must live until the answer
+  std::deque<std::string> requests;  // must live until the response
   const auto ask = [&](const pb::RangeRequest& request, const limits::Requester& who = limits::kOwnRequest) {
     Reply<pb::RangeResponse> reply;
     threaded.v3.range(w.context(), *api::parse_range(requests.emplace_back(request.SerializeAsString())), who,
@@ -168,7 +169,7 @@ TEST_F(V3ServerTest, LongReadsMoveOffTheCallingThread) {
   EXPECT_EQ(whole.get().value().kvs_size(), 2 * int{Thresholds().short_read_steps});
   EXPECT_EQ(w.metrics.value("etcd_server_request_duration_seconds{type=Range,success=true,}"), 3);
 
-  // KV-15: whoever is gone is asked there too. Sorted ones, and linearizable ones, go the same way.
+  // KV-15: that thread checks for cancellation too. Sorted and linearizable reads take the same path.
   const auto cancelled = ask(all, client);
   client.leave();
   pb::RangeRequest sorted = all_keys();
@@ -248,7 +249,7 @@ TEST_F(V3ServerTest, NoSpaceRaisesTheAlarmFirst) {  // GEN-15, PUT-15, MNT-02, T
   EXPECT_EQ(raised.action(), pb::AlarmRequest::ACTIVATE);
   EXPECT_EQ(raised.memberid(), 0xabcu);
   EXPECT_EQ(raised.alarm(), pb::NOSPACE);
-  // Room comes before the fields, and an alarm that is there is not raised again.
+  // The quota is checked before the fields, and an active alarm is not raised again.
   request.clear_key();
   w.member.size = int64_t{2} << 30;
   EXPECT_TRUE(is(put(request).status(), EtcdError::no_space));

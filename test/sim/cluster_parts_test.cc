@@ -247,7 +247,7 @@ TEST(LyingDisk, DataWrittenBackInTimeSurvives) {
   EXPECT_NE(cluster.leader(), nullptr);
 }
 
-// --- damaged data ---
+// --- corrupt data ---
 
 // Writes a record with a valid checksum, as a fault in the state machine would.
 void change_first_value(Machine& machine) {
@@ -386,7 +386,7 @@ TEST(RemoteCalls, CompleteExactlyOnceUnderFaults) {
   ASSERT_EQ(responses.size(), 1u);
   EXPECT_TRUE(responses[0].ok()) << responses[0];
   ask("http://10.9.9.9:2380");
-  cluster.network.block(Address{1}, Address{0});  // the question arrives, the answer does not
+  cluster.network.block(Address{1}, Address{0});  // the request arrives, the response does not
   ask(cluster[1].peer_url());
   cluster.network.unblock(Address{1}, Address{0});
   cluster[1].crash(Machine::Loss::process);

@@ -60,7 +60,7 @@ std::string event(std::string_view what, const std::string& value, int64_t revis
   return fmt::format("{} {}\n", what, hex(response));
 }
 
-// One put that was answered, one that was not, and happened.
+// One put that was acknowledged, and one that wasn't but took effect.
 std::string good() {
   return put_line("1 2", "ok", "a", 2) + put_line("3 -", "unknown", "b", 0) + get_line("4 5", "a", 2) +
          get_line("6 7", "b", 3) + "watch w 6b - 1 3\n" + event("told w", "a", 2) + event("told w", "b", 3) +

@@ -40,7 +40,7 @@ KvOp put_if_absent(std::string key, std::string value) {
   return op;
 }
 
-// A store that answers as the model does, with the test saying when.
+// A store that responds as the model does, at times that the test chooses.
 class Script {
  public:
   size_t ask(int client, KvOp op) {
@@ -52,7 +52,7 @@ class Script {
   void respond(size_t entry, KvResult result) { recorder_.finish(entry, Outcome::ok, std::move(result)); }
   void lose(size_t entry) { recorder_.finish(entry, Outcome::unknown); }
   void end(size_t entry, Outcome outcome) { recorder_.finish(entry, outcome); }
-  // Asked, done and answered at once.
+  // Invokes, executes and completes an operation at once.
   KvResult whole(int client, KvOp op) {
     const size_t entry = ask(client, std::move(op));
     KvResult result = run(entry);
@@ -232,7 +232,7 @@ TEST(Linearizability, HistoricalReadsDetermineWriteOrder) {
   }
 }
 
-// What a store says of its changes decides what answers leave open.
+// The store's recorded changes resolve what the responses leave ambiguous.
 TEST(Linearizability, ChangesRuleOutOrders) {
   Script s;
   const size_t lost = s.ask(1, put_if_absent("a", "1"));
@@ -305,8 +305,8 @@ TEST(Linearizability, ImpossibleHistoryIsRejectedImmediately) {
   EXPECT_TRUE(s.check().violated());
 }
 
-// Random concurrent clients of a correct store: each operation happens somewhere between question and answer, some
-// answers are lost, some lost ones happen late or never.
+// Random concurrent clients of a correct store: each operation happens somewhere between request and response, some
+// responses are lost, some lost ones happen late or never.
 struct RandomRun {
   History history;
   std::vector<size_t> responded;
@@ -395,7 +395,7 @@ TEST(Linearizability, RandomGoodHistoriesHold) {
   }
 }
 
-// One answer changed in a way that no order explains.
+// One response changed in a way that no order explains.
 TEST(Linearizability, RandomBadHistoriesAreFound) {
   int tried = 0;
   for (uint64_t seed = 1; seed <= 300; ++seed) {
@@ -450,14 +450,14 @@ TEST(Linearizability, RandomHistoriesWithAForgottenWriteAreFound) {
   EXPECT_EQ(found, 100);
 }
 
-// Small histories, good ones and broken ones: the fast judge and the one that tries every order agree.
+// Small histories, valid and invalid: the fast checker agrees with the brute-force search.
 TEST(Linearizability, AgreesWithTheGeneralSearch) {
   int violated = 0;
   for (uint64_t seed = 1; seed <= 2000; ++seed) {
     RandomRun run = random_run(seed, 12);
     Random random(seed * 13);
     History& history = run.history;
-    // Revisions make most mistakes obvious: swap the answers of two operations of one kind.
+    // Revisions make most mistakes obvious: swap the responses of two operations of one kind.
     if (seed % 2 == 0 && run.responded.size() >= 2) {
       HistoryEntry& a = history[run.responded[random.below(run.responded.size())]];
       HistoryEntry& b = history[run.responded[random.below(run.responded.size())]];

@@ -88,7 +88,7 @@ TEST_P(Mistakes, SwappedAddresses) {
   EXPECT_TRUE(serves(*victim));
   back_up(*victim);  // a restart
   EXPECT_TRUE(serves(*victim));
-  // Each of the two now asks itself for the other's vote.
+  // Each of the two now sends itself the vote request meant for the other.
   leader->crash(Machine::Loss::process);
   cluster.run(seconds(10));
   EXPECT_GT(third->misdelivered(), 0u);

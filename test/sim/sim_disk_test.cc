@@ -222,7 +222,7 @@ TEST(SimDisk, LostSyncReturnsOk) {
   EXPECT_TRUE(lost);
 }
 
-// A sync that is under way when the power fails has promised nothing yet.
+// An fsync that is under way when the power fails has promised nothing yet.
 TEST(SimDisk, UnfinishedSyncGuaranteesNothing) {
   for (const bool returned : {true, false}) {
     SimDisk disk(1);

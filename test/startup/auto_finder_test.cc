@@ -1,4 +1,4 @@
-// Tests when a member with --initial-cluster-state=auto founds a cluster, joins one, or waits.
+// Tests when a member with --initial-cluster-state=auto bootstraps a cluster, joins one, or waits.
 #include "startup/auto_finder.h"
 
 #include "base/random.h"

@@ -58,7 +58,7 @@ struct ClusterFinderTest : ::testing::Test {
   const MemberRecord& named(const std::vector<MemberRecord>& members, std::string_view name) {
     return *std::find_if(members.begin(), members.end(), [&](const MemberRecord& m) { return m.name == name; });
   }
-  // A running cluster of the same URLs, whose ids are its own; answered by two.
+  // A running cluster with the same URLs but its own ids, as reported by member "two".
   cluster::RemoteCluster::Membership& run_cluster() {
     config.initial_cluster_state = cluster::ClusterState::existing;
     uint64_t id = 0xa0;

@@ -1,3 +1,4 @@
+// ReservedPort and bind_to_free_port() give tests free TCP ports on 127.0.0.1.
 #pragma once
 
 #include <netinet/in.h>

@@ -213,7 +213,7 @@ TEST_F(Tls, CertificateOfAClientNeedsAKey) {
   EXPECT_TRUE(grpc::has(TlsContext::for_client(client).status().ToString(), "needs a key file"));
 }
 
-// Go trusts each certificate in a CA file, also if its own issuer is missing there.
+// Go trusts each certificate in a CA file, even if its own issuer is missing there.
 TEST_F(Tls, IntermediateAuthorityIsTrusted) {
   issue("middle", "ca", "basicConstraints=critical,CA:TRUE");
   issue("member", "middle");
@@ -297,7 +297,7 @@ TEST_F(Tls, CiphersAndGroupsAreThoseOfGo) {
   EXPECT_FALSE(accepts("-tls1_3 -groups ffdhe2048"));
 }
 
-// Each KeyUpdate costs the server time and an answer.
+// Each KeyUpdate costs the server time and a response.
 TEST_F(Tls, KeyUpdatesHaveALimit) {
   RecordingLogger log(LogLevel::warn);
   const auto context = TlsContext::for_server(options(), log);

@@ -1,4 +1,4 @@
-"""Checks that the programs that users run are built with all hardening options."""
+"""Checks that the binaries that users run are built with all hardening options."""
 import os
 import platform
 import re

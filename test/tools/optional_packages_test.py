@@ -34,7 +34,7 @@ def remove(*packages):
 
 
 def on_machine(changes, commands):
-    """Runs the shell commands with an empty build folder, after `changes` have been made to /usr."""
+    """Runs the shell commands with an empty build directory, after `changes` have been made to /usr."""
     with tempfile.TemporaryDirectory(prefix="holdfast-machine-") as folder:
         script = f"""set -e
             mount -t tmpfs none {folder} && mkdir {folder}/upper {folder}/work && mount -t tmpfs none build

@@ -1,4 +1,4 @@
-// Damages the log at every position. Acknowledged entries must either be read unchanged, or the log must be rejected
+// Corrupts the WAL at every position. Acknowledged entries must either be read unchanged, or the WAL must be rejected
 // with file and position. It must never return changed entries or silently lose some.
 #include "base/random.h"
 #include "fmt/format.h"
@@ -153,8 +153,8 @@ TEST_F(WalCorruptionTest, EveryLostSector) {  // TRP-52
   }
 }
 
-// What is left of a log whose older segments were purged: one segment, and the snapshot it goes on from noted at its
-// front. Damage there may look like a torn write; as nothing is left in front of it, it is damage, and is named.
+// After older segments are purged, one segment remains, beginning with the record of the snapshot that it continues
+// from. Corruption there may look like a torn write, but nothing precedes it, so it must be reported as corruption.
 TEST_F(WalCorruptionTest, ReportsCorruptionAtTheStartOfACutLog) {
   constexpr char kCut[] = "/cut";
   auto wal = *Wal::create(test_.world, options_, kCut, "somedata");

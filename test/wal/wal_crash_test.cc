@@ -170,7 +170,7 @@ TEST(WalCrash, AcknowledgedSavesSurviveWithoutPartialRecords) {
   }
 }
 
-// A sync that lies: after a crash the log may be shorter, but what it serves is true, or it refuses.
+// An fsync that falsely reports success: after a crash the WAL may be shorter, but it returns correct data or an error.
 TEST(WalCrash, LostSyncsShortenTheLogOrFailTheOpen) {
   int shorter = 0;
   for (uint64_t seed = 1; seed <= 400; ++seed) {
@@ -235,8 +235,8 @@ TEST(WalCrash, AtEveryOperation) {
   }
 }
 
-// Wherever the power fails while a received snapshot and entries behind it are noted: either the snapshot counts, and
-// the log goes on from it, or nothing is there that would need it.
+// Whenever the power fails while a received snapshot and later entries are being recorded, either the snapshot is valid
+// and the WAL continues from it, or nothing that depends on it remains.
 TEST(WalCrash, ReceivedSnapshotLeavesNoHole) {
   const std::vector<raft::Entry> before = {entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")};
   const std::vector<raft::Entry> behind = {entry(11, 2, std::string(1500, 'x')), entry(12, 2, std::string(1500, 'y'))};
@@ -315,8 +315,8 @@ TEST(WalCrash, KilledAtEveryOperationThenPowerLoss) {
   }
 }
 
-// The process ends at a failed sync; the machine, and with it the kernel's cache, goes on. What the next process finds
-// there is no more than what was acknowledged, or it would build on bytes that are on no disk.
+// The process exits after a failed fsync, but the kernel's page cache survives. The next process must see no more than
+// what was acknowledged, or it would build on bytes that never reached the disk.
 TEST(WalCrash, FailedSyncThenRestartThenPowerLoss) {
   for (uint64_t seed = 0; seed < 100; ++seed) {
     sim::SimDisk disk(seed);

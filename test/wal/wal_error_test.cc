@@ -72,7 +72,7 @@ TEST_F(WalErrorTest, FailedCreateCanBeRepeated) {
     const absl::Status status = Wal::create(copy.failing.world, options_, kDir, "somedata").status();
     EXPECT_EQ(is_injected(status), !failure.failed().empty()) << status;
     copy.disk->crash();
-    // If only the last sync has failed, the log may be complete.
+    // If only the last fsync has failed, the WAL may be complete.
     const absl::Status again = Wal::create(copy.healthy.world, options_, kDir, "somedata").status();
     EXPECT_TRUE(absl::IsAlreadyExists(again) || (again.ok() && !status.ok())) << again;
     const auto opened = Wal::open_newest(copy.healthy.world, options_, kDir);
@@ -120,7 +120,7 @@ TEST_F(WalErrorTest, FailedWriteEndsTheLogAndLosesNothingAcknowledged) {
   });
 }
 
-// WAL-10: a read error is neither the end of the log nor damage, and an interrupted repair can be repeated.
+// WAL-10: a read error is neither the end of the WAL nor corruption, and an interrupted repair can be repeated.
 TEST_F(WalErrorTest, FailedOpenCanBeRepeated) {
   write_torn_log();
   const std::function<absl::StatusOr<Wal::Opened>(const WalEnvironment&)> ways[] = {
@@ -220,7 +220,7 @@ TEST_F(WalErrorTest, ImpossibleRecordsAreCorruption) {
   }
 }
 
-// A record that contains a sector of zeros looks like a torn write, but must not be cut off if it is merely damaged.
+// A record that contains a sector of zeros looks like a torn write, but must not be cut off if it is merely corrupt.
 TEST_F(WalErrorTest, FlippedBitBesideZerosIsNoTornTail) {
   const std::string path = std::string(kDir) + "/" + SegmentName{0, Index(0)}.text();
   size_t begin = 0;

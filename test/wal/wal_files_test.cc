@@ -77,7 +77,7 @@ TEST_F(WalTest, ConflictingMetadata) {
   EXPECT_EQ(fault_of(open().status()), Fault::metadata_conflict);
 }
 
-// A failed write or sync ends the log for good.
+// A failed write or fsync makes the WAL permanently unusable.
 TEST_F(WalTest, LogIsUnusableAfterAFailure) {
   for (auto [ppm_write, ppm_sync] : {std::pair{1'000'000u, 0u}, std::pair{0u, 1'000'000u}}) {
     auto copy = disk_.clone(1);
@@ -320,7 +320,7 @@ TEST_F(WalTest, RepairCutsTheTornTailOffOnceAndKeepsACopy) {
   EXPECT_TRUE(repair(test_.world, kDir).ok()) << "nothing to repair is no error";
 }
 
-// Trap of the format: the same hole in a segment that is not the last is damage.
+// Trap of the format: the same hole in a segment that is not the last is corruption.
 TEST_F(WalTest, HoleInAnEarlierSegmentIsCorruption) {
   auto wal = create();
   save(*wal, 1, 4, 1, 2000);

@@ -8,7 +8,7 @@ class WalStartTest : public WalTest {
  protected:
   absl::StatusOr<Wal::Opened> start() { return Wal::open_newest(test_.world, options_, kDir); }
 
-  // What a start reads of the log, in bytes asked for.
+  // Number of bytes that startup requests from the WAL.
   uint64_t bytes_read_at_start() {
     uint64_t bytes = 0;
     disk_.set_hook([&bytes](const sim::DiskOperation& operation) {

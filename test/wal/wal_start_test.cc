@@ -1,5 +1,5 @@
 // Tests that a start which reads the log in one pass gives the same result as two passes, for all logs that members
-// write and for damaged ones. The first of the two passes finds the newest snapshot, and the second reads from there
+// write and for corrupt ones. The first of the two passes finds the newest snapshot, and the second reads from there
 // on.
 #include <map>
 #include <utility>
@@ -17,7 +17,7 @@ namespace {
 
 struct Outcome {
   absl::StatusOr<Wal::Opened> opened = absl::UnknownError("");
-  std::string held;  // where the log goes on, and from which segment on it is held
+  std::string held;  // where the WAL continues, and from which segment on it is held
   size_t segments_opened = 0;
   uint64_t bytes_read = 0;
 

@@ -73,7 +73,7 @@ TEST(WatchThreads, NoEventsAreLostBetweenThreads) {
     apply.post([&] { write(); });
   };
   apply.post([&] { write(); });
-  // They come while it goes on, from anywhere in the past.
+  // They come while it continues, from anywhere in the past.
   for (int i = 0; i < kHubs * kStreams; ++i) {
     Thread& t = threads[i % kHubs];
     run_on(*t.executor, [&] {

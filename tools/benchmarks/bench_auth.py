@@ -155,7 +155,7 @@ class AuthMeasurements:
             holdfast, tokens = servers[-1], self.auth_size(TOKENS)
             add_users(holdfast, 1, 1)
             load = lambda method, body, n: self.h2load("auth-tokens", holdfast, method, body, 10, 50, n, service="Auth")
-            load("AuthStatus", "empty", tokens // 20)  # fills buffers and the log in memory
+            load("AuthStatus", "empty", tokens // 20)  # fills buffers and the in-memory Raft log
             before = [server.memory()["RssAnon"] for server in servers]
             load("Authenticate", "login", tokens)
             time.sleep(self.args.settle * 5)

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Measures the client library beside Go's clientv3, and holdfastctl beside etcdctl. Prints a table.
+"""Compares the client library with Go's clientv3, and holdfastctl with etcdctl. Prints a table.
 
     tools/build release client-bench holdfastctl && tools/reference_etcd.py
     tools/benchmarks/bench_client.py ENDPOINT
 
-It overwrites the key "key" on that server, and needs GNU time. The programs run in turns; all figures are medians.
+It overwrites the key "key" on that server, and needs GNU time. The binaries run in turns; all figures are medians.
 """
 import collections
 import os

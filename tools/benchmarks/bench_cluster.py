@@ -17,13 +17,13 @@ ATTEMPT_EVERY_SECONDS = 0.01
 ATTEMPT_SECONDS_MAX = 3
 # A snapshot of 2 GB: 500,000 values of 4 KiB.
 LARGE_KEYS, LARGE_VALUE = 500_000, 4096
-# The log of a member keeps 5,000 entries (--snapshot-catchup-entries).
+# A member's Raft log keeps 5,000 entries (--snapshot-catchup-entries).
 SNAPSHOT_KEYS_MIN = 10_000
 CATCH_UP_SECONDS_MAX = 300
 NAMES = ["cluster-put", "cluster-put-100", "cluster-put-1", "cluster-failover", "catch-up", "catch-up-large"]
 LONG = {"catch-up-large"}
 ALONE = {"catch-up-large"}
-# Starting clusters takes long. With these limits, --only cluster ends within five minutes.
+# Starting clusters takes long. With these limits, --only cluster finishes within five minutes.
 ROUNDS_MAX = {"cluster-put": 3, "cluster-put-100": 3, "cluster-put-1": 3, "cluster-failover": 2, "catch-up": 1,
               "catch-up-large": 1}
 GROUP = [n for n in NAMES if n not in LONG]  # --only cluster

@@ -31,7 +31,7 @@ def run(*command, **environment):
 
 
 def install():
-    """Returns False if that needs a program that is missing."""
+    """Returns False if that needs a binary that is missing."""
     if not (PROGRAMS / "kubeadm").exists():
         if not shutil.which("micromamba"):
             return False

@@ -32,7 +32,7 @@ def parse_metric(text, name, labels):
 
 
 def parse_cpu_ticks(stat):
-    """Returns utime + stime from /proc/PID/stat. The program's name may contain spaces and brackets."""
+    """Returns utime + stime from /proc/PID/stat. The process name may contain spaces and brackets."""
     fields = stat.rsplit(")", 1)[1].split()
     return int(fields[11]) + int(fields[12])
 

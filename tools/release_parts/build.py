@@ -1,4 +1,4 @@
-"""Build describes the static programs in a build folder. Files collects the contents of a reproducible tar file."""
+"""Build describes the static binaries in a build directory. Files collects the contents of a reproducible tar file."""
 import datetime
 import functools
 import gzip
@@ -24,7 +24,7 @@ def fail(text):
 
 
 def run(*command, **options):
-    """Returns the output of a command, and ends this program if it fails."""
+    """Returns the output of a command, and exits if it fails."""
     result = subprocess.run(command, capture_output=True, text=True, env={**os.environ, "LC_ALL": "C.UTF-8"}, **options)
     if result.returncode != 0:
         fail(f"{' '.join(map(str, command))} failed:\n{result.stdout[-3000:]}{result.stderr[-3000:]}")
@@ -72,7 +72,7 @@ class Build:
             return pathlib.Path(file.name).read_bytes()
 
     def program(self, name):
-        """Returns the program as it is shipped. It keeps the names of its functions, for profiles."""
+        """Returns the binary as it is shipped. It keeps the names of its functions, for profiles."""
         return self.copy(name, "--strip-debug")
 
     def debug_symbols(self, name):
@@ -102,7 +102,7 @@ class Files:
         self.entries[entry.name] = entry, content
 
     def add_sources(self, path, folder, *patterns):
-        """Adds the files of the repository's folder that match one of the patterns, except those that git ignores."""
+        """Adds the files of a repository directory that match one of the patterns, except those that git ignores."""
         for pattern in patterns:
             for file in (each for each in (ROOT / folder).glob(pattern) if each.is_file() and each not in ignored_files()):
                 self.add(f"{path}/{file.relative_to(ROOT / folder)}", file.read_bytes())

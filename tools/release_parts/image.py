@@ -1,7 +1,7 @@
 """Makes an OCI image archive without a container engine. Docker, Podman and skopeo can load it.
 
-The image contains the programs, CA certificates and a few files in /etc. Paths, ports, command and working directory are
-those of etcd's image, so it can replace that one."""
+The image contains the binaries, CA certificates and a few files in /etc. Paths, ports, command and working directory
+are those of etcd's image, so it can replace that one."""
 import hashlib
 import json
 import pathlib

@@ -1,5 +1,5 @@
-"""Finds the Debian packages whose code is in the programs of a build, for the bill of materials and the licences. It asks
-the linker, so a new library can't be forgotten."""
+"""Finds the Debian packages whose code is in the binaries of a build, for the bill of materials and the licences. It
+queries the linker, so a new library can't be forgotten."""
 import collections
 import functools
 import hashlib
@@ -45,7 +45,7 @@ def library_with(file):
     if family not in LICENSES:
         fail(f"the licence of {source} ({file}) isn't in {__file__}")
     text = (root / "usr/share/doc" / fields["Package"] / "copyright").read_text()
-    if family == "boost":  # its licence asks for no notices in programs, and they would take two megabytes
+    if family == "boost":  # its licence requires no notices in binaries, and they would take two megabytes
         text = max(re.findall(r"(?m)^License: BSL-1.0\n(?: .*\n)*", text), key=len, default=text)
     return Library(source, version or fields["Version"], LICENSES[family], text)
 

@@ -71,7 +71,7 @@ export async function* stream(method, request, signal) {
   }
 }
 
-// Set if `holdfastctl console` serves the page. That logs in by itself, and can run the doctor.
+// Set if `holdfastctl console` serves the page. holdfastctl logs in by itself, and can run the doctor.
 export const localSession = /^\/[\da-f]{32}\//.test(location.pathname) && (await call('holdfast/session'));
 
 // Returns the first key after all keys with the prefix. "\0" means that there is none.

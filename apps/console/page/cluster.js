@@ -1,4 +1,4 @@
-// The pages Overview and Traffic. They work without a leader.
+// The Overview and Traffic pages. They work without a leader.
 import {call, callIfPermitted, localSession, unescapeKey} from './api.js';
 import {Doctor, downSince, LastHour} from './history.js';
 import {
@@ -32,8 +32,8 @@ const nameOf = member => member.name ?? hexId(member.id);
 const byName = members => [...members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
 const spaceLink = () => h('a', {href: address('space')}, 'See what fills it');
 
-// Yields the arguments for a notice about each problem, the worst first. The commands are harmless: the doctor names
-// those that destroy something, after it has checked more.
+// Yields the notice() arguments for each problem, worst first. The suggested commands are harmless: only the doctor
+// suggests destructive ones, after more thorough checks.
 function* problemsOf(status, members, quotaUsed) {
   if (!status.leader) {
     const silent = members
@@ -48,7 +48,7 @@ function* problemsOf(status, members, quotaUsed) {
       'holdfastctl doctor',
     ];
   }
-  // Status has the alarms as text. The method Alarm would need a leader, and would write to the log.
+  // Status has the alarms as text. The Alarm RPC would need a leader, and would write to the Raft log.
   for (const [, id = '0', alarm] of (status.errors ?? []).join('\n').matchAll(/(?:memberID:(\d+) )?alarm:(\w+)/g)) {
     const member = members.find(candidate => candidate.id === id) ?? {id};
     const title = id === '0' ? `Alarm ${alarm}` : `Alarm ${alarm} on ${nameOf(member)}`;

@@ -1,4 +1,4 @@
-// The pages Keys, Watch, Leases and Access. They load large sets piece by piece.
+// The Keys, Watch, Leases and Access pages. They load large result sets incrementally.
 import {
   ApiError,
   call,
@@ -69,7 +69,7 @@ async function pagedTable(view, label, columns, names, describe) {
 // --- keys ---
 
 // Returns a page of the keys in [from, to), and where the next page starts. Keys with another slash after `prefix`
-// appear as one folder, whose other keys are skipped. Reads are serializable, so that they work without a leader.
+// appear as one prefix, whose other keys are skipped. Reads are serializable, so that they work without a leader.
 async function listFolder(prefix, from, to) {
   const entries = [];
   while (from !== null && entries.length < PAGE_SIZE) {

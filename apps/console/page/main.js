@@ -19,7 +19,7 @@ const main = document.querySelector('main');
 const logoutButton = document.querySelector('#logout');
 const themeButton = document.querySelector('#theme');
 
-// One visit of a page. `signal` is aborted when the user leaves; late answers then fill elements that nobody sees.
+// One visit of a page. `signal` is aborted when the user leaves; late responses then fill elements that nobody sees.
 class View {
   #controller = new AbortController();
   #errors = h('div.stack', {role: 'alert'});

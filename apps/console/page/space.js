@@ -1,4 +1,4 @@
-// The page Space shows what fills the database, like `holdfastctl du`.
+// The Space page shows what fills the database, like `holdfastctl du`.
 import {call, escapeKey, unescapeKey} from './api.js';
 import {
   address,

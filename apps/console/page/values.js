@@ -117,7 +117,8 @@ export class Version {
     this.#draw({pair: kvs[0], ...(await this.#decode(kvs[0]))});
   }
 
-  // Copies a text as it is stored, and other values as they are shown. navigator.clipboard doesn't exist on a page without TLS.
+  // Copies text as it is stored, and other values as they are shown. navigator.clipboard doesn't exist on a page
+  // without TLS.
   #copy(button) {
     const oncopy = event => {
       event.clipboardData.setData('text/plain', asText(atob(this.#pair.value ?? '')) ?? this.#decoded.text);
