@@ -57,7 +57,12 @@ class Chaos(unittest.TestCase):
 
     def test_faults_lose_nothing(self):
         harness.require(harness.ETCD_37, harness.NO_ETCD)
-        report = self.run_scenario("faults", HOLDFAST_TEST_THRESHOLDS="small")
+        self.check(self.run_scenario("faults", HOLDFAST_TEST_THRESHOLDS="small"))
+
+    def test_production_configuration(self):
+        self.check(self.run_scenario("production"))
+
+    def check(self, report):
         self.assertRegex(report["verdict"], "^good", self.where)
         self.assertEqual(report["missing"], [], f"these never happened; {self.where}")
         self.assertGreater(report["outcomes"]["ok"], 100, self.where)

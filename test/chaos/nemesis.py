@@ -8,6 +8,7 @@ import concurrent.futures
 import itertools
 import os
 import random
+import shutil
 import signal
 import subprocess
 import threading
@@ -21,26 +22,29 @@ SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
 # Their numbers have no common divisor, so that going through both lists side by side gives every pair.
 FAULTS = ("kill", "kill_all", "pause", "freeze_disk", "fill_disk", "cut_power", "cut_all_power", "partition", "swap",
           "damage_records", "damage_pages")
+# With automatic membership, a member can lose its volume, but etcd can't take its place.
+PRODUCTION_FAULTS = tuple("wipe" if fault == "swap" else fault for fault in FAULTS)
 ACTIVITIES = ("compaction", "defragment", "backup", "raft_snapshot")
-# What a run must have seen. The activities count only if a fault hit them.
-REQUIRED = (*(fault for fault in FAULTS if fault != "swap"), "swap_to_etcd", "swap_to_holdfast", *ACTIVITIES)
 # How long to wait for something that a round only hopes for.
 HOPE_SECONDS = 10
 DISK_IS_FULL = ("the disk is nearly full", "the disk of the database is full")
 
 
-def schedule(seed):
+def schedule(seed, kinds):
     """Yields (fault, activity) without end."""
     chooser = random.Random(seed)
     while True:
-        faults, activities = chooser.sample(FAULTS, len(FAULTS)), chooser.sample(ACTIVITIES, len(ACTIVITIES))
+        faults, activities = chooser.sample(kinds, len(kinds)), chooser.sample(ACTIVITIES, len(ACTIVITIES))
         yield from zip(faults * len(activities), activities * len(faults))
 
 
 class Nemesis:
-    def __init__(self, cluster, load, seed):
+    def __init__(self, cluster, load, seed, faults):
         self.cluster, self.load, self.seed = cluster, load, seed
-        self.rounds = enumerate(schedule(seed), 1)
+        self.rounds = enumerate(schedule(seed, faults), 1)
+        # What a run must have seen. The activities count only if a fault hit them.
+        swaps = ("swap_to_etcd", "swap_to_holdfast") if "swap" in faults else ()
+        self.required = (*(fault for fault in faults if fault != "swap"), *swaps, *ACTIVITIES)
         self.seen = collections.Counter()  # faults that took effect, and activities that they hit
         self.background = concurrent.futures.ThreadPoolExecutor(1)
         self.begin_round(0)
@@ -52,7 +56,7 @@ class Nemesis:
         self.lagging = None  # the member that needs a Raft snapshot
 
     def missing(self):
-        return [name for name in REQUIRED if not self.seen[name]]
+        return [name for name in self.required if not self.seen[name]]
 
     def run_round(self):
         number, (fault, activity) = next(self.rounds)
@@ -145,7 +149,7 @@ class Nemesis:
 
     def raft_snapshot(self, victim, fault):
         """The fault hits the receiver or the sender."""
-        hits_sender = self.random.random() < 0.35 and fault != "swap"
+        hits_sender = self.random.random() < 0.35 and fault not in ("swap", "wipe")
         receiver = self.lagging = self.random.choice(self.cluster.members) if hits_sender else victim
         offset = self.let_fall_behind(receiver)
         step = self.random.choice(('"receiving database snapshot"', '"applying snapshot"'))
@@ -203,6 +207,13 @@ class Nemesis:
         self.endure(victim)
         victim.start()
         return True  # kill() has checked the exit status
+
+    def wipe(self, victim):
+        victim.kill()
+        shutil.rmtree(victim.data_dir)
+        self.endure(victim)
+        victim.start()
+        return self.cluster.wait_until(f"{victim.name} votes again", victim.serves)
 
     def kill_all(self, _):
         for member in self.cluster.members:

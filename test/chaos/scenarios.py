@@ -1,6 +1,6 @@
 """Runs one scenario of chaos_test.py inside the sandbox:
 
-    scenarios.py faults|no_fsync FOLDER SEED SECONDS
+    scenarios.py faults|production|no_fsync FOLDER SEED SECONDS
 
 It writes the members' logs, the history and report.json to FOLDER. It exits with an error if a member misbehaves or the
 cluster doesn't recover. The caller judges the report."""
@@ -12,12 +12,16 @@ import traceback
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
 import clients  # noqa: E402
-from members import Cluster, power_off, power_on  # noqa: E402
-from nemesis import CATCH_UP_ENTRIES, SNAPSHOT_COUNT, Nemesis  # noqa: E402
+import harness  # noqa: E402
+from members import Cluster, connect, power_off, power_on  # noqa: E402
+from nemesis import CATCH_UP_ENTRIES, FAULTS, PRODUCTION_FAULTS, SNAPSHOT_COUNT, Nemesis  # noqa: E402
 
 # Makes rare work frequent, and a compaction long.
 SMALL_LIMITS = [f"--snapshot-count={SNAPSHOT_COUNT}", f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}", "--max-wals=2",
                 "--compaction-batch-limit=20", "--backend-batch-limit=20", "--watch-progress-notify-interval=200ms"]
+# The Helm chart's configuration, except that Raft snapshots are frequent enough for a fault to hit one.
+PRODUCTION = ["--initial-cluster-state=auto", "--backup-interval=1s", f"--snapshot-count={SNAPSHOT_COUNT}",
+              f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}"]
 # The database is never committed and the WAL never cut, so the power cut leaves files from which a member can start.
 NO_FSYNC = ["--unsafe-no-fsync", "--backend-batch-interval=1h"]
 # Twice through all pairs of faults and activities.
@@ -51,8 +55,20 @@ def no_fsync(nemesis, _):
     cluster.wait_until_all_serve()
 
 
+def check_continuous_backup(backup_flag, expected):
+    restored = harness.Server(harness.HOLDFAST, backup_flag, "--initial-cluster-state=auto", "--restore-from-backup=latest")
+    try:
+        restored.start()
+        with connect(restored) as client:
+            assert list(client.Range(**clients.EVERYTHING).kvs) == list(expected), "the backup has other keys"
+    finally:
+        restored.close()
+
+
 def main(name, folder, seed, seconds):
-    scenario, flags = {"faults": (faults, SMALL_LIMITS), "no_fsync": (no_fsync, NO_FSYNC)}[name]
+    backup_flag = f"--backup-url={folder}/backup"
+    scenario, flags, kinds = {"faults": (faults, SMALL_LIMITS, FAULTS), "no_fsync": (no_fsync, NO_FSYNC, FAULTS),
+                              "production": (faults, [*PRODUCTION, backup_flag], PRODUCTION_FAULTS)}[name]
     history_path = os.path.join(folder, "history")
     cluster, load = Cluster(folder, flags), None
     try:
@@ -60,12 +76,15 @@ def main(name, folder, seed, seconds):
             member.start()
         cluster.wait_until_all_serve()
         load = clients.Load(cluster, seed)
-        nemesis = Nemesis(cluster, load, seed)
+        nemesis = Nemesis(cluster, load, seed, kinds)
         scenario(nemesis, seconds)
         load.finish()
         cluster.check_hashes()
+        everything = cluster.wait_until("the keys are read", lambda: cluster.members[0].ask("Range", **clients.EVERYTHING))
         for member in cluster.members:
             member.stop()
+        if name == "production":
+            check_continuous_backup(backup_flag, everything.kvs)
     finally:
         cluster.keep_data()
         if load:
