@@ -16,7 +16,7 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
         "--restore-from-backup must be latest, if-any, or a history that `holdfastutl backup list` shows");
   RETURN_IF_ERROR(backup::EncryptionKey::load(files, config.backup_key_file).status());
   os::SystemRandom random;
-  return s3::open_store(config.backup_url, {files, clock, random}).status();
+  return s3::open_store(config.backup_url, {.files = files, .clock = clock, .random = random}).status();
 }
 
 absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::ServerConfig& config,
@@ -27,7 +27,8 @@ absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::S
   RETURN_IF_ERROR(key.status());
   self->key_ = *std::move(key);
   for (auto* store : {&self->log_store_, &self->bulk_store_}) {
-    auto opened = s3::open_store(config.backup_url, {environment.files, environment.clock, environment.random});
+    auto opened = s3::open_store(
+        config.backup_url, {.files = environment.files, .clock = environment.clock, .random = environment.random});
     RETURN_IF_ERROR(opened.status());
     *store = *std::move(opened);
   }

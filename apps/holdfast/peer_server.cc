@@ -20,7 +20,12 @@ PeerServer::PeerServer(const config::ServerConfig& config, const cluster::Member
       transfers_("transfer", parts.clock),
       settings_(transport_settings(config, member, tls_, dialling, parts.log)),
       remote_(io_.at(0), settings_),
-      transport_({io_.at(0), transfers_, parts.files, parts.metrics, parts.log}, settings_),
+      transport_({.thread = io_.at(0),
+                  .background = transfers_,
+                  .files = parts.files,
+                  .metrics = parts.metrics,
+                  .log = parts.log},
+                 settings_),
       endpoints_(transport_, parts.log),
       lease_forwarder_(io_.at(0), settings_, parts.lease_connections, parts.descriptors) {
   std::vector<env::Executor*> helpers;
@@ -64,7 +69,10 @@ absl::Status PeerServer::serve(member::Member& member) {
                      parts_.log));
   endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source()));
   endpoints_.add(peer::kStatusPath, peer::status_endpoint([&member] { return member.status(); }));
-  endpoints_.use({info, member.operations(), member.proposer(), member_config_.max_cluster_version});
+  endpoints_.use({.member = info,
+                  .operations = member.operations(),
+                  .reader = member.proposer(),
+                  .max_cluster_version = member_config_.max_cluster_version});
   const auto choose = grpc::choose_protocol({.http = &endpoints_, .http_options = peer_http_settings(config_)});
   for (size_t i = 0; i < listeners_.size(); ++i) {
     RETURN_IF_ERROR(listeners_[i]->start(choose));

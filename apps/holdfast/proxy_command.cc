@@ -232,7 +232,11 @@ class RunningProxy final : http::HttpHandler {
   bool start(const proxy::GrpcProxy::Options& options, const sigset_t& signals) {
     std::future<absl::Status> ready = ready_.get_future();
     await([&](Task done) {
-      proxy_.emplace(proxy::GrpcProxy::Parts{io_.at(0), metrics_, log_, [this] { return metrics_.render(); }}, options);
+      proxy_.emplace(proxy::GrpcProxy::Parts{.thread = io_.at(0),
+                                             .metrics = metrics_,
+                                             .log = log_,
+                                             .metrics_text = [this] { return metrics_.render(); }},
+                     options);
       report_closed_connections(io_.at(0), memory_, "--limit-client-memory", log_);
       proxy_->start([this](const absl::Status& status) { ready_.set_value(status); });
       done();

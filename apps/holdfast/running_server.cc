@@ -273,10 +273,16 @@ absl::Status RunningServer::open_peer_side() {
                                clock_.unix_nanoseconds() / 1'000'000'000, config_.self_signed_cert_validity_years);
   if (!tls.ok()) return tls.status();
   w.dialling.local_address = config::find_local_address(config_, log_);
-  w.peers = std::make_unique<PeerServer>(
-      config_, w.settings, *std::move(tls), w.dialling,
-      PeerServer::Parts{clock_, w.files, w.metrics, log_, w.peer_memory, w.peer_connections, w.client_connections,
-                        w.limits.lease_connections, w.io.size() / 2});
+  w.peers = std::make_unique<PeerServer>(config_, w.settings, *std::move(tls), w.dialling,
+                                         PeerServer::Parts{.clock = clock_,
+                                                           .files = w.files,
+                                                           .metrics = w.metrics,
+                                                           .log = log_,
+                                                           .memory = w.peer_memory,
+                                                           .connections = w.peer_connections,
+                                                           .descriptors = w.client_connections,
+                                                           .lease_connections = w.limits.lease_connections,
+                                                           .tls_helpers = w.io.size() / 2});
   log_.info("configuring peer listeners", {{"listen-peer-urls", url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -416,7 +422,9 @@ absl::Status RunningServer::open_audit_log() {
     return status;
   };
   w.audit = std::make_unique<rpc::AuditLog>(
-      rpc::AuditLog::Parts{w.audit_writer.emplace("audit", clock_), write, w.metrics, log_}, w.limits.audit_refusals);
+      rpc::AuditLog::Parts{
+          .writer = w.audit_writer.emplace("audit", clock_), .write = write, .metrics = w.metrics, .log = log_},
+      w.limits.audit_refusals);
   w.settings.auditor = w.audit.get();
   return absl::OkStatus();
 }
@@ -432,8 +440,12 @@ absl::Status RunningServer::open_span_output() {
 absl::Status RunningServer::open_metrics_ports() {
   Parts& w = *parts_;
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{
-          w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::separate); }, {}, nullptr},
+      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
+                                    .metrics = w.metrics,
+                                    .log = log_,
+                                    .metrics_text = [this] { return metrics_page(MetricsPort::separate); },
+                                    .debug_vars = {},
+                                    .gateway = nullptr},
       gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
   for (const auto& listener : w.metrics_listeners)
     RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
@@ -469,13 +481,20 @@ void RunningServer::open_services() {
   options.traffic = w.traffic.get();
   options.common_name = config_.client_tls.client_cert_auth ? rpc::CommonName::is_user : rpc::CommonName::ignored;
   w.services =
-      std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{w.member->services(), w.member->info(), w.timers,
-                                                                   w.metrics, log_, &w.member->authenticator()},
+      std::make_unique<rpc::GrpcServices>(rpc::GrpcServices::Parts{.services = w.member->services(),
+                                                                   .member = w.member->info(),
+                                                                   .executor = w.timers,
+                                                                   .metrics = w.metrics,
+                                                                   .log = log_,
+                                                                   .authenticator = &w.member->authenticator()},
                                           std::move(options));
   if (w.spans)
-    w.tracer = std::make_unique<tracing::CallTracer>(
-        tracing::CallTracer::Parts{w.services->observer(), *w.member->proposal_timer(), w.spans->exporter, w.random},
-        config_.distributed_tracing_sampling_rate);
+    w.tracer =
+        std::make_unique<tracing::CallTracer>(tracing::CallTracer::Parts{.next = w.services->observer(),
+                                                                         .proposals = *w.member->proposal_timer(),
+                                                                         .exporter = w.spans->exporter,
+                                                                         .random = w.random},
+                                              config_.distributed_tracing_sampling_rate);
   grpc::GrpcOptions grpc_options = grpc_settings(config_, w.limits);
   grpc_options.read_ahead_bytes = [&w] {
     const bool has_shares = !w.member->prefix_quotas().rules()->all().empty();
@@ -506,8 +525,12 @@ void RunningServer::open_services() {
         *w.grpc, log_,
         gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = &w.member->readers()});
   w.http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{
-          w.member->v3(), w.metrics, log_, [this] { return metrics_page(MetricsPort::client); }, {}, w.gateway.get()},
+      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
+                                    .metrics = w.metrics,
+                                    .log = log_,
+                                    .metrics_text = [this] { return metrics_page(MetricsPort::client); },
+                                    .debug_vars = {},
+                                    .gateway = w.gateway.get()},
       std::move(http));
 }
 
@@ -525,39 +548,44 @@ void RunningServer::open_monitor() {
     return monitor::ClusterHistory::Durations{seconds, count};
   };
   w.history = std::make_unique<monitor::ClusterHistory>(monitor::ClusterHistory::Parts{
-      w.io.at(0), w.member->info(), *w.traffic, w.peers->remote(), [&w] { return w.member->status(); },
-      [&w](const cluster::MemberLoad& load) { w.member->publish_load(load); },
-      [durations] { return durations("etcd_disk_wal_fsync_duration_seconds", {}); },
-      [durations](MemberId id) {
-        return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});
-      }});
+      .executor = w.io.at(0),
+      .member = w.member->info(),
+      .traffic = *w.traffic,
+      .remote = w.peers->remote(),
+      .status = [&w] { return w.member->status(); },
+      .publish_load = [&w](const cluster::MemberLoad& load) { w.member->publish_load(load); },
+      .syncs = [durations] { return durations("etcd_disk_wal_fsync_duration_seconds", {}); },
+      .round_trips =
+          [durations](MemberId id) {
+            return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});
+          }});
   const auto console_metrics = [&w] {
     if (w.backup) w.boot->uploader()->state();  // sets the age
     std::string text;
     for (const char* name : kConsoleMetrics) text += w.metrics.render(name);
     return text;
   };
-  w.monitor = std::make_unique<rpc::MonitorService>(
-      rpc::MonitorService::Parts{w.services->rpc(),
-                                 w.member->info(),
-                                 w.member->lessor(),
-                                 w.member->permissions(),
-                                 *w.watch,
-                                 *w.traffic,
-                                 w.io.at(0),
-                                 w.peers->remote(),
-                                 log_,
-                                 std::move(inspect),
-                                 w.inspector,
-                                 w.member->proposer(),
-                                 w.member->operations(),
-                                 [&w] { return w.member->status(); },
-                                 [&w](int64_t time) { return w.member->revision_at(time); },
-                                 [&w] { return w.backup ? w.boot->uploader()->state().timeline : ""; },
-                                 w.member->readers(),
-                                 w.member->prefix_quotas(),
-                                 *w.history,
-                                 console_metrics});
+  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
+      .rpc = w.services->rpc(),
+      .member = w.member->info(),
+      .lessor = w.member->lessor(),
+      .permissions = w.member->permissions(),
+      .watch = *w.watch,
+      .traffic = *w.traffic,
+      .first_thread = w.io.at(0),
+      .remote = w.peers->remote(),
+      .log = log_,
+      .inspect = std::move(inspect),
+      .inspector = w.inspector,
+      .reader = w.member->proposer(),
+      .operations = w.member->operations(),
+      .status = [&w] { return w.member->status(); },
+      .revision_at = [&w](int64_t time) { return w.member->revision_at(time); },
+      .backup_history = [&w] { return w.backup ? w.boot->uploader()->state().timeline : ""; },
+      .readers = w.member->readers(),
+      .quotas = w.member->prefix_quotas(),
+      .history = *w.history,
+      .console_metrics = console_metrics});
   w.monitor->register_on(*w.grpc);
 }
 

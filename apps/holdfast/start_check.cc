@@ -369,7 +369,8 @@ class StartCheck {
         config_, settings_, peer_tls_.auto_tls ? config::TlsFiles{.auto_tls = true} : peer_tls_, dialling, quiet);
     peer::RemoteCalls remote(io_.at(0), transport);
     os::ThreadExecutor executor("check", clock_);
-    startup::ClusterFinder finder({executor, &remote, names, nullptr, quiet}, settings_);
+    startup::ClusterFinder finder(
+        {.executor = executor, .remote = &remote, .names = names, .discovery = nullptr, .log = quiet}, settings_);
     std::promise<absl::StatusOr<cluster::ClusterOrigin>> found;
     finder.find([&](absl::StatusOr<cluster::ClusterOrigin> origin) { found.set_value(std::move(origin)); });
     const auto origin = found.get_future().get();

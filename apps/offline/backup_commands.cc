@@ -196,7 +196,7 @@ bool BackupAccess::is_time_relative() const { return config::parse_go_duration(t
 backup::BackupReader BackupAccess::reader() {
   if (store_ == nullptr) {
     key_ = expect_value(backup::EncryptionKey::load(console.files, key_file_));
-    store_ = expect_value(s3::open_store(url, {console.files, console.clock, random_}));
+    store_ = expect_value(s3::open_store(url, {.files = console.files, .clock = console.clock, .random = random_}));
   }
   return {*store_, key_, [this, shown = console.clock.now()](const std::string& step) mutable {
             if (const env::Instant now = console.clock.now(); now - shown >= std::chrono::seconds(2)) {

@@ -71,7 +71,8 @@ absl::Status Consensus::open() {
       RequestTimeouts::Options{dependencies_.config.election_timeout(), dependencies_.log.member,
                                [this] { return state_.machine->cluster()->voters(); }});
   exit_election = std::make_unique<ElectionAfterLeaderExit>(
-      ElectionAfterLeaderExit::Parts{*raft, dependencies_.environment.log, dependencies_.log.member},
+      ElectionAfterLeaderExit::Parts{
+          .raft = *raft, .log = dependencies_.environment.log, .self = dependencies_.log.member},
       ElectionAfterLeaderExit::Options{dependencies_.config.election_ticks, dependencies_.config.pre_vote});
   return absl::OkStatus();
 }
@@ -97,10 +98,17 @@ absl::Status Consensus::open_raft() {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };
   options.free_log_space_if_low = [this] { return writer_->free_space_if_low(); };
-  raft = std::make_unique<RaftOwner>(
-      RaftOwner::Parts{executors.raft, executors.log, *storage_, shared_.raft_log, environment.log, environment.metrics,
-                       shared_.raft_state, shared_.waits, shared_.ids, peers},
-      std::move(options));
+  raft = std::make_unique<RaftOwner>(RaftOwner::Parts{.executor = executors.raft,
+                                                      .log_executor = executors.log,
+                                                      .storage = *storage_,
+                                                      .raft_log = shared_.raft_log,
+                                                      .log = environment.log,
+                                                      .metrics = environment.metrics,
+                                                      .raft_state = shared_.raft_state,
+                                                      .waits = shared_.waits,
+                                                      .ids = shared_.ids,
+                                                      .peers = peers},
+                                     std::move(options));
   reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, environment.log,
                                       environment.metrics, ReadIndex::Options{config.request_timeout()});
   return absl::OkStatus();
@@ -119,16 +127,36 @@ void Consensus::store_lacks_entries(bool lacks) {
 
 void Consensus::open_apply() {
   const auto& [config, environment, executors, peers, log] = dependencies_;
-  snapshot_installer_ = std::make_unique<SnapshotInstaller>(
-      SnapshotInstaller::Parts{executors.apply, executors.bulk, environment.files, environment.process, environment.log,
-                               environment.metrics, state_, config.thresholds},
-      config.snap_dir(), config.backend_path());
-  apply = std::make_unique<ApplyOwner>(
-      ApplyOwner::Parts{executors.apply, *state_.machine, *snapshot_installer_, *raft, *reads, shared_.waits,
-                        shared_.raft_state, peers, environment.log, environment.metrics, config.thresholds},
-      log.member, log.snapshot.index);
-  writer_ = std::make_unique<LogWriter>(LogWriter::Parts{executors.log, executors.bulk, *log.wal, snapshotter_, *raft,
-                                                         *apply, peers, environment.process, environment.log},
+  snapshot_installer_ = std::make_unique<SnapshotInstaller>(SnapshotInstaller::Parts{.apply = executors.apply,
+                                                                                     .background = executors.bulk,
+                                                                                     .files = environment.files,
+                                                                                     .process = environment.process,
+                                                                                     .log = environment.log,
+                                                                                     .metrics = environment.metrics,
+                                                                                     .state = state_,
+                                                                                     .thresholds = config.thresholds},
+                                                            config.snap_dir(), config.backend_path());
+  apply = std::make_unique<ApplyOwner>(ApplyOwner::Parts{.executor = executors.apply,
+                                                         .machine = *state_.machine,
+                                                         .installer = *snapshot_installer_,
+                                                         .raft = *raft,
+                                                         .reads = *reads,
+                                                         .waits = shared_.waits,
+                                                         .raft_state = shared_.raft_state,
+                                                         .peers = peers,
+                                                         .log = environment.log,
+                                                         .metrics = environment.metrics,
+                                                         .thresholds = config.thresholds},
+                                       log.member, log.snapshot.index);
+  writer_ = std::make_unique<LogWriter>(LogWriter::Parts{.executor = executors.log,
+                                                         .background = executors.bulk,
+                                                         .wal = *log.wal,
+                                                         .snapshotter = snapshotter_,
+                                                         .raft = *raft,
+                                                         .apply = *apply,
+                                                         .peers = peers,
+                                                         .process = environment.process,
+                                                         .log = environment.log},
                                         log.member);
   // Entries may be applied before they are in the WAL, but the backend on disk must never be ahead of it.
   if (!mutant("server.backend_commits_before_the_log"))
@@ -141,19 +169,32 @@ void Consensus::open_apply() {
   apply->add_listener(*snapshots_);
   applied = std::make_unique<AppliedWaits>(executors.timers, shared_.raft_state);
   apply->add_listener(*applied);
-  snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{
-      executors.apply, *state_.machine, shared_.backend_snapshots, *raft, peers, environment.log});
+  snapshot_sender = std::make_unique<SnapshotSender>(SnapshotSender::Parts{.apply = executors.apply,
+                                                                           .machine = *state_.machine,
+                                                                           .snapshots = shared_.backend_snapshots,
+                                                                           .raft = *raft,
+                                                                           .peers = peers,
+                                                                           .log = environment.log});
   constexpr int kCatchUpElectionTimeouts = 5;
   catch_up = std::make_unique<LogCatchUp>(
-      LogCatchUp::Parts{*raft, executors.bulk, *snapshot_sender, peers, environment.files, environment.metrics,
-                        environment.log},
+      LogCatchUp::Parts{.raft = *raft,
+                        .bulk = executors.bulk,
+                        .snapshots = *snapshot_sender,
+                        .peers = peers,
+                        .files = environment.files,
+                        .metrics = environment.metrics,
+                        .log = environment.log},
       LogCatchUp::Options{
           config.wal_path(), config.catches_up_from_files,
           std::clamp<size_t>(config.raft_max_size_per_message, 1, config.thresholds.catchup_window_bytes),
           config.thresholds.catchup_window_bytes, kCatchUpElectionTimeouts * config.election_ticks});
-  repair_source = std::make_unique<RepairSource>(RepairSource::Parts{executors.apply, executors.bulk, *state_.machine,
-                                                                     shared_.view, shared_.backend_snapshots,
-                                                                     environment.log, config.thresholds});
+  repair_source = std::make_unique<RepairSource>(RepairSource::Parts{.apply = executors.apply,
+                                                                     .bulk = executors.bulk,
+                                                                     .machine = *state_.machine,
+                                                                     .member = shared_.view,
+                                                                     .snapshots = shared_.backend_snapshots,
+                                                                     .log = environment.log,
+                                                                     .thresholds = config.thresholds});
 }
 
 void Consensus::start() {

@@ -87,8 +87,10 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   std::unique_ptr<consensus::PrefixGate> gate;
   if (!state_.rules->all().empty())
     gate = std::make_unique<consensus::PrefixGate>(
-        consensus::PrefixGate::Parts{state_.rules, [this] { return parts_.member.store(); }, parts_.waits,
-                                     std::bind_front(&PrefixQuotas::on_refused, this)},
+        consensus::PrefixGate::Parts{.rules = state_.rules,
+                                     .store = [this] { return parts_.member.store(); },
+                                     .waits = parts_.waits,
+                                     .on_refused = std::bind_front(&PrefixQuotas::on_refused, this)},
         consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                        kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval});
   parts_.raft.executor().post(

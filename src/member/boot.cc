@@ -129,8 +129,11 @@ void Boot::find_cluster() {
   if (!enter(State::finding_cluster)) return;
   parts_.on_progress("looking for the other members");
   cluster_finder_ = std::make_unique<startup::ClusterFinder>(
-      startup::ClusterFinder::Parts{parts_.executor, parts_.network.remote, parts_.names,
-                                    parts_.discovery ? &parts_.discovery() : nullptr, parts_.environment.log},
+      startup::ClusterFinder::Parts{.executor = parts_.executor,
+                                    .remote = parts_.network.remote,
+                                    .names = parts_.names,
+                                    .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
+                                    .log = parts_.environment.log},
       config_);
   cluster_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
     if (!origin.ok()) return fail(origin.status());
@@ -151,9 +154,14 @@ void Boot::wait_for_cluster(absl::Status unusable) {
   }
   auto_finder_ = std::make_unique<startup::AutoFinder>(
       startup::AutoFinder::Parts{
-          parts_.executor, *parts_.network.remote, parts_.names, environment.files, environment.random,
-          environment.process, environment.log,
-          [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
+          .executor = parts_.executor,
+          .remote = *parts_.network.remote,
+          .names = parts_.names,
+          .files = environment.files,
+          .random = environment.random,
+          .process = environment.process,
+          .log = environment.log,
+          .on_wait = [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
       config_, std::move(unusable), *std::move(identity));
   if (!enter(State::waiting_for_cluster)) return;
   auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
@@ -240,16 +248,20 @@ void Boot::repair(absl::Status corruption) {
   if (!enter(State::repairing)) return;
   parts_.on_progress("fetching the database from another member, because this one's is damaged");
   fetcher_ = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{parts_.executor, *parts_.network.remote, parts_.environment.for_wal()}, config_);
+      startup::DatabaseFetcher::Parts{
+          .executor = parts_.executor, .remote = *parts_.network.remote, .environment = parts_.environment.for_wal()},
+      config_);
   fetcher_->fetch(std::move(corruption),
                   [this](absl::Status status) { status.ok() ? open_member() : wait_for_cluster(std::move(status)); });
 }
 
 void Boot::verify() {
   if (const auto& backup = parts_.backup)
-    uploader_ = std::make_unique<backup::Uploader>(
-        backup::Uploader::Parts{member_->backup_source(), parts_.environment, backup->log, backup->bulk},
-        backup->options);
+    uploader_ = std::make_unique<backup::Uploader>(backup::Uploader::Parts{.source = member_->backup_source(),
+                                                                           .environment = parts_.environment,
+                                                                           .log = backup->log,
+                                                                           .bulk = backup->bulk},
+                                                   backup->options);
   if (!enter(State::verifying)) return;
   // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
   env::FileSystem& files = parts_.environment.files;

@@ -56,8 +56,10 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
         datadir::check_not_copied(config, parts->state.machine->cluster()->find(parts->dependencies.log.member)));
   RETURN_IF_ERROR(parts->consensus.open());
   parts->received_snapshots = std::make_unique<consensus::ReceivedSnapshots>(
-      consensus::ReceivedSnapshots::Parts{*parts->consensus.raft, parts->shared.raft_state, executors.bulk,
-                                          environment.files},
+      consensus::ReceivedSnapshots::Parts{.raft = *parts->consensus.raft,
+                                          .raft_state = parts->shared.raft_state,
+                                          .bulk = executors.bulk,
+                                          .files = environment.files},
       config.snap_dir());
   parts->services = std::make_unique<MemberServices>(parts->network, parts->dependencies, parts->shared, parts->state,
                                                      parts->consensus);

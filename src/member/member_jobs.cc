@@ -128,19 +128,37 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       consensus_(consensus),
       services_(services),
       corruption_(add(std::make_unique<jobs::CorruptionMonitor>(
-          jobs::CorruptionMonitor::Parts{dependencies.executors.timers, shared.view, shared.operations,
-                                         services.proposer, services.proposer, network.remote,
-                                         dependencies.environment.log},
+          jobs::CorruptionMonitor::Parts{.executor = dependencies.executors.timers,
+                                         .member = shared.view,
+                                         .operations = shared.operations,
+                                         .proposer = services.proposer,
+                                         .reader = services.proposer,
+                                         .remote = network.remote,
+                                         .log = dependencies.environment.log},
           dependencies.config.corruption_checks, dependencies.config.request_timeout()))),
-      prefix_quotas_(add(std::make_unique<jobs::PrefixQuotas>(jobs::PrefixQuotas::Parts{
-          dependencies.executors.rules != nullptr ? *dependencies.executors.rules : dependencies.executors.bulk,
-          dependencies.config, shared.view, *consensus.raft, shared.waits, services.auth_precheck,
-          dependencies.environment.log}))) {
+      prefix_quotas_(add(std::make_unique<jobs::PrefixQuotas>(
+          jobs::PrefixQuotas::Parts{.executor = dependencies.executors.rules != nullptr ? *dependencies.executors.rules
+                                                                                        : dependencies.executors.bulk,
+                                    .config = dependencies.config,
+                                    .member = shared.view,
+                                    .raft = *consensus.raft,
+                                    .waits = shared.waits,
+                                    .auth_precheck = services.auth_precheck,
+                                    .log = dependencies.environment.log}))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
-  auto_membership_ = &add(std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{
-      dependencies.executors.timers, dependencies.executors.bulk, dependencies.config, dependencies.environment,
-      shared.view, [this] { return status(); }, *remote_, services.proposer, services.proposer, *consensus_.raft,
-      services.transfer, leadership_request()}));
+  auto_membership_ = &add(
+      std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{.executor = dependencies.executors.timers,
+                                                                         .bulk = dependencies.executors.bulk,
+                                                                         .config = dependencies.config,
+                                                                         .environment = dependencies.environment,
+                                                                         .member = shared.view,
+                                                                         .own_status = [this] { return status(); },
+                                                                         .remote = *remote_,
+                                                                         .proposer = services.proposer,
+                                                                         .reader = services.proposer,
+                                                                         .raft = *consensus_.raft,
+                                                                         .transfer = services.transfer,
+                                                                         .request_leadership = leadership_request()}));
 }
 
 // A follower forwards the request to its leader, even to an etcd member (RAL-10).
@@ -212,8 +230,11 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 void MemberJobs::listen(Member::Events events) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
   auto& versions = add(std::make_unique<jobs::VersionMonitor>(
-      jobs::VersionMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                  query_versions(config.request_timeout()), environment.log},
+      jobs::VersionMonitor::Parts{.executor = executors.timers,
+                                  .proposer = services_.proposer,
+                                  .member = shared_.view,
+                                  .query = query_versions(config.request_timeout()),
+                                  .log = environment.log},
       config.request_timeout()));
   auto& leases = add(std::make_unique<jobs::LeaseExpirer>(
       executors.apply, state_.machine->leases(), state_.auth, services_.leadership, services_.proposer, environment.log,
@@ -224,35 +245,52 @@ void MemberJobs::listen(Member::Events events) {
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
   if (config.leader_priority != cluster::kDefaultLeaderPriority && remote_ != nullptr)
     add(std::make_unique<jobs::LeaderPreference>(
-        jobs::LeaderPreference::Parts{executors.timers, [this] { return status(); }, *remote_,
-                                      step_down_on(executors.timers), leadership_request(), environment.log},
+        jobs::LeaderPreference::Parts{.executor = executors.timers,
+                                      .own_status = [this] { return status(); },
+                                      .remote = *remote_,
+                                      .step_down = step_down_on(executors.timers),
+                                      .request_leadership = leadership_request(),
+                                      .log = environment.log},
         jobs::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
   consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
-      jobs::Publisher::Parts{executors.timers, services_.proposer, shared_.view, environment.log},
+      jobs::Publisher::Parts{
+          .executor = executors.timers, .proposer = services_.proposer, .member = shared_.view, .log = environment.log},
       jobs::Publisher::Attributes{log.member, log.cluster, config.name, config.advertise_client_urls},
       config.request_timeout(), std::move(events.ready))));
   add(std::make_unique<jobs::DowngradeMonitor>(
-      jobs::DowngradeMonitor::Parts{executors.timers, services_.proposer, shared_.view,
-                                    query_versions(config.request_timeout()), environment.log},
+      jobs::DowngradeMonitor::Parts{.executor = executors.timers,
+                                    .proposer = services_.proposer,
+                                    .member = shared_.view,
+                                    .query = query_versions(config.request_timeout()),
+                                    .log = environment.log},
       config.downgrade_check_time, config.request_timeout()));
-  add(std::make_unique<jobs::ReleaseMonitor>(jobs::ReleaseMonitor::Parts{
-      executors.timers, services_.proposer, shared_.view, state_.machine->releases(), environment.log}));
+  add(std::make_unique<jobs::ReleaseMonitor>(jobs::ReleaseMonitor::Parts{.executor = executors.timers,
+                                                                         .reader = services_.proposer,
+                                                                         .member = shared_.view,
+                                                                         .releases = state_.machine->releases(),
+                                                                         .log = environment.log}));
   if (state_.machine->cluster()->members().size() <= 1) {
     consensus_.apply->add_listener(
         add(std::make_unique<SingleVoterElection>(*consensus_.raft, shared_.view, config.election_ticks)));
   } else if (config.initial_election_tick_advance) {
-    add(std::make_unique<TickAdvance>(TickAdvance::Parts{*consensus_.raft, shared_.view, peers, environment.log},
-                                      config.election_ticks));
+    add(std::make_unique<TickAdvance>(
+        TickAdvance::Parts{.raft = *consensus_.raft, .member = shared_.view, .peers = peers, .log = environment.log},
+        config.election_ticks));
   }
   add(std::make_unique<jobs::AutoCompactor>(
-      jobs::AutoCompactor::Parts{executors.timers, services_.proposer,
-                                 [this] { return shared_.view.store()->current_revision(); },
-                                 [this] { return shared_.raft_state.is_leader(); }, environment.log},
+      jobs::AutoCompactor::Parts{.executor = executors.timers,
+                                 .proposer = services_.proposer,
+                                 .current_revision = [this] { return shared_.view.store()->current_revision(); },
+                                 .is_leader = [this] { return shared_.raft_state.is_leader(); },
+                                 .log = environment.log},
       config.auto_compaction));
   add_disk_monitors();
-  add(std::make_unique<jobs::LeaseCheckpointer>(jobs::LeaseCheckpointer::Parts{
-      executors.apply, state_.machine->leases(), services_.leadership, services_.proposer, environment.log}));
+  add(std::make_unique<jobs::LeaseCheckpointer>(jobs::LeaseCheckpointer::Parts{.executor = executors.apply,
+                                                                               .leases = state_.machine->leases(),
+                                                                               .leadership = services_.leadership,
+                                                                               .proposer = services_.proposer,
+                                                                               .log = environment.log}));
   add(std::make_unique<jobs::PeriodicTask>(
       executors.timers, std::chrono::seconds(1), jobs::PeriodicJob::FirstRun::at_start,
       [this, committed = Index(UINT64_MAX)]() mutable {
@@ -278,28 +316,38 @@ void MemberJobs::add_disk_monitors() {
   };
   if (config.space_check_interval > env::Duration::zero())
     add(std::make_unique<jobs::SpaceMonitor>(
-        jobs::SpaceMonitor::Parts{executors.timers, services_.proposer, view, step_down_on(executors.timers),
-                                  environment.files, environment.process, get_statuses,
-                                  [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
-                                  environment.metrics, environment.log},
+        jobs::SpaceMonitor::Parts{.executor = executors.timers,
+                                  .proposer = services_.proposer,
+                                  .member = view,
+                                  .step_down = step_down_on(executors.timers),
+                                  .files = environment.files,
+                                  .process = environment.process,
+                                  .get_statuses = get_statuses,
+                                  .publish = [&view](bool low, bool stops_puts) { view.set_low_disk(low, stops_puts); },
+                                  .metrics = environment.metrics,
+                                  .log = environment.log},
         jobs::SpaceMonitor::Options{config.space_check_interval,
                                     config.quota_backend_bytes,
                                     config.quota_like_etcd,
                                     {config.snap_dir(), config.wal_path()}}));
   if (config.maintains_database)
-    add(std::make_unique<jobs::DatabaseRepair>(
-        jobs::DatabaseRepair::Parts{executors.timers, executors.bulk, view, remote_, step_down_on(executors.timers),
-                                    environment.metrics, environment.log},
-        startup::advice_without_peers(config)));
+    add(std::make_unique<jobs::DatabaseRepair>(jobs::DatabaseRepair::Parts{.executor = executors.timers,
+                                                                           .bulk = executors.bulk,
+                                                                           .member = view,
+                                                                           .remote = remote_,
+                                                                           .step_down = step_down_on(executors.timers),
+                                                                           .metrics = environment.metrics,
+                                                                           .log = environment.log},
+                                               startup::advice_without_peers(config)));
   if (executors.apply_cpu_time)
     add(std::make_unique<jobs::StallMonitor>(
-        jobs::StallMonitor::Parts{executors.raft,
-                                  view,
-                                  executors.apply_cpu_time,
-                                  step_down_on(executors.raft),
-                                  [&view](bool slow) { view.set_slow_disk(slow); },
-                                  environment.log,
-                                  {&executors.log, &executors.backend}},
+        jobs::StallMonitor::Parts{.executor = executors.raft,
+                                  .member = view,
+                                  .apply_cpu_time = executors.apply_cpu_time,
+                                  .step_down = step_down_on(executors.raft),
+                                  .publish_slow_disk = [&view](bool slow) { view.set_slow_disk(slow); },
+                                  .log = environment.log,
+                                  .disk_writers = {&executors.log, &executors.backend}},
         jobs::StallMonitor::Options{config.heartbeat_interval, 2 * config.election_timeout()}));
 }
 

@@ -144,8 +144,10 @@ Peer::Peer(const TransportEnvironment& environment, MemberId id, const std::vect
       message_writer_(environment, id, StreamType::message, status, series),
       pipeline_(environment, id, picker_, status, series),
       snapshots_(environment, id, picker_, status, series),
-      msgapp_reader_(environment, id, StreamType::msgapp, {picker_, status_, series_, inbox_}),
-      message_reader_(environment, id, StreamType::message, {picker_, status_, series_, inbox_}) {
+      msgapp_reader_(environment, id, StreamType::msgapp,
+                     {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_}),
+      message_reader_(environment, id, StreamType::message,
+                      {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_}) {
   probe_from(urls);
   environment_.log.info("started remote peer", {{"remote-peer-id", id_}});
 }

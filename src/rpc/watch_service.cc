@@ -196,7 +196,9 @@ std::unique_ptr<grpc::StreamSession> WatchService::open_stream(grpc::StreamCallR
 std::unique_ptr<WatchRequests> WatchService::open(env::Executor& executor, WatchRequests::Identify identify,
                                                   watch::WatchSink& sink) {
   return std::make_unique<WatchRequests>(
-      WatchRequests::Parts{rpc_.services.watch, hub(executor), log_, std::move(identify)}, sink, jitter());
+      WatchRequests::Parts{
+          .permissions = rpc_.services.watch, .hub = hub(executor), .log = log_, .identify = std::move(identify)},
+      sink, jitter());
 }
 
 env::Duration WatchService::jitter() {

@@ -24,7 +24,12 @@ WatchHub::WatchHub(std::shared_ptr<WatchFeed> feed, env::Executor& executor, Wat
       metrics_(metrics),
       options_(std::move(options)),
       table_(options_.thresholds, [this] { post_scans(); }),
-      sender_({table_, *feed_, executor_, metrics_, options_, [this] { post_scans(); }}),
+      sender_({.table = table_,
+               .feed = *feed_,
+               .executor = executor_,
+               .metrics = metrics_,
+               .options = options_,
+               .wake = [this] { post_scans(); }}),
       scans_(table_, sender_, options_) {
   CHECK(options_.scans_max >= 1 && options_.scans_max <= kWatchScansMax);
 }

@@ -39,12 +39,12 @@ class Uploading : public testing::Test {
   Uploading() {
     w.before_start = [this] {
       sim::SimProcess& p = *w.process;
-      uploader =
-          std::make_unique<Uploader>(Uploader::Parts{w.member->backup_source(),
-                                                     {w.clock, p.random(), p.secrets(), w.disk, p, w.metrics, w.log},
-                                                     {p.add_executor("backup-log"), store},
-                                                     {p.add_executor("backup-bulk"), store}},
-                                     options);
+      uploader = std::make_unique<Uploader>(
+          Uploader::Parts{.source = w.member->backup_source(),
+                          .environment = {w.clock, p.random(), p.secrets(), w.disk, p, w.metrics, w.log},
+                          .log = {p.add_executor("backup-log"), store},
+                          .bulk = {p.add_executor("backup-bulk"), store}},
+          options);
       uploader->start();
     };
   }

@@ -30,11 +30,25 @@ class LogCatchUpTest : public wal::WalTest, AppendSink, ApplySink, SnapshotSink,
     options.config.id = kLeader;
     options.config.applied = kCompacted;
     options.config.election_tick = 100;
-    owner_ = std::make_unique<RaftOwner>(
-        RaftOwner::Parts{executor_, executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this},
-        options);
+    owner_ = std::make_unique<RaftOwner>(RaftOwner::Parts{.executor = executor_,
+                                                          .log_executor = executor_,
+                                                          .storage = storage_,
+                                                          .raft_log = raft_log_,
+                                                          .log = log_,
+                                                          .metrics = metrics_,
+                                                          .raft_state = raft_state_,
+                                                          .waits = waits_,
+                                                          .ids = ids_,
+                                                          .peers = *this},
+                                         options);
     reads_ = std::make_unique<ReadIndex>(executor_, ids_, raft_state_, *owner_, log_, metrics_, ReadIndex::Options{});
-    catch_up_ = std::make_unique<LogCatchUp>(LogCatchUp::Parts{*owner_, executor_, *this, *this, disk_, metrics_, log_},
+    catch_up_ = std::make_unique<LogCatchUp>(LogCatchUp::Parts{.raft = *owner_,
+                                                               .bulk = executor_,
+                                                               .snapshots = *this,
+                                                               .peers = *this,
+                                                               .files = disk_,
+                                                               .metrics = metrics_,
+                                                               .log = log_},
                                              LogCatchUp::Options{wal::kDir, true, 500, 2000, kTimeoutTicks});
     owner_->connect(*this, *this, *catch_up_, *reads_);
     owner_->start();

@@ -38,9 +38,17 @@ class OwnerTest : public testing::Test, public AppendSink, public ApplySink, pub
     options.config.id = MemberId(1);
     options.config.applied = kBootstrapIndex;
     options.free_log_space_if_low = [this] { return log_space_; };
-    owner_ = std::make_unique<RaftOwner>(
-        RaftOwner::Parts{executor_, executor_, storage_, raft_log_, log_, metrics_, raft_state_, waits_, ids_, *this},
-        options);
+    owner_ = std::make_unique<RaftOwner>(RaftOwner::Parts{.executor = executor_,
+                                                          .log_executor = executor_,
+                                                          .storage = storage_,
+                                                          .raft_log = raft_log_,
+                                                          .log = log_,
+                                                          .metrics = metrics_,
+                                                          .raft_state = raft_state_,
+                                                          .waits = waits_,
+                                                          .ids = ids_,
+                                                          .peers = *this},
+                                         options);
     reads_ = std::make_unique<ReadIndex>(executor_, ids_, raft_state_, *owner_, log_, metrics_, ReadIndex::Options{});
     owner_->connect(*this, *this, *this, *reads_);
   }

@@ -36,8 +36,12 @@ class MemberRun {
   explicit MemberRun(FuzzInput input) : input_(input) {
     tasks_.post([this] { open(); });
     while (!ready_) pass(std::chrono::milliseconds(100));
-    services_.emplace(rpc::GrpcServices::Parts{member_->services(), member_->info(), tasks_, metrics_, log_,
-                                               &member_->authenticator()},
+    services_.emplace(rpc::GrpcServices::Parts{.services = member_->services(),
+                                               .member = member_->info(),
+                                               .executor = tasks_,
+                                               .metrics = metrics_,
+                                               .log = log_,
+                                               .authenticator = &member_->authenticator()},
                       rpc::GrpcServices::Options{.audit = &audit_});
     watch_.emplace(services_->rpc(), member_->watch_feed(), metrics_, log_, rpc::WatchService::Options());
     grpc_.emplace(grpc::GrpcOptions(), &services_->observer());

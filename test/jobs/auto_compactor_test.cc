@@ -35,8 +35,11 @@ class Compactions : public consensus::Proposer {
 
 struct AutoCompactorTest : ::testing::Test {
   void start(cluster::AutoCompaction options) {
-    compactor.emplace(AutoCompactor::Parts{executor, compactions, [this] { return Revision(revision); },
-                                           [this] { return leads; }, log},
+    compactor.emplace(AutoCompactor::Parts{.executor = executor,
+                                           .proposer = compactions,
+                                           .current_revision = [this] { return Revision(revision); },
+                                           .is_leader = [this] { return leads; },
+                                           .log = log},
                       options);
     compactor->start();
     executor.run();

@@ -68,8 +68,14 @@ TEST(Judge, TheMajorityIsRight) {
 
 struct MonitorWorld {
   explicit MonitorWorld(cluster::CorruptionChecks checks)
-      : monitor({executor, v3.member, v3.member, v3.proposer, v3.reader, &remote, v3.log}, checks,
-                std::chrono::seconds(7)) {
+      : monitor({.executor = executor,
+                 .member = v3.member,
+                 .operations = v3.member,
+                 .proposer = v3.proposer,
+                 .reader = v3.reader,
+                 .remote = &remote,
+                 .log = v3.log},
+                checks, std::chrono::seconds(7)) {
     v3.put("a", "1");
     v3.put("a", "2");
   }

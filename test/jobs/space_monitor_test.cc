@@ -37,20 +37,27 @@ class SpaceMonitorTest : public testing::Test {
 
   void start(bool like_etcd = false) {
     monitor_ = std::make_unique<SpaceMonitor>(
-        SpaceMonitor::Parts{w_.world.background, w_.proposer, w_.member,
-                            [this](cluster::StepDownReason reason, server::LeaderTransfer::Done done) {
-                              step_downs_.push_back(reason);
-                              done(absl::OkStatus());
-                            },
-                            disk_, w_.world.process,
-                            [this](UniqueFunction<void(cluster::MemberStatuses)> done) {
-                              w_.world.background.post([this, done = std::move(done)]() mutable {
-                                cluster::MemberStatuses all = others_;
-                                all[MemberId(0xfff)] = status_of(0xfff, !etcd_, false);
-                                done(all);
-                              });
-                            },
-                            [this](bool, bool stops_puts) { stops_puts_ = stops_puts; }, w_.metrics, w_.log},
+        SpaceMonitor::Parts{.executor = w_.world.background,
+                            .proposer = w_.proposer,
+                            .member = w_.member,
+                            .step_down =
+                                [this](cluster::StepDownReason reason, server::LeaderTransfer::Done done) {
+                                  step_downs_.push_back(reason);
+                                  done(absl::OkStatus());
+                                },
+                            .files = disk_,
+                            .process = w_.world.process,
+                            .get_statuses =
+                                [this](UniqueFunction<void(cluster::MemberStatuses)> done) {
+                                  w_.world.background.post([this, done = std::move(done)]() mutable {
+                                    cluster::MemberStatuses all = others_;
+                                    all[MemberId(0xfff)] = status_of(0xfff, !etcd_, false);
+                                    done(all);
+                                  });
+                                },
+                            .publish = [this](bool, bool stops_puts) { stops_puts_ = stops_puts; },
+                            .metrics = w_.metrics,
+                            .log = w_.log},
         SpaceMonitor::Options{seconds(1), kQuota, like_etcd, {"data"}});
     monitor_->start();
     w_.world.pass(seconds(1));

@@ -19,16 +19,17 @@ class StallMonitorTest : public testing::Test {
     w_.member.cluster_now->add({.id = MemberId(2), .peer_urls = {"http://p3"}}, records);
   }
   StallMonitor::Parts parts() {
-    return {w_.world.background,
-            w_.member,
-            [this] { return cpu_time_(); },
-            [this](cluster::StepDownReason reason, server::LeaderTransfer::Done done) {
-              ++transfers_;
-              EXPECT_EQ(reason, cluster::StepDownReason::slow_disk);
-              done(absl::OkStatus());
-            },
-            [this](bool slow) { slow_disk_ = slow; },
-            w_.log};
+    return {.executor = w_.world.background,
+            .member = w_.member,
+            .apply_cpu_time = [this] { return cpu_time_(); },
+            .step_down =
+                [this](cluster::StepDownReason reason, server::LeaderTransfer::Done done) {
+                  ++transfers_;
+                  EXPECT_EQ(reason, cluster::StepDownReason::slow_disk);
+                  done(absl::OkStatus());
+                },
+            .publish_slow_disk = [this](bool slow) { slow_disk_ = slow; },
+            .log = w_.log};
   }
 
   server::V3World w_;  // has applied 11 of 12 entries

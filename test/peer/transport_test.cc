@@ -136,8 +136,10 @@ struct Node {
     settings.snap_dir = directory;
     settings.redial_interval = std::chrono::milliseconds(20);
     settings.write_timeout = write_timeout;
-    transport = std::make_unique<RaftTransport>(RaftTransport::Parts{io.at(0), transfers, files, metrics, log},
-                                                std::move(settings));
+    transport = std::make_unique<RaftTransport>(
+        RaftTransport::Parts{
+            .thread = io.at(0), .background = transfers, .files = files, .metrics = metrics, .log = log},
+        std::move(settings));
     endpoints = std::make_unique<PeerEndpoints>(*transport, log, kPostedBytesMax);
     net::ListenerOptions options;
     options.write_timeout = write_timeout;

@@ -38,7 +38,11 @@ struct AuditLogTest : testing::Test {
   NullLogger log;
   std::string file;
   size_t capacity = SIZE_MAX;
-  AuditLog audit{{writer, [this](std::string_view& lines) { return write(lines); }, metrics, log}, {2}};
+  AuditLog audit{{.writer = writer,
+                  .write = [this](std::string_view& lines) { return write(lines); },
+                  .metrics = metrics,
+                  .log = log},
+                 {2}};
 };
 
 TEST_F(AuditLogTest, AChangeHasItsOriginAndNoSecret) {

@@ -134,7 +134,7 @@ TEST_F(WatchTest, PermissionFailureIsWrapped) {
   auto hub = std::make_shared<watch::WatchHub>(w.member.feed, w.world.owner, metrics,
                                                watch::WatchHub::Options{[](std::string&, Revision) {}});
   absl::StatusOr<auth::Caller> who = auth::Caller();
-  WatchRequests requests({access, hub, w.log, [&] { return who; }}, sink, {});
+  WatchRequests requests({.permissions = access, .hub = hub, .log = w.log, .identify = [&] { return who; }}, sink, {});
   const auto reason = [&] {
     EXPECT_FALSE(requests.handle(create("a")).ok());
     EXPECT_EQ(sink.last.watch_id(), -1);

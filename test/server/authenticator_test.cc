@@ -41,8 +41,15 @@ struct AuthenticatorTest : testing::Test {
   auth::AuthStore users;
   auth::SimpleTokens tokens{w.world.clock, w.secrets, seconds(300), w.metrics};
   LoginProposer proposer{tokens};
-  Authenticator authenticator{
-      {proposer, w.reader, w.member, users, w.passwords, tokens, w.world.background, w.metrics, w.log}};
+  Authenticator authenticator{{.proposer = proposer,
+                               .reader = w.reader,
+                               .member = w.member,
+                               .users = users,
+                               .passwords = w.passwords,
+                               .tokens = tokens,
+                               .signer = w.world.background,
+                               .metrics = w.metrics,
+                               .log = w.log}};
 
   std::string hash(const std::string& password) { return *auth::hash_password(password, 4, w.secrets); }
   void enable() {

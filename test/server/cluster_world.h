@@ -75,11 +75,27 @@ struct ClusterWorld {
       : conf_changes(w.member),
         raft(w.member),
         applied(apply, raft_state),
-        membership({conf_changes, w.reader, w.member, w.access, raft, applied, peers, &remote, clock, w.metrics, w.log},
+        membership({.proposer = conf_changes,
+                    .reader = w.reader,
+                    .member = w.member,
+                    .permissions = w.access,
+                    .raft = raft,
+                    .applied = applied,
+                    .peers = peers,
+                    .remote = &remote,
+                    .clock = clock,
+                    .metrics = w.metrics,
+                    .log = w.log},
                    options),
-        transfer({raft, w.member, w.access, peers, &remote, w.log},
+        transfer({.raft = raft,
+                  .member = w.member,
+                  .permissions = w.access,
+                  .peers = peers,
+                  .remote = &remote,
+                  .log = w.log},
                  {std::chrono::milliseconds(100), options.election_timeout, options.request_timeout}),
-        downgrades({w.proposer, w.reader, w.member, w.access, w.log}) {}
+        downgrades(
+            {.proposer = w.proposer, .reader = w.reader, .member = w.member, .permissions = w.access, .log = w.log}) {}
 
   ClusterServices services() { return {membership, transfer, downgrades}; }
 

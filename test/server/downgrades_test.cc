@@ -96,12 +96,15 @@ TEST_F(DowngradesTest, CancellingAlwaysSucceeds) {
 TEST_F(DowngradesTest, EndsWhenAllRunTheTarget) {
   int asked = 0;
   cluster::MemberVersions versions{{MemberId(1), cluster::RemoteCluster::Versions{"3.7.1", "3.6.0"}}};
-  jobs::DowngradeMonitor monitor({w.world.owner, w.proposer, w.member,
-                                  [&](auto done) {
-                                    ++asked;
-                                    done(versions);
-                                  },
-                                  w.log},
+  jobs::DowngradeMonitor monitor({.executor = w.world.owner,
+                                  .proposer = w.proposer,
+                                  .member = w.member,
+                                  .query =
+                                      [&](auto done) {
+                                        ++asked;
+                                        done(versions);
+                                      },
+                                  .log = w.log},
                                  seconds(5), seconds(7));
   monitor.start();
   w.world.pass(seconds(11));

@@ -337,7 +337,11 @@ TEST_F(LeaseRequestsTest, ExpiredLeasesAreRevokedByTheLeaderOnly) {
 }
 
 TEST_F(LeaseRequestsTest, LongLeasesAreCheckpointed) {
-  jobs::LeaseCheckpointer checkpointer({w.world.owner, l.lessor, l.leadership, w.proposer, w.log});
+  jobs::LeaseCheckpointer checkpointer({.executor = w.world.owner,
+                                        .leases = l.lessor,
+                                        .leadership = l.leadership,
+                                        .proposer = w.proposer,
+                                        .log = w.log});
   grant(7, 1000);
   grant(8, 100);  // too short to be worth it
   checkpointer.start();

@@ -74,7 +74,14 @@ struct LeaseWorld {
       : lessor(lease_options, metrics),
         applied(apply, raft_state),
         leadership(raft_state, reader, log, member.member_id(), kHeartbeat),
-        requests({lessor, member, leadership, applied, proposer, access, leader}, options) {
+        requests({.lessor = lessor,
+                  .member = member,
+                  .leadership = leadership,
+                  .applied = applied,
+                  .proposer = proposer,
+                  .permissions = access,
+                  .leader = leader},
+                 options) {
     lead(apply.now());
   }
   void lead(env::Instant now) {

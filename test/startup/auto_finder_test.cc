@@ -24,8 +24,14 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   }
   void start(absl::Status unusable = absl::OkStatus(), datadir::ClusterIdentity owner = {}) {
     origin.reset();
-    finder.emplace(AutoFinder::Parts{executor, remote, *this, disk, *this, process, log}, config, std::move(unusable),
-                   std::move(owner));
+    finder.emplace(AutoFinder::Parts{.executor = executor,
+                                     .remote = remote,
+                                     .names = *this,
+                                     .files = disk,
+                                     .random = *this,
+                                     .process = process,
+                                     .log = log},
+                   config, std::move(unusable), std::move(owner));
     finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = *std::move(found); });
     executor.run();
   }

@@ -36,7 +36,10 @@ struct ClusterFinderTest : ::testing::Test {
   }
   void find() {
     origin.reset();
-    finder.emplace(ClusterFinder::Parts{executor, &remote, names, discovery, log}, config);
+    finder.emplace(
+        ClusterFinder::Parts{
+            .executor = executor, .remote = &remote, .names = names, .discovery = discovery, .log = log},
+        config);
     finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = std::move(found); });
     executor.run();
   }
