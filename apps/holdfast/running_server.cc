@@ -223,7 +223,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(open_span_output());
   RETURN_IF_ERROR(open_backup());
   RETURN_IF_ERROR(find_names(interrupted));
-  RETURN_IF_ERROR(open_peer_side());
+  RETURN_IF_ERROR(open_peer_server());
   RETURN_IF_ERROR(bind_client_ports());
   RETURN_IF_ERROR(bind_metrics_ports());
   parts_->io.start();
@@ -266,7 +266,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   return found.get();
 }
 
-absl::Status RunningServer::open_peer_side() {
+absl::Status RunningServer::open_peer_server() {
   Parts& w = *parts_;
   auto tls = self_signed_files(w.files, log_, config_.peer_tls, tls::SelfSignedUse::peers,
                                config_.data_dir + "/fixtures/peer", config_.listen_peer_urls,

@@ -38,7 +38,7 @@ class RunningServer {
  private:
   struct Parts;
   absl::Status find_names(const std::function<bool()>& interrupted);
-  absl::Status open_peer_side();
+  absl::Status open_peer_server();
   void report_settings();
   void create_boot();
   absl::Status open_member(const std::function<bool()>& interrupted);

@@ -149,9 +149,9 @@ void transfer_leadership(CommandContext& session, const pb::Member& old, uint64_
 }
 
 // Adds the new member. The cluster accepts none while a member is down or has just started, so this is tried again, and
-// `make_space` is called before each new attempt.
+// `make_way` is called before each new attempt.
 pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRequest& request,
-                                  const std::function<void()>& make_space) {
+                                  const std::function<void()>& make_way) {
   ProgressLine progress;
   for (int attempt = 1;; ++attempt) {
     auto added = session.client().call(request, session.short_call());
@@ -160,7 +160,7 @@ pb::MemberAddResponse add_learner(CommandContext& session, const pb::MemberAddRe
       throw cli::Exit{cli::kExitError, std::string(message(added.status())),
                       "Promote or remove another learner, or raise --max-learners. Then run this command again."};
     if (!is(added.status(), EtcdError::unhealthy) || attempt == kChangeAttempts) session.fail(added.status());
-    make_space();
+    make_way();
     progress.show("waiting until all members are connected");
     wait_for(std::chrono::seconds(1));
   }

@@ -94,11 +94,11 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
       log_(log),
       random_(scheduler.random().fork()),
       rot_random_(Random(random_).next() ^ 0x726f74),  // separate generator, so that other faults don't depend on these
-      lie_random_(Random(random_).next() ^ 0x6c6965),
+      disk_random_(Random(random_).next() ^ 0x6c6965),
       fault_states_(machines.size()),
       election_faults_(
           scheduler, random_.fork(), 8 * knobs.link.delay_max,
-          [this](MemberId whom, ElectionFaultInjector::Trigger trigger) { strike_from_ambush(whom, trigger); }) {
+          [this](MemberId whom, ElectionFaultInjector::Trigger trigger) { inject_election_fault(whom, trigger); }) {
   network_.on_send([this](const raft::Message& message) { election_faults_.saw(message); });
   for (size_t i = 0; i < machines_.size(); ++i) {
     fault_states_[i].latency = random_.fork();
@@ -136,9 +136,9 @@ void Nemesis::start() {
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
   if (rot_random_.chance(1, 4)) rot_later();
-  victim_ = machines_[lie_random_.below(static_cast<uint64_t>(knobs_.members))].get();
-  if (lie_random_.chance(1, 4)) lie_later();
-  if (lie_random_.chance(1, 3)) corrupt_database_later(*victim_);
+  victim_ = machines_[disk_random_.below(static_cast<uint64_t>(knobs_.members))].get();
+  if (disk_random_.chance(1, 4)) lose_fsyncs_later();
+  if (disk_random_.chance(1, 3)) corrupt_database_later(*victim_);
 }
 
 void Nemesis::later(env::Duration delay, Task task) {
@@ -467,12 +467,12 @@ void Nemesis::arm() {
       {leader_elected, "leaders"}};
   const auto& [trigger, whom] = kTriggers[random_.below(std::size(kTriggers))];
   note("ambush", whom);
-  ambush_style_ = random_.below(5);
-  ambush_time_ = a_while(seconds(10));
+  election_fault_style_ = random_.below(5);
+  election_fault_time_ = a_while(seconds(10));
   election_faults_.arm(trigger, scheduler_.now() + a_while(seconds(60)));
 }
 
-void Nemesis::strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger trigger) {
+void Nemesis::inject_election_fault(MemberId whom, ElectionFaultInjector::Trigger trigger) {
   const auto found =
       std::find_if(machines_.begin(), machines_.end(), [whom](const auto& m) { return m->id() == whom; });
   if (found == machines_.end() || (*found)->down()) return;
@@ -480,13 +480,13 @@ void Nemesis::strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger t
   if (trigger == ElectionFaultInjector::Trigger::votes_requested) return overthrow(machine);
   ++faults_;
   // A restart makes the member forget unsaved votes. It returns early enough to get another vote request.
-  if (trigger == ElectionFaultInjector::Trigger::vote_given || ambush_style_ == 0) {
+  if (trigger == ElectionFaultInjector::Trigger::vote_given || election_fault_style_ == 0) {
     note(FaultKind::power_loss, "power cut from ambush", machine.name());
     machine.crash(Machine::Loss::power);
     return restart_later(machine, random_.chance(2, 3) ? env::Duration(milliseconds(100)) : seconds(10));
   }
-  if (ambush_style_ == 1) return pause(machine, a_while(seconds(10)));
-  isolate(machine, ambush_style_ == 2 ? a_while(seconds(10)) : ambush_time_);
+  if (election_fault_style_ == 1) return pause(machine, a_while(seconds(10)));
+  isolate(machine, election_fault_style_ == 2 ? a_while(seconds(10)) : election_fault_time_);
 }
 
 // Checks that a candidate saves its vote before it requests others. From now on its disk hangs. If it became leader

@@ -117,7 +117,7 @@ class Nemesis {
   // later. If its disk lost synced data, it is removed from the run instead.
   bool excuses(Machine& machine, std::string_view message);
   // Returns true if no member's database still has injected corruption.
-  bool databases_are_sound();
+  bool databases_are_intact();
   // Returns the machine whose database was corrupted or whose fsyncs were lost, if it hasn't recovered; otherwise null.
   const Machine* unrepaired_victim();
   EnumSet<FaultKind> injected() const { return injected_; }
@@ -146,7 +146,7 @@ class Nemesis {
   FaultState& fault_state(const Machine& machine);
   void restart_later(Machine& machine, env::Duration max = std::chrono::seconds(20));
   Machine* leader();
-  void strike_from_ambush(MemberId whom, ElectionFaultInjector::Trigger trigger);
+  void inject_election_fault(MemberId whom, ElectionFaultInjector::Trigger trigger);
   void start_machine(Machine& machine);
   env::Duration latency(Machine& machine, const DiskOperation& operation);
   void note(std::string_view what, std::string_view whom);
@@ -188,7 +188,7 @@ class Nemesis {
   void rot_later();
   void rot();
   void rot_snapshot(Machine& machine, BitRot& rot);
-  void lie_later();
+  void lose_fsyncs_later();
   void lie();
   // A disk that loses fsyncs: the machine's start count and settled_term(), and when its power may be cut.
   struct LostSyncFault {
@@ -208,14 +208,14 @@ class Nemesis {
   Logger& log_;
   Random random_;
   Random rot_random_;
-  Random lie_random_;
+  Random disk_random_;
   std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being corrupted
   std::vector<FaultState> fault_states_;           // same order as machines_
   std::vector<Fault> chosen_;                      // enabled faults of this run
   ElectionFaultInjector election_faults_;
   // All election faults in a series are of the same kind, so that successive leaders are cut off one after the other.
-  uint64_t ambush_style_ = 0;
-  env::Duration ambush_time_{0};
+  uint64_t election_fault_style_ = 0;
+  env::Duration election_fault_time_{0};
   Machine* victim_ = nullptr;  // the only one whose database is corrupted and whose fsyncs are lost
   EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;

@@ -156,7 +156,7 @@ bool Nemesis::is_expendable(const Machine& machine) {
 
 const Machine* Nemesis::unrepaired_victim() {
   if (victim_ == nullptr || !victim_->expects_corruption) return nullptr;
-  return fault_state(*victim_).forgot || !databases_are_sound() ? victim_ : nullptr;
+  return fault_state(*victim_).forgot || !databases_are_intact() ? victim_ : nullptr;
 }
 
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
@@ -190,7 +190,7 @@ void Nemesis::convert_to_etcd() {
 }
 
 void Nemesis::corrupt_database_later(Machine& machine) {
-  later(env::Duration(static_cast<int64_t>(lie_random_.below(6'000'000'000) >> lie_random_.below(4))),
+  later(env::Duration(static_cast<int64_t>(disk_random_.below(6'000'000'000) >> disk_random_.below(4))),
         [this, &machine] {
           if (is_expendable(machine)) corrupt_database(machine);
           corrupt_database_later(machine);
@@ -204,27 +204,27 @@ void Nemesis::corrupt_database(Machine& machine) {
   if (meta.size() < 2 * kPageBytes || !wal::exists(disk, machine.wal_dir()).value_or(false)) return;
   constexpr size_t kLastPageOffset = 136, kHeaderBytes = 152;
   const uint64_t pages = std::min<uint64_t>(wire::read_le64(&meta[kLastPageOffset]), 1 << 16) + 1;
-  const uint64_t page = lie_random_.below(pages) * kPageBytes;
+  const uint64_t page = disk_random_.below(pages) * kPageBytes;
   const std::string now = disk.peek(path, page, kPageBytes);
   if (now.size() < kPageBytes) return;
   ++faults_;
   machine.expects_corruption = true;
-  const uint64_t kind = lie_random_.below(10);
+  const uint64_t kind = disk_random_.below(10);
   if (kind >= 8) {
     corrupt_leaves(machine, pages, kind == 8);
   } else if (kind == 0) {
     note(FaultKind::corrupt_database, "a sector of the database is zeroed", machine.name());
-    disk.overwrite(path, page + lie_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
+    disk.overwrite(path, page + disk_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
                    std::string(kSectorBytes, '\0'));
   } else if (kind == 1 && earlier_pages_.contains(page) && page >= 2 * kPageBytes) {
     note(FaultKind::corrupt_database, "a page of the database is stale", machine.name());
     disk.overwrite(path, page, earlier_pages_[page]);
   } else {
     // The header is at the beginning of a page, and the records are at its end.
-    const uint64_t distance = lie_random_.below(kind < 4 ? kHeaderBytes : kPageBytes >> lie_random_.below(4));
+    const uint64_t distance = disk_random_.below(kind < 4 ? kHeaderBytes : kPageBytes >> disk_random_.below(4));
     note(FaultKind::corrupt_database, "a bit of the database flips", machine.name());
     disk.flip_bit(path, page + (kind < 4 ? distance : kPageBytes - 1 - distance),
-                  static_cast<int>(lie_random_.below(8)));
+                  static_cast<int>(disk_random_.below(8)));
   }
   for (uint64_t i = 0; i < std::min<uint64_t>(pages, 64); ++i)
     if (std::string bytes = disk.peek(path, i * kPageBytes, kPageBytes); bytes.size() == kPageBytes)
@@ -246,19 +246,19 @@ void Nemesis::corrupt_leaves(Machine& machine, uint64_t pages, bool flips) {
     const size_t lower = std::min<size_t>(number(kLowerOffset), kPageBytes);
     if (number(kTypeOffset) != kLeaf || number(number(kHeaderBytes) + kKeySizeOffset) != backend::kRevisionKeyBytes)
       continue;
-    if (!flips && lower > kHeaderBytes + 2 && lie_random_.chance(1, 2)) {
+    if (!flips && lower > kHeaderBytes + 2 && disk_random_.chance(1, 2)) {
       std::string bytes;
       wire::append_le64(bytes, lower - 2);
       machine.disk().overwrite(path, at + kLowerOffset, bytes.substr(0, 2));
     }
     for (size_t slot = kHeaderBytes; flips && slot < lower; slot += 2)
       if (const size_t value = number(slot) + kNodeBytes + backend::kTombstoneKeyBytes;
-          value < kPageBytes && lie_random_.chance(1, 2))
+          value < kPageBytes && disk_random_.chance(1, 2))
         machine.disk().flip_bit(path, at + value, 0);
   }
 }
 
-bool Nemesis::databases_are_sound() {
+bool Nemesis::databases_are_intact() {
   return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
     if (!machine->expects_corruption || !machine->in_cluster() || !machine->is_wanted) return true;
     if (!machine->serving() || !machine->member().backend()->corruption().empty()) return false;
@@ -341,37 +341,37 @@ using std::chrono::seconds;
 
 namespace {
 // The fault ends after this time if no safe moment for the power cut comes.
-constexpr env::Duration kLieMax = seconds(15);
+constexpr env::Duration kLostFsyncMax = seconds(15);
 constexpr env::Duration kLook = milliseconds(20);
 }  // namespace
 
-void Nemesis::lie_later() {
-  later(env::Duration(static_cast<int64_t>(lie_random_.below(10'000'000'000))), [this] { lie(); });
+void Nemesis::lose_fsyncs_later() {
+  later(env::Duration(static_cast<int64_t>(disk_random_.below(10'000'000'000))), [this] { lie(); });
 }
 
 void Nemesis::lie() {
   Machine& machine = *victim_;
   const std::optional<Term> term = settled_term(machine);
-  if (!term || !is_expendable(machine)) return lie_later();
+  if (!term || !is_expendable(machine)) return lose_fsyncs_later();
   ++faults_;
   note("syncs are lost", machine.name());
   DiskFaults faults;
-  faults.lost_sync_ppm = lie_random_.chance(2, 3) ? 1'000'000 : 500'000;
+  faults.lost_sync_ppm = disk_random_.chance(2, 3) ? 1'000'000 : 500'000;
   machine.disk().set_faults(faults);
   const env::Instant now = scheduler_.now();
-  forget(machine,
-         {machine.starts(), *term, now + env::Duration(lie_random_.between(0, kLieMax.count() / 2)), now + kLieMax});
+  forget(machine, {machine.starts(), *term, now + env::Duration(disk_random_.between(0, kLostFsyncMax.count() / 2)),
+                   now + kLostFsyncMax});
 }
 
 void Nemesis::forget(Machine& machine, LostSyncFault lie) {
   later(kLook, [this, &machine, lie] {
     const auto& [start, term, earliest, latest] = lie;
     const env::Instant now = scheduler_.now();
-    if (machine.starts() != start || machine.down()) return lie_later();
+    if (machine.starts() != start || machine.down()) return lose_fsyncs_later();
     if (now >= latest) {
       machine.disk().set_faults({});
       machine.disk().write_back();
-      return lie_later();
+      return lose_fsyncs_later();
     }
     if (now < earliest || settled_term(machine) != term || !others_have_all_of(machine, machines_))
       return forget(machine, lie);

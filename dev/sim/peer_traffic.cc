@@ -53,7 +53,7 @@ struct SimRemoteCalls::Call {
   Done<T> done;
   bool over = false;
 
-  void answer(absl::StatusOr<T> result) {
+  void respond(absl::StatusOr<T> result) {
     if (over || from.starts() != start || from.process() == nullptr || !from.process()->alive()) return;
     over = true;
     reply_on.post([done = std::move(done), result = std::move(result)]() mutable { done(std::move(result)); });
@@ -68,11 +68,11 @@ template <class T>
 void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) {
   // Shared by the response, the broken connection and the timeout.
   auto call = std::make_shared<Call<T>>(Call<T>{self_, self_.starts(), *request.reply_on, std::move(done)});
-  request.reply_on->post_after(request.timeout, [call] { call->answer(unavailable("no answer in time")); });
+  request.reply_on->post_after(request.timeout, [call] { call->respond(unavailable("no answer in time")); });
   Machine* to = find_url_(request.url);
   const env::Instant now = self_.process()->effect_time();
   if (to == nullptr) {
-    scheduler_.at(now, [call] { call->answer(unavailable("no such host")); });
+    scheduler_.at(now, [call] { call->respond(unavailable("no such host")); });
     return;
   }
   SimNetwork& network = network_;
@@ -82,7 +82,7 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
         const auto reply = [call, to, &network](env::Instant leaves, absl::StatusOr<T> result) {
           network.carry(
               to->address(), call->from.address(), kResponseBytes, leaves,
-              [call, result = std::move(result)]() mutable { call->answer(std::move(result)); }, [] {});
+              [call, result = std::move(result)]() mutable { call->respond(std::move(result)); }, [] {});
         };
         const bool responds = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr);
         if (!responds) return reply(scheduler.now(), unavailable("connection refused"));
@@ -90,22 +90,22 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
           serve(*to, [to, reply](absl::StatusOr<T> result) { reply(to->process()->effect_time(), std::move(result)); });
         });
       },
-      [call] { call->answer(unavailable("connection reset")); });
+      [call] { call->respond(unavailable("connection reset")); });
 }
 
 void SimRemoteCalls::get_members(const Request& request, Done<Membership> done) {
   call<Membership>(
       request,
-      [](Machine& to, Done<Membership> answer) {
+      [](Machine& to, Done<Membership> respond) {
         const consensus::MemberInfo& info = to.member().info();
         Membership membership{info.cluster_id(), {}};
         const auto cluster = info.cluster();
         // A member that knows the cluster only from its flags may have an outdated list, and keeps it
         // while there is no leader. Administrators don't let new members join through it; in etcd, such a
         // list misleads new members.
-        if (!cluster->is_established()) return answer(unavailable("knows nobody yet"));
+        if (!cluster->is_established()) return respond(unavailable("knows nobody yet"));
         for (const auto& [id, member] : cluster->members()) membership.members.push_back(member);
-        answer(std::move(membership));
+        respond(std::move(membership));
       },
       std::move(done));
 }
@@ -113,12 +113,12 @@ void SimRemoteCalls::get_members(const Request& request, Done<Membership> done) 
 void SimRemoteCalls::get_versions(const Request& request, Done<Versions> done) {
   call<Versions>(
       request,
-      [](Machine& to, Done<Versions> answer) {
+      [](Machine& to, Done<Versions> respond) {
         const consensus::MemberInfo& info = to.member().info();
         const auto version = info.cluster()->version();
-        answer(Versions{.server = std::string(membership::kEtcdVersion),
-                        .cluster = version ? version->to_string() : "not_decided",
-                        .is_holdfast = true});
+        respond(Versions{.server = std::string(membership::kEtcdVersion),
+                         .cluster = version ? version->to_string() : "not_decided",
+                         .is_holdfast = true});
       },
       std::move(done));
 }
@@ -127,13 +127,13 @@ void SimRemoteCalls::get_status(const Request& request, const std::vector<std::s
                                 Done<cluster::MemberStatus> done) {
   call<cluster::MemberStatus>(
       request,
-      [own_urls](Machine& to, Done<cluster::MemberStatus> answer) {
+      [own_urls](Machine& to, Done<cluster::MemberStatus> respond) {
         startup::AutoFinder* const finder = to.waiting();
         if (finder != nullptr) finder->on_call_from(own_urls);
         const auto status =
             cluster::parse_member_status(to_json(finder != nullptr ? finder->status() : to.member().status()));
-        if (!status) return answer(unavailable("it hasn't started yet"));
-        answer(*status);
+        if (!status) return respond(unavailable("it hasn't started yet"));
+        respond(*status);
       },
       std::move(done));
 }
@@ -141,8 +141,8 @@ void SimRemoteCalls::get_status(const Request& request, const std::vector<std::s
 void SimRemoteCalls::request_repair(const Request& request, std::string body, Done<std::string> done) {
   call<std::string>(
       request,
-      [body = std::move(body)](Machine& to, Done<std::string> answer) {
-        to.member().repair_source().answer(body, std::move(answer));
+      [body = std::move(body)](Machine& to, Done<std::string> respond) {
+        to.member().repair_source().respond(body, std::move(respond));
       },
       std::move(done));
 }
@@ -150,11 +150,11 @@ void SimRemoteCalls::request_repair(const Request& request, std::string body, Do
 void SimRemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
   call<bool>(
       request,
-      [](Machine& to, Done<bool> answer) {
+      [](Machine& to, Done<bool> respond) {
         to.member().proposer().wait_read({.reply_on = &to.rpc()},
-                                         [&to, answer = std::move(answer)](const absl::Status& status) mutable {
-                                           if (!status.ok()) return answer(unavailable(message(status)));
-                                           answer(to.member().info().cluster()->downgrade().enabled);
+                                         [&to, respond = std::move(respond)](const absl::Status& status) mutable {
+                                           if (!status.ok()) return respond(unavailable(message(status)));
+                                           respond(to.member().info().cluster()->downgrade().enabled);
                                          });
       },
       std::move(done));
@@ -164,9 +164,9 @@ void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revisio
                               Done<mvcc::HashResult> done) {
   call<mvcc::HashResult>(
       request,
-      [cluster, revision](Machine& to, Done<mvcc::HashResult> answer) {
-        if (to.member().info().cluster_id() != cluster) return answer(error(EtcdError::cluster_id_mismatch));
-        to.member().operations().hash_kv(to.rpc(), revision, std::move(answer));
+      [cluster, revision](Machine& to, Done<mvcc::HashResult> respond) {
+        if (to.member().info().cluster_id() != cluster) return respond(error(EtcdError::cluster_id_mismatch));
+        to.member().operations().hash_kv(to.rpc(), revision, std::move(respond));
       },
       std::move(done));
 }
@@ -176,15 +176,15 @@ void SimRemoteCalls::promote(const Request& request, MemberId id, const std::str
   using Members = std::vector<membership::MemberRecord>;
   call<Members>(
       request,
-      [id, token](Machine& to, Done<Members> answer) {
+      [id, token](Machine& to, Done<Members> respond) {
         to.member().cluster_services().membership.promote(
-            to.root_context(), id, token, [answer = std::move(answer)](absl::StatusOr<Members> members) mutable {
+            to.root_context(), id, token, [respond = std::move(respond)](absl::StatusOr<Members> members) mutable {
               const absl::Status status = members.status();
               if (status.ok() || is(status, EtcdError::member_not_found) || is(status, EtcdError::member_not_learner) ||
                   is(status, EtcdError::learner_not_ready))
-                return answer(std::move(members));
-              answer(make_status(absl::StatusCode::kUnknown,
-                                 fmt::format("member promote: unknown error({})", message(status))));
+                return respond(std::move(members));
+              respond(make_status(absl::StatusCode::kUnknown,
+                                  fmt::format("member promote: unknown error({})", message(status))));
             });
       },
       std::move(done));
@@ -201,10 +201,10 @@ absl::Status as_peers_see(const absl::Status& status) {
 void SimRemoteCalls::renew(Question question, UniqueFunction<void(absl::StatusOr<int64_t>)> done) {
   call<int64_t>(
       {question.url, question.call_timeout, question.reply_on},
-      [id = question.id](Machine& to, Done<int64_t> answer) {
+      [id = question.id](Machine& to, Done<int64_t> respond) {
         to.member().leases().renew_for_peer(to.rpc(), id,
-                                            [answer = std::move(answer)](const absl::StatusOr<int64_t>& ttl) mutable {
-                                              ttl.ok() ? answer(*ttl) : answer(as_peers_see(ttl.status()));
+                                            [respond = std::move(respond)](const absl::StatusOr<int64_t>& ttl) mutable {
+                                              ttl.ok() ? respond(*ttl) : respond(as_peers_see(ttl.status()));
                                             });
       },
       std::move(done));
@@ -215,10 +215,10 @@ void SimRemoteCalls::time_to_live(Question question, server::LeaseKeys keys,
   using Info = server::LeaseInfo;
   call<Info>(
       {question.url, question.call_timeout, question.reply_on},
-      [id = question.id, keys](Machine& to, Done<Info> answer) {
+      [id = question.id, keys](Machine& to, Done<Info> respond) {
         to.member().leases().time_to_live_for_peer(
-            to.rpc(), id, keys, [answer = std::move(answer)](absl::StatusOr<Info> info) mutable {
-              info.ok() ? answer(*std::move(info)) : answer(as_peers_see(info.status()));
+            to.rpc(), id, keys, [respond = std::move(respond)](absl::StatusOr<Info> info) mutable {
+              info.ok() ? respond(*std::move(info)) : respond(as_peers_see(info.status()));
             });
       },
       std::move(done));
@@ -309,8 +309,8 @@ void SnapshotStream::write(std::string piece) {
                     scheduler_.now().nanoseconds, from_.address().value);
   }
   download_->write(to_.disk(), piece);
-  answer(to_.process()->effect_time(),
-         [self = shared_from_this()] { self->on_sender([](SnapshotStream& s) { s.read(); }); });
+  respond(to_.process()->effect_time(),
+          [self = shared_from_this()] { self->on_sender([](SnapshotStream& s) { s.read(); }); });
 }
 
 void SnapshotStream::complete() {
@@ -321,12 +321,12 @@ void SnapshotStream::complete() {
     if (to_.member().receive_snapshot(std::move(snapshot_.message), path).ok())
       outcome = raft::SnapshotStatus::finished;
   }
-  answer(to_.process()->effect_time(), [self = shared_from_this(), outcome] {
+  respond(to_.process()->effect_time(), [self = shared_from_this(), outcome] {
     self->on_sender([outcome](SnapshotStream& s) { s.finish(outcome); });
   });
 }
 
-void SnapshotStream::answer(env::Instant leaves, UniqueFunction<void()> then) {
+void SnapshotStream::respond(env::Instant leaves, UniqueFunction<void()> then) {
   // If the response is lost, the sender's timeout ends the transfer.
   network_.carry(to_.address(), from_.address(), kSnapshotResponseBytes, leaves, std::move(then), [] {});
 }

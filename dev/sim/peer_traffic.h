@@ -93,7 +93,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
   void watch();
   void write(std::string piece);
   void complete();
-  void answer(env::Instant leaves, UniqueFunction<void()> then);
+  void respond(env::Instant leaves, UniqueFunction<void()> then);
   void broke();
   void finish(raft::SnapshotStatus status);
   void discard();

@@ -277,7 +277,7 @@ void Simulation::converge() {
     }
     if (probed_ < members.size()) {
       if (!probing_) probe(members[probed_]);
-    } else if (workload_->idle() && agree() && watchers_->complete() && nemesis_->databases_are_sound()) {
+    } else if (workload_->idle() && agree() && watchers_->complete() && nemesis_->databases_are_intact()) {
       if (leases_left() == 0) return;
       if (leases_left() < leases) {
         leases = leases_left();

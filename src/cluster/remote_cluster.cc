@@ -33,9 +33,9 @@ void VersionSurvey::query(const std::vector<membership::MemberRecord>& members,
   using Survey = MemberSurvey<RemoteCluster::Versions>;
   Survey survey{executor, timeout, nullptr, nullptr};
   survey.question = [remote = remote](const RemoteCluster::Request& request,
-                                      RemoteCluster::Done<RemoteCluster::Versions> answer) {
-    if (remote == nullptr) return answer(absl::UnavailableError("nobody to ask"));
-    remote->get_versions(request, std::move(answer));
+                                      RemoteCluster::Done<RemoteCluster::Versions> response) {
+    if (remote == nullptr) return response(absl::UnavailableError("nobody to ask"));
+    remote->get_versions(request, std::move(response));
   };
   const auto report = [log = &log, level = failures](std::string_view text, const std::vector<LogField>& fields) {
     if (log->enabled(level)) log->write(level, text, fields, __FILE__, __LINE__);
@@ -46,23 +46,23 @@ void VersionSurvey::query(const std::vector<membership::MemberRecord>& members,
   };
   std::move(survey).query(members, [report, done = std::move(done)](Survey::Responses responses) mutable {
     MemberVersions versions;
-    for (auto& [id, answer] : responses) {
-      if (!answer.ok()) report("failed to get version", {{"remote-member-id", id}});
-      versions[id] = answer.ok() ? std::optional(*std::move(answer)) : std::nullopt;
+    for (auto& [id, response] : responses) {
+      if (!response.ok()) report("failed to get version", {{"remote-member-id", id}});
+      versions[id] = response.ok() ? std::optional(*std::move(response)) : std::nullopt;
     }
     done(std::move(versions));
   });
 }
 
 absl::Status check_none_too_old(const MemberVersions& versions) {
-  for (const auto& [id, answer] : versions) {
-    const auto version = answer ? membership::parse_version(answer->server) : std::nullopt;
+  for (const auto& [id, response] : versions) {
+    const auto version = response ? membership::parse_version(response->server) : std::nullopt;
     if (!version || !membership::is_too_old_for_a_peer(*version)) continue;
     return failed_precondition(fmt::format(
         "member {} runs etcd {}, and Holdfast can't be in a cluster with etcd 3.4 or older. Nothing was changed. "
         "Either upgrade all members to etcd 3.5 first, or stop all of them and start Holdfast with their data "
         "directories or with a snapshot",
-        hex_id(id.value), answer->server));
+        hex_id(id.value), response->server));
   }
   return absl::OkStatus();
 }

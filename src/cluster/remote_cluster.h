@@ -110,22 +110,23 @@ struct MemberSurvey {
     size_t open = 0;
     Responses responses;
     UniqueFunction<void(Responses)> done;
-    void answer(MemberId id, absl::StatusOr<T> answer) {
-      responses.insert_or_assign(id, std::move(answer));
+    void add(MemberId id, absl::StatusOr<T> response) {
+      responses.insert_or_assign(id, std::move(response));
       if (--open == 0) done(std::move(responses));
     }
   };
 
   static void query_next(const std::shared_ptr<Pending>& pending, membership::MemberRecord member, size_t next,
                          absl::Status last) {
-    if (next >= member.peer_urls.size()) return pending->answer(member.id, std::move(last));
+    if (next >= member.peer_urls.size()) return pending->add(member.id, std::move(last));
     const MemberSurvey& survey = pending->survey;
     const RemoteCluster::Request request{member.peer_urls[next], survey.timeout, &survey.executor};
-    survey.question(request, [pending, member = std::move(member), next](absl::StatusOr<T> answer) mutable {
+    survey.question(request, [pending, member = std::move(member), next](absl::StatusOr<T> response) mutable {
       // Unimplemented is a response too, and another URL of the same member would give the same one.
-      if (answer.ok() || absl::IsUnimplemented(answer.status())) return pending->answer(member.id, std::move(answer));
-      if (pending->survey.failed) pending->survey.failed(member.id, member.peer_urls[next], answer.status());
-      query_next(pending, std::move(member), next + 1, answer.status());
+      if (response.ok() || absl::IsUnimplemented(response.status()))
+        return pending->add(member.id, std::move(response));
+      if (pending->survey.failed) pending->survey.failed(member.id, member.peer_urls[next], response.status());
+      query_next(pending, std::move(member), next + 1, response.status());
     });
   }
 };

@@ -27,7 +27,7 @@ void RepairSource::end_request(MemberId member) {
   busy_.erase(member);
 }
 
-void RepairSource::answer(std::string_view bytes, Done on_response) {
+void RepairSource::respond(std::string_view bytes, Done on_response) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
   if (!request) return on_response(invalid_argument("the request is malformed"));
   if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
@@ -38,9 +38,9 @@ void RepairSource::answer(std::string_view bytes, Done on_response) {
   if (!begin_request(request->member))
     return on_response(absl::UnavailableError("an earlier request isn't answered yet"));
   Done done = [this, member = request->member,
-               on_response = std::move(on_response)](absl::StatusOr<std::string> answer) mutable {
+               on_response = std::move(on_response)](absl::StatusOr<std::string> response) mutable {
     end_request(member);
-    on_response(std::move(answer));
+    on_response(std::move(response));
   };
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
     if (request.kind == cluster::RepairRequest::Kind::piece) return done(read_piece(request));
@@ -61,19 +61,20 @@ void RepairSource::answer(std::string_view bytes, Done on_response) {
 }
 
 std::string RepairSource::read_records(backend::Backend& backend, const cluster::RepairRequest& request) const {
-  cluster::RepairResponse answer;
+  cluster::RepairResponse response;
   size_t bytes = 0;
   for (const std::string& key : request.keys) {
     backend::RevisionKey wanted;
     if (!backend::parse_revision_key(key, wanted) || wanted.revision.sub == INT64_MAX) continue;
     backend.view().scan_revisions(wanted.revision, {wanted.revision.main, wanted.revision.sub + 1},
                                   [&](const backend::RevisionKey& found, std::string_view value) {
-                                    if (found == wanted) bytes += answer.records.emplace_back(key, value).second.size();
+                                    if (found == wanted)
+                                      bytes += response.records.emplace_back(key, value).second.size();
                                     return false;
                                   });
     if (bytes >= parts_.thresholds.repair_piece_bytes) break;
   }
-  return cluster::encode(answer);
+  return cluster::encode(response);
 }
 
 void RepairSource::open(const cluster::RepairRequest& request, Done done) {

@@ -32,7 +32,7 @@ class RepairSource {
 
   // Calls `done` with the encoded response, on any thread. If the member stops, it may not be called.
   using Done = UniqueFunction<void(absl::StatusOr<std::string>)>;
-  void answer(std::string_view request, Done done);
+  void respond(std::string_view request, Done done);
   // On the apply executor, before the backend is closed.
   void stop() { stopped_ = true; }
 

@@ -48,13 +48,13 @@ template <class Announce>
       std::move(done),  context.client};
   if (too_far_behind(command, now)) {
     coverage_probe<"consensus.apply_too_far_behind">();
-    WaitTable::answer(std::move(waiter), error(EtcdError::too_many_requests));
+    WaitTable::respond(std::move(waiter), error(EtcdError::too_many_requests));
     return;
   }
   const uint64_t id = ids_.next();
   SharedBytes data = api::internal_raft_request(id, context.caller, command, request);
   if (data.size() > options_.max_request_bytes) {
-    WaitTable::answer(std::move(waiter), error(EtcdError::request_too_large));
+    WaitTable::respond(std::move(waiter), error(EtcdError::request_too_large));
     return;
   }
   metrics_.on_proposed();

@@ -54,7 +54,7 @@ void deliver(WaitTable::Waiter waiter, std::unique_ptr<apply::Result> result) {
 }
 }  // namespace
 
-void WaitTable::answer(Waiter waiter, absl::Status status) {
+void WaitTable::respond(Waiter waiter, absl::Status status) {
   auto result = std::make_unique<apply::Result>();
   result->status = std::move(status);
   deliver(std::move(waiter), std::move(result));
@@ -66,7 +66,7 @@ void WaitTable::count(const Waiter& waiter, bool success, RequestMetrics::Outcom
 
 void WaitTable::give_up(Waiter waiter, absl::Status status) {
   count(waiter, false, RequestMetrics::Outcome::gave_up);
-  answer(std::move(waiter), std::move(status));
+  respond(std::move(waiter), std::move(status));
 }
 
 void WaitTable::add(uint64_t id, Waiter waiter) {
@@ -127,13 +127,13 @@ void WaitTable::trigger_all(std::vector<Completion>& responses) {
   const env::Instant now = clock_.now();
   {
     MutexLock lock(mutex_);
-    for (Completion& answer : responses) {
-      auto it = waiters_.find(answer.id);
+    for (Completion& response : responses) {
+      auto it = waiters_.find(response.id);
       if (it == waiters_.end()) continue;
       Waiter& waiter = it->second;
-      metrics_.on_responded(waiter.command, now - waiter.started, answer.result->status.ok(),
+      metrics_.on_responded(waiter.command, now - waiter.started, response.result->status.ok(),
                             RequestMetrics::Outcome::result);
-      deliveries.add(*waiter.reply_on, {std::move(waiter.done), std::move(answer.result)});
+      deliveries.add(*waiter.reply_on, {std::move(waiter.done), std::move(response.result)});
       waiters_.erase(it);
     }
   }

@@ -70,13 +70,13 @@ class Deliveries {
   // `expected`: the number of responses; only used to reserve memory.
   explicit Deliveries(size_t expected) : expected_(expected) {}
 
-  void add(env::Executor& executor, Completion answer) { of(executor).push_back(std::move(answer)); }
+  void add(env::Executor& executor, Completion response) { of(executor).push_back(std::move(response)); }
   // Posts one task to each executor. It calls `give(answer)` for each response, in the order of add().
   template <class Give>
   void post(Give give) {
     for (auto& [executor, responses] : deliveries_)
       executor->post([responses = std::move(responses), give]() mutable {
-        for (Completion& answer : responses) give(answer);
+        for (Completion& response : responses) give(response);
       });
     deliveries_.clear();
   }
@@ -140,7 +140,7 @@ class WaitTable {
   std::vector<Waiter> take_due(env::Instant now);
   void give_up(Waiter waiter, absl::Status status);
   // Completes a waiter that was never in the table.
-  static void answer(Waiter waiter, absl::Status status);
+  static void respond(Waiter waiter, absl::Status status);
 
   // Fails all current and future waiters with `status`.
   void close(const absl::Status& status);

@@ -19,7 +19,7 @@ namespace holdfast::grpc {
 class CallLifecycle {
  public:
   struct Start {
-    CallTransport& carrier;
+    CallTransport& transport;
     const GrpcServer::Method& method;
     GrpcObserver* observer;  // may be null
     net::IoThread& thread;
@@ -119,7 +119,7 @@ class CallLifecycle {
     call.started_at_ = start.arrived;
     call.fields_.text.swap(start.fields.text);
     call.fields_.fields.swap(start.fields.fields);
-    call.stream_ = &start.carrier;
+    call.stream_ = &start.transport;
     if (observer_ != nullptr) observer_->call_started(*method_);
   }
   void count_received(size_t bytes) {

@@ -105,7 +105,7 @@ void GrpcClient::Session::watch_silence(env::Instant when) {
 void GrpcClient::Session::check_silence() {
   const env::Instant now = connection_.thread().now();
   const GrpcClientOptions& options = core_.options();
-  if (ping_unanswered_) {
+  if (awaits_ping_ack_) {
     connection_.close_now();
     return;
   }
@@ -113,7 +113,7 @@ void GrpcClient::Session::check_silence() {
     watch_silence(std::max(last_heard_, now - options.ping_after_idle / 2) + options.ping_after_idle);
     return;
   }
-  ping_unanswered_ = true;
+  awaits_ping_ack_ = true;
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
   connection_.flush_soon();
   watch_silence(now + options.ping_timeout);
@@ -122,7 +122,7 @@ void GrpcClient::Session::check_silence() {
 void GrpcClient::Session::on_input(std::string_view bytes) {
   if (core_.options().ping_after_idle.count() > 0) {
     last_heard_ = connection_.thread().now();
-    ping_unanswered_ = false;
+    awaits_ping_ack_ = false;
   }
   ssize_t used = nghttp2_session_mem_recv(session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
   if (used < 0) failed_ = true;

@@ -112,7 +112,7 @@ class GrpcClient::Session final : public net::Protocol {
   net::Connection& connection_;
   env::TimerId keepalive_timer_ = 0;
   env::Instant last_heard_{};
-  bool ping_unanswered_ = false;
+  bool awaits_ping_ack_ = false;
   BlockCache memory_;
   nghttp2_session* session_ = nullptr;
   std::string* out_ = nullptr;

@@ -38,7 +38,7 @@ void GrpcStream::start(const GrpcRequestHead::ValidationResult& accepted, env::I
   reader_.reset(session_.grpc_options().max_receive_message_bytes, head_.encoding());
   compressing_ = head_.encoding() == kGrpcGzip;
   if (deadline_) start_deadline();
-  if (method_->info.kind != MethodKind::unary) session_.retire(life_.start_stream(call_start()));
+  if (method_->info.kind != MethodKind::unary) session_.retire(lifecycle_.start_stream(call_start()));
 }
 
 void GrpcStream::start_deadline() {
@@ -55,12 +55,12 @@ void GrpcStream::drop_input(const absl::Status& reason) {
 }
 
 void GrpcStream::on_server_stop() {
-  if (life_.call() && session_.grpc()->may_wait_for_ever(method_->info.kind, method_->info.path))
+  if (lifecycle_.call() && session_.grpc()->may_wait_for_ever(method_->info.kind, method_->info.path))
     cancel_call(status(StatusCode::kUnavailable, "the server is stopping"), Notify::client);
 }
 
 void GrpcStream::give_up(const absl::Status& reason) {
-  if (life_.call()) {
+  if (lifecycle_.call()) {
     cancel_call(reason, Notify::client);
   } else if (!finishing_) {
     end_response(reason);
@@ -73,23 +73,23 @@ CallLifecycle::Start GrpcStream::call_start() {
 }
 
 void GrpcStream::start_unary_call() {
-  life_.start_unary(call_start(), [this](std::string& request) {
+  lifecycle_.start_unary(call_start(), [this](std::string& request) {
     if (!has_single_request_) return reader_.take_message(request);
     request.swap(single_request_);
     single_request_.clear();
   });
-  request_bytes_ = life_.unary()->request().size();
+  request_bytes_ = lifecycle_.unary()->request().size();
   input_done_ = true;
   account();
   if (session_.delayed().holds_back()) hold_back();
-  method_->unary(UnaryCallRef(life_.unary()));
+  method_->unary(UnaryCallRef(lifecycle_.unary()));
 }
 
 void GrpcStream::start_delayed() {
   if (!finishing_) start_unary_call();  // unless the deadline has passed
 }
 
-void GrpcStream::repeat_later() { session_.delayed().repeat(id_, UnaryCallRef(life_.unary())); }
+void GrpcStream::repeat_later() { session_.delayed().repeat(id_, UnaryCallRef(lifecycle_.unary())); }
 
 void GrpcStream::repeat(const UnaryCallRef& call, Attempt attempt) {
   attempt_ = attempt;
@@ -102,8 +102,8 @@ void GrpcStream::end_attempt() {
 }
 
 void GrpcStream::hold_back() {
-  if (life_.unary() != nullptr && attempt_ == Attempt::first)
-    life_.unary()->held_back_.store(true, std::memory_order_relaxed);
+  if (lifecycle_.unary() != nullptr && attempt_ == Attempt::first)
+    lifecycle_.unary()->held_back_.store(true, std::memory_order_relaxed);
 }
 
 size_t GrpcStream::on_data(std::string_view bytes) {
@@ -114,7 +114,7 @@ size_t GrpcStream::on_data(std::string_view bytes) {
   } else {
     feed(bytes);
   }
-  if (life_.unary() == nullptr) account();  // a call that has just started has done that
+  if (lifecycle_.unary() == nullptr) account();  // a call that has just started has done that
   return waiting_.size() - waiting;
 }
 
@@ -156,7 +156,7 @@ void GrpcStream::deliver_message() {
     reader_.take_message(single_request_);
     return;
   }
-  life_.deliver(reader_.message());
+  lifecycle_.deliver(reader_.message());
   reader_.release_message();
 }
 
@@ -184,8 +184,8 @@ void GrpcStream::deliver_end() {
                 Notify::client);
     return;
   }
-  if (method_->info.kind == MethodKind::server_stream) life_.deliver(std::exchange(single_request_, {}));
-  if (life_.session()) life_.session()->on_half_close();
+  if (method_->info.kind == MethodKind::server_stream) lifecycle_.deliver(std::exchange(single_request_, {}));
+  if (lifecycle_.session()) lifecycle_.session()->on_half_close();
 }
 
 void GrpcStream::pause() { paused_ = true; }
@@ -195,7 +195,7 @@ void GrpcStream::resume() {
 }
 
 void GrpcStream::deliver_waiting_soon() {
-  session_.thread().post([call = life_.stream()] {
+  session_.thread().post([call = lifecycle_.stream()] {
     if (GrpcStream* stream = of(call)) stream->deliver_waiting();
   });
 }
@@ -222,7 +222,7 @@ void GrpcStream::deliver_waiting() {
 }
 
 void GrpcStream::on_closed() {
-  if (life_.call()) cancel_call(status(StatusCode::kCancelled, "context canceled"), Notify::none);
+  if (lifecycle_.call()) cancel_call(status(StatusCode::kCancelled, "context canceled"), Notify::none);
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   outbox_.close();
@@ -235,19 +235,19 @@ void GrpcStream::on_closed() {
 }
 
 void GrpcStream::cancel_call(const absl::Status& reason, Notify notify) {
-  life_.cancel(reason, [&] { end_call(reason.code()); });
+  lifecycle_.cancel(reason, [&] { end_call(reason.code()); });
   if (notify == Notify::client) end_response(reason);
 }
 
 void GrpcStream::end_call(absl::StatusCode code) {
-  Call& ended = *life_.call();
+  Call& ended = *lifecycle_.call();
   headers_.swap(ended.headers_);
   trailers_.swap(ended.trailers_);
   session_.thread().cancel(std::exchange(deadline_timer_, 0));
   input_done_ = true;
   end_attempt();
   if (method_->info.kind != MethodKind::unary) end_production();
-  session_.retire(life_.end(code));
+  session_.retire(lifecycle_.end(code));
 }
 
 }  // namespace holdfast::grpc

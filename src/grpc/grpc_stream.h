@@ -118,7 +118,7 @@ class GrpcStream final : public CallTransport {
   bool half_closed_ = false;  // by the client
   bool end_delivered_ = false;
   bool paused_ = false;
-  CallLifecycle life_;
+  CallLifecycle lifecycle_;
   // Response.
   ResponseState response_state_ = ResponseState::none;
   bool output_deferred_ = false;  // nghttp2 waits for resume_output()

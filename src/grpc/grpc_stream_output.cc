@@ -40,10 +40,10 @@ void GrpcStream::finish_unary(OutMessage&& message) {
   if ((may_repeat && is_large && session_.delayed().holds_back()) ||
       (is_costly && is_read && session_.delayed().must_wait_for_memory(size))) {
     end_attempt();
-    return session_.delayed().repeat_large(id_, UnaryCallRef(life_.unary()));
+    return session_.delayed().repeat_large(id_, UnaryCallRef(lifecycle_.unary()));
   }
   if (refused) return finish_call(too_much_unread());
-  life_.count_sent(size);
+  lifecycle_.count_sent(size);
   end_call(absl::StatusCode::kOk);
   if (message.pieces != nullptr) pieces_turn_ = PiecesTurn::needed;
   push(std::move(message));
@@ -89,7 +89,7 @@ void GrpcStream::end_response(const absl::Status& status) {
 // The handler is on the call stack, so the call is cancelled later.
 void GrpcStream::drop_message(absl::Status reason) {
   if (std::exchange(message_dropped_, true)) return;
-  session_.thread().post([call = life_.stream(), reason = std::move(reason)] {
+  session_.thread().post([call = lifecycle_.stream(), reason = std::move(reason)] {
     if (GrpcStream* stream = of(call)) stream->cancel_call(reason, Notify::client);
   });
 }
@@ -127,7 +127,7 @@ void GrpcStream::write_message(OutMessage&& message) {
     return drop_message(too_much_unread());
   const size_t limit = session_.grpc_options().max_send_message_bytes;
   if (message.size() > limit) return drop_message(too_large_to_send(message.size(), limit));
-  life_.count_sent(message.size());
+  lifecycle_.count_sent(message.size());
   push(std::move(message));
   if (response_state_ == ResponseState::none) {
     send_headers();
@@ -139,7 +139,7 @@ void GrpcStream::write_message(OutMessage&& message) {
 
 void GrpcStream::send_headers() {
   if (response_state_ != ResponseState::none) return;
-  headers_.swap(life_.stream()->headers_);
+  headers_.swap(lifecycle_.stream()->headers_);
   submit_headers();
 }
 
@@ -152,7 +152,7 @@ void GrpcStream::push(OutMessage&& message) {
   } else {
     outbox_.push(std::move(message), std::move(charge));
   }
-  if (life_.stream()) life_.stream()->outbox_bytes_ = outbox_.bytes();
+  if (lifecycle_.stream()) lifecycle_.stream()->outbox_bytes_ = outbox_.bytes();
   if (outbox_.bytes() > kOutboxLowWaterBytes) above_low_water_ = true;
 }
 
@@ -218,7 +218,7 @@ bool GrpcStream::read_pieces() {
     if (!outbox_.needs_piece()) break;
     const absl::Status status = outbox_.read_piece();
     if (status.ok()) continue;
-    if (life_.call() != nullptr) cancel_call(status, Notify::none);
+    if (lifecycle_.call() != nullptr) cancel_call(status, Notify::none);
     outbox_.drop();
     finishing_ = true;
     status_ = status;
@@ -270,13 +270,13 @@ void GrpcStream::write_frame(const uint8_t* frame_header, size_t size, std::stri
   outbox_.take(size, out);
   if (trailers_behind_data_) append_ok_trailers(out, frame_header);
   account();
-  if (!life_.stream()) return;
-  life_.stream()->outbox_bytes_ = outbox_.bytes();
+  if (!lifecycle_.stream()) return;
+  lifecycle_.stream()->outbox_bytes_ = outbox_.bytes();
   if (above_low_water_ && outbox_.bytes() <= kOutboxLowWaterBytes) {
     above_low_water_ = false;
     // Posted because the session may write or finish, while nghttp2 is sending.
-    session_.thread().post([call = life_.stream()] {
-      if (GrpcStream* stream = of(call)) stream->life_.drained();
+    session_.thread().post([call = lifecycle_.stream()] {
+      if (GrpcStream* stream = of(call)) stream->lifecycle_.drained();
     });
   }
 }
@@ -289,7 +289,7 @@ void GrpcStream::account() {
     now.outgoing = outbox_.memory_bytes(before_first_piece ? 0 : kPieceBytesCounted);
     if (method_->info.kind == MethodKind::unary) now.unary = now.outgoing + outbox_.charged_bytes();
   }
-  if (life_.session() != nullptr) now.sessions = life_.session_bytes() + outbox_.slot_bytes();
+  if (lifecycle_.session() != nullptr) now.sessions = lifecycle_.session_bytes() + outbox_.slot_bytes();
   session_.account(accounted_, now);
 }
 

@@ -46,7 +46,7 @@ void LocalCall::begin(std::string path) {
     });
   }
   if (method_->info.kind != MethodKind::unary)
-    if (auto unused = life_.start_stream(call_start())) thread_.post([unused = std::move(unused)] {});
+    if (auto unused = lifecycle_.start_stream(call_start())) thread_.post([unused = std::move(unused)] {});
   deliver();
 }
 
@@ -78,9 +78,9 @@ void LocalCall::deliver() {
   if (over_ || paused_) return;
   const bool was_full = std::exchange(was_full_, false);
   if (was_full && client_ != nullptr) client_->on_accepting();
-  if (half_closed_ && waiting_.empty() && life_.session() && !half_close_delivered_) {
+  if (half_closed_ && waiting_.empty() && lifecycle_.session() && !half_close_delivered_) {
     half_close_delivered_ = true;
-    life_.session()->on_half_close();
+    lifecycle_.session()->on_half_close();
   }
 }
 
@@ -90,19 +90,19 @@ void LocalCall::deliver_message(std::string message) {
     const absl::Status refused =
         make_status(absl::StatusCode::kResourceExhausted,
                     fmt::format("grpc: received message larger than max ({} vs. {})", message.size(), limit));
-    return life_.call() != nullptr ? abort(refused) : notify_end(refused);
+    return lifecycle_.call() != nullptr ? abort(refused) : notify_end(refused);
   }
   if (method_->info.kind == MethodKind::unary) return start_unary(std::move(message));
-  life_.deliver(message);
-  if (method_->info.kind == MethodKind::server_stream && life_.session()) {
+  lifecycle_.deliver(message);
+  if (method_->info.kind == MethodKind::server_stream && lifecycle_.session()) {
     half_closed_ = true;
   }
 }
 
 void LocalCall::start_unary(std::string message) {
-  if (life_.unary() != nullptr) return;  // a unary call takes one message
-  life_.start_unary(call_start(), [&](std::string& request) { request = std::move(message); });
-  method_->unary(UnaryCallRef(life_.unary()));
+  if (lifecycle_.unary() != nullptr) return;  // a unary call takes one message
+  lifecycle_.start_unary(call_start(), [&](std::string& request) { request = std::move(message); });
+  method_->unary(UnaryCallRef(lifecycle_.unary()));
 }
 
 void LocalCall::take_headers(Call* call) {
@@ -113,11 +113,11 @@ void LocalCall::take_headers(Call* call) {
 
 void LocalCall::end(absl::StatusCode code) {
   over_ = true;
-  take_headers(life_.call());
+  take_headers(lifecycle_.call());
   thread_.cancel(std::exchange(deadline_timer_, 0));
   // The session's methods and this object's may be on the call stack: destroy both later.
-  StreamCallRef held = life_.stream();
-  thread_.post([self = std::move(self_), session = life_.end(code), held = std::move(held)] {});
+  StreamCallRef held = lifecycle_.stream();
+  thread_.post([self = std::move(self_), session = lifecycle_.end(code), held = std::move(held)] {});
   waiting_.clear();
   unaccepted_bytes_ = 0;
 }
@@ -145,7 +145,7 @@ absl::Status LocalCall::join_pieces(OutMessage& message) const {
 void LocalCall::finish_unary(OutMessage&& message) {
   if (const absl::Status status = join_pieces(message); !status.ok()) return finish_call(status);
   const auto alive = shared_from_this();
-  life_.count_sent(message.size());
+  lifecycle_.count_sent(message.size());
   end(absl::StatusCode::kOk);
   if (client_ != nullptr && message.pieces != nullptr) {
     client_->on_pieces(std::move(message.pieces));
@@ -167,8 +167,8 @@ void LocalCall::write_message(OutMessage&& message) {
     message_lost_ = true;
     return post([status](LocalCall& self) { self.abort(status); });  // the service is on the call stack
   }
-  life_.count_sent(message.size());
-  take_headers(life_.call());
+  lifecycle_.count_sent(message.size());
+  take_headers(lifecycle_.call());
   if (client_ == nullptr) return;
   if (message.pieces != nullptr) return client_->on_pieces(std::move(message.pieces));
   client_->on_message(message.head, message.tail.view());
@@ -180,18 +180,18 @@ void LocalCall::resume() {
 }
 
 void LocalCall::report_outbox(size_t bytes) {
-  if (over_ || !life_.stream()) return;
-  life_.stream()->outbox_bytes_ = bytes;
+  if (over_ || !lifecycle_.stream()) return;
+  lifecycle_.stream()->outbox_bytes_ = bytes;
   if (bytes > kOutboxLowWaterBytes) above_low_water_ = true;
   if (!above_low_water_ || bytes > kOutboxLowWaterBytes) return;
   above_low_water_ = false;
-  post([](LocalCall& self) { self.life_.drained(); });
+  post([](LocalCall& self) { self.lifecycle_.drained(); });
 }
 
 void LocalCall::abort(const absl::Status& reason) {
   if (over_) return;
   const auto alive = shared_from_this();
-  if (life_.call() != nullptr) life_.cancel(reason, [&] { end(reason.code()); });
+  if (lifecycle_.call() != nullptr) lifecycle_.cancel(reason, [&] { end(reason.code()); });
   notify_end(reason);
 }
 

@@ -64,7 +64,7 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   // Bytes of messages that the service hasn't accepted yet.
   size_t unaccepted_bytes() const { return unaccepted_bytes_; }
   // The same plus StreamSession::memory_bytes().
-  size_t memory_bytes() const { return unaccepted_bytes_ + life_.session_bytes(); }
+  size_t memory_bytes() const { return unaccepted_bytes_ + lifecycle_.session_bytes(); }
   // Sets the service's StreamCall::outbox_bytes(), for a client that queues responses itself.
   void report_outbox(size_t bytes);
   // Response headers that the service has added so far.
@@ -77,7 +77,7 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   void finish_unary(OutMessage&& message) override;
   void finish_call(const absl::Status& status) override;
   void write_message(OutMessage&& message) override;
-  void send_headers() override { take_headers(life_.call()); }
+  void send_headers() override { take_headers(lifecycle_.call()); }
   void pause() override { paused_ = true; }
   void resume() override;
   OutboxCapacity outbox_capacity() const override {
@@ -118,7 +118,7 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   bool over_ = false;
   bool message_lost_ = false;  // the call will be aborted
 
-  CallLifecycle life_;
+  CallLifecycle lifecycle_;
   bool above_low_water_ = false;
   std::vector<std::pair<std::string, std::string>> headers_;
   std::shared_ptr<LocalCall> self_;  // keeps the object alive until the call is over

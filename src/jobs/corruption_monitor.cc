@@ -94,9 +94,9 @@ void CorruptionMonitor::query_others(Revision revision, WithHashes then) {
   using Survey = cluster::MemberSurvey<mvcc::HashResult>;
   Survey survey{parts_.executor, request_timeout_, nullptr, nullptr};
   survey.question = [this, revision](const cluster::RemoteCluster::Request& request,
-                                     cluster::RemoteCluster::Done<mvcc::HashResult> answer) {
-    if (parts_.remote == nullptr) return answer(absl::UnavailableError("nobody to ask"));
-    parts_.remote->get_hash(request, parts_.member.cluster_id(), revision, std::move(answer));
+                                     cluster::RemoteCluster::Done<mvcc::HashResult> reply) {
+    if (parts_.remote == nullptr) return reply(absl::UnavailableError("nobody to ask"));
+    parts_.remote->get_hash(request, parts_.member.cluster_id(), revision, std::move(reply));
   };
   survey.failed = [this, revision](MemberId, const std::string& url, const absl::Status& status) {
     parts_.log.warn("failed hash kv request", {{"local-member-id", parts_.member.member_id()},
@@ -106,7 +106,7 @@ void CorruptionMonitor::query_others(Revision revision, WithHashes then) {
   };
   std::move(survey).query(std::move(others), [then = std::move(then)](Survey::Responses responses) mutable {
     PeerHashes hashes;
-    for (auto& [id, answer] : responses) hashes.push_back({id, std::move(answer)});
+    for (auto& [id, reply] : responses) hashes.push_back({id, std::move(reply)});
     then(std::move(hashes));
   });
 }

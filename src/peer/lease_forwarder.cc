@@ -65,13 +65,13 @@ std::string encode_renew_response(LeaseId id, int64_t ttl) {
 }
 
 std::optional<RenewResponse> decode_renew_response(std::string_view bytes) {
-  RenewResponse answer;
+  RenewResponse reply;
   if (!read_fields(bytes, [&](const wire::Field& f) {
-        if (is_number(f, 2)) answer.id = LeaseId(f.as_int64());
-        if (is_number(f, 3)) answer.ttl = f.as_int64();
+        if (is_number(f, 2)) reply.id = LeaseId(f.as_int64());
+        if (is_number(f, 3)) reply.ttl = f.as_int64();
       }))
     return std::nullopt;
-  return answer;
+  return reply;
 }
 
 std::string encode_lookup_request(const LookupRequest& request) {
@@ -110,15 +110,15 @@ std::string encode_lookup_response(LeaseId id, const server::LeaseInfo& info) {
 std::optional<LookupResponse> decode_lookup_response(std::string_view bytes) {
   const auto inner = unwrap(bytes);
   if (!inner) return std::nullopt;
-  LookupResponse answer;
+  LookupResponse reply;
   if (!read_fields(*inner, [&](const wire::Field& f) {
-        if (is_number(f, 2)) answer.id = LeaseId(f.as_int64());
-        if (is_number(f, 3)) answer.info.ttl = f.as_int64();
-        if (is_number(f, 4)) answer.info.granted_ttl = f.as_int64();
-        if (is_bytes(f, 5)) answer.info.keys.emplace_back(f.bytes);
+        if (is_number(f, 2)) reply.id = LeaseId(f.as_int64());
+        if (is_number(f, 3)) reply.info.ttl = f.as_int64();
+        if (is_number(f, 4)) reply.info.granted_ttl = f.as_int64();
+        if (is_bytes(f, 5)) reply.info.keys.emplace_back(f.bytes);
       }))
     return std::nullopt;
-  return answer;
+  return reply;
 }
 
 namespace {
@@ -167,9 +167,9 @@ void LeaseForwarder::stop() {
 void LeaseForwarder::send_request(Question question, const char* path, std::string body, ResponseCallback on_response) {
   Request request{
       path, std::move(body), thread_.now() + question.call_timeout,
-      [reply_on = question.reply_on, on_response = std::move(on_response)](absl::StatusOr<std::string> answer) mutable {
-        reply_on->post([on_response = std::move(on_response), answer = std::move(answer)]() mutable {
-          on_response(std::move(answer));
+      [reply_on = question.reply_on, on_response = std::move(on_response)](absl::StatusOr<std::string> reply) mutable {
+        reply_on->post([on_response = std::move(on_response), reply = std::move(reply)]() mutable {
+          on_response(std::move(reply));
         });
       }};
   thread_.post([this, url = std::move(question.url), request = std::move(request)]() mutable {
@@ -251,9 +251,9 @@ void LeaseForwarder::renew(Question question, UniqueFunction<void(absl::StatusOr
   send_request(std::move(question), kLeasesPath, encode_renew_request(id),
                [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
                  if (!body.ok()) return done(body.status());
-                 const auto answer = decode_renew_response(*body);
-                 if (!answer || answer->id != id) return done(unreachable("lease: renew id mismatch"));
-                 done(answer->ttl);
+                 const auto reply = decode_renew_response(*body);
+                 if (!reply || reply->id != id) return done(unreachable("lease: renew id mismatch"));
+                 done(reply->ttl);
                });
 }
 
@@ -263,15 +263,15 @@ void LeaseForwarder::time_to_live(Question question, server::LeaseKeys keys,
   send_request(std::move(question), kLeasesInternalPath, encode_lookup_request({id, keys}),
                [id, done = std::move(done)](absl::StatusOr<std::string> body) mutable {
                  if (!body.ok()) return done(body.status());
-                 auto answer = decode_lookup_response(*body);
-                 if (!answer || answer->id != id) return done(unreachable("lease: TTL id mismatch"));
-                 done(std::move(answer->info));
+                 auto reply = decode_lookup_response(*body);
+                 if (!reply || reply->id != id) return done(unreachable("lease: TTL id mismatch"));
+                 done(std::move(reply->info));
                });
 }
 
 namespace {
 
-void answer(http::HttpExchange& exchange, std::string body) {
+void reply(http::HttpExchange& exchange, std::string body) {
   exchange.respond(200, {{"Content-Type", "application/protobuf"}}, std::move(body));
 }
 
@@ -300,7 +300,7 @@ void renew(server::LeaseRequests& leases, const http::HttpExchangeRef& exchange)
   if (!id) return reply_plain_error(*exchange, 400, "error unmarshalling request");
   leases.renew_for_peer(exchange->executor(), *id, [exchange, id = *id](const absl::StatusOr<int64_t>& ttl) {
     if (!ttl.ok()) return respond_with_error(*exchange, ttl.status(), 400);
-    answer(*exchange, encode_renew_response(id, *ttl));
+    reply(*exchange, encode_renew_response(id, *ttl));
   });
 }
 
@@ -311,7 +311,7 @@ void look_up(server::LeaseRequests& leases, const http::HttpExchangeRef& exchang
   leases.time_to_live_for_peer(exchange->executor(), request->id, request->keys,
                                [exchange, id = request->id](const absl::StatusOr<server::LeaseInfo>& info) {
                                  if (!info.ok()) return respond_with_error(*exchange, info.status(), 500);
-                                 answer(*exchange, encode_lookup_response(id, *info));
+                                 reply(*exchange, encode_lookup_response(id, *info));
                                });
 }
 

@@ -177,7 +177,7 @@ grpc::StreamHandler CallGate::after_login(grpc::StreamHandler open) const {
 void CallGate::refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                                const absl::Status& status) const {
   const auto delay = token_delay(*call);
-  if (!delay) return replies.answer(*call, status);
+  if (!delay) return replies.respond(*call, status);
   const auto* method = server.find(call->method().path);
   net::IoThread& thread = call->executor();
   thread.post_after(*delay, [method, call = std::move(call)]() mutable {

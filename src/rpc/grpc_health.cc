@@ -96,7 +96,7 @@ void register_health(grpc::GrpcServer& server, const Rpc& rpc) {
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext&) {
         if (!request->service().empty())
           return call->finish(make_status(absl::StatusCode::kNotFound, "unknown service"));
-        rpc.replies.answer(*call, health_response(rpc.health.serving()));
+        rpc.replies.respond(*call, health_response(rpc.health.serving()));
       });
   server.register_stream("/grpc.health.v1.Health/Watch", grpc::MethodKind::server_stream,
                          [&rpc](grpc::StreamCallRef call) { return open_watch(rpc, std::move(call)); });
@@ -108,7 +108,7 @@ void register_health(grpc::GrpcServer& server, const Rpc& rpc) {
                                                   wire::Writer(entry).put_bytes(1, "");
                                                   wire::Writer(entry).put_bytes(2, status);
                                                   wire::Writer(list).put_bytes(1, entry);
-                                                  rpc.replies.answer(*call, std::move(list));
+                                                  rpc.replies.respond(*call, std::move(list));
                                                 });
 }
 

@@ -73,14 +73,14 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
     compete({.goal = Candidate::Goal::lock, .name = request.name(), .lease = request.lease()}, [this] {
       v3lockpb::LockResponse response;
       response.set_key(candidate_->key());
-      answer(std::move(response), candidate_->header());
+      respond(std::move(response), candidate_->header());
     });
   }
 
   void handle(const v3lockpb::UnlockRequest& request) {
     send_request(
         client::op::erase(request.key()).request_delete_range(),
-        [this](const pb::DeleteRangeResponse& deleted) { answer(v3lockpb::UnlockResponse(), deleted.header()); });
+        [this](const pb::DeleteRangeResponse& deleted) { respond(v3lockpb::UnlockResponse(), deleted.header()); });
   }
 
   void handle(const epb::CampaignRequest& request) {
@@ -91,7 +91,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
       leader.set_key(candidate_->key());
       leader.set_rev(candidate_->revision());
       leader.set_lease(lease_);
-      answer(std::move(response), candidate_->header());
+      respond(std::move(response), candidate_->header());
     });
   }
 
@@ -101,7 +101,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
       send_request(client::proclamation(request.leader().key(), request.leader().rev(), lease_, request.value()),
                    [this](const pb::TxnResponse& txn) {
                      if (!txn.succeeded()) return fail(error(EtcdError::election_not_leader));
-                     answer(epb::ProclaimResponse(), txn.header());
+                     respond(epb::ProclaimResponse(), txn.header());
                    });
     });
   }
@@ -109,7 +109,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   void handle(const epb::ResignRequest& request) {
     if (!request.has_leader()) return fail(error(EtcdError::missing_leader_field));
     send_request(client::resignation(request.leader().key(), request.leader().rev()),
-                 [this](const pb::TxnResponse& txn) { answer(epb::ResignResponse(), txn.header()); });
+                 [this](const pb::TxnResponse& txn) { respond(epb::ResignResponse(), txn.header()); });
   }
 
   void handle(const epb::LeaderRequest& request) {
@@ -159,13 +159,13 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   }
 
   template <class Response>
-  void answer(Response response, const pb::ResponseHeader& header) {
+  void respond(Response response, const pb::ResponseHeader& header) {
     *response.mutable_header() = header;
-    rpc_.replies.answer(*call_, response);
+    rpc_.replies.respond(*call_, response);
     destroy_later();
   }
   void fail(const absl::Status& status) {
-    if (!call_->cancelled()) rpc_.replies.answer(*call_, from_library(status));
+    if (!call_->cancelled()) rpc_.replies.respond(*call_, from_library(status));
     destroy_later();
   }
   // The client's methods are on the call stack.

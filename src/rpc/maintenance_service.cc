@@ -184,8 +184,8 @@ void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext&
   rpc.services.maintenance.defragment(context, client,
                                       [&rpc, call = std::move(call)](absl::StatusOr<std::string> response) {
                                         rpc.health.set(GrpcHealth::Serving::yes);
-                                        if (!response.ok()) return rpc.replies.answer(*call, response.status());
-                                        rpc.replies.answer(*call, *std::move(response));
+                                        if (!response.ok()) return rpc.replies.respond(*call, response.status());
+                                        rpc.replies.respond(*call, *std::move(response));
                                       });
 }
 

@@ -148,8 +148,8 @@ void MonitorService::respond_via_reader(const grpc::UnaryCallRef& call, const ap
       std::make_unique<Waiting>(Waiting{context, *call, call, std::move(request)}),
       [read](Waiting& waiting, limits::StopToken& stop) { return read(*waiting.request, stop); },
       [this](Waiting& waiting, const auto& response) {
-        response.ok() ? parts_.rpc.replies.answer(*waiting.call, *response)
-                      : parts_.rpc.replies.answer(*waiting.call, response.status());
+        response.ok() ? parts_.rpc.replies.respond(*waiting.call, *response)
+                      : parts_.rpc.replies.respond(*waiting.call, response.status());
       });
 }
 
@@ -161,7 +161,7 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
         if (const absl::Status status =
                 parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
             !status.ok())
-          return parts_.rpc.replies.answer(*call, status);
+          return parts_.rpc.replies.respond(*call, status);
         respond_via_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
           return monitor::build_usage_response(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
         });
@@ -170,7 +170,7 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
       server, parts_.rpc, "/holdfastpb.Monitor/Decode", OnLearner::served,
       [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         if (const absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
-          return parts_.rpc.replies.answer(*call, status);
+          return parts_.rpc.replies.respond(*call, status);
         respond_via_reader(call, context, std::move(request), handle_decode);
       });
 }
@@ -180,7 +180,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
   const Rpc& rpc = parts_.rpc;
   const auth::Permissions& permissions = parts_.permissions;
   const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
-    if (!status.ok()) rpc.replies.answer(call, status);
+    if (!status.ok()) rpc.replies.respond(call, status);
     return status.ok();
   };
   register_unary<holdfastpb::OverviewRequest>(
@@ -194,7 +194,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
         if (!permitted(*call, permissions.require_user(context.caller))) return;
         holdfastpb::HistoryResponse response;
         parts_.history.describe(response);
-        parts_.rpc.replies.answer(*call, response);
+        parts_.rpc.replies.respond(*call, response);
       });
   register_unary<holdfastpb::TopRequest>(
       server, rpc, "/holdfastpb.Monitor/Top", OnLearner::served,
@@ -208,7 +208,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
         if (!request->clock_only()) return inspect(std::move(call));
         holdfastpb::InspectResponse response;
         response.set_unix_time_ns(call->executor().clock().unix_nanoseconds());
-        parts_.rpc.replies.answer(*call, response);
+        parts_.rpc.replies.respond(*call, response);
       });
   register_unary<holdfastpb::HashStateRequest>(
       server, rpc, "/holdfastpb.Monitor/HashState", OnLearner::served,
@@ -222,7 +222,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
         holdfastpb::RevisionAtResponse response;
         response.set_revision(parts_.revision_at(request->unix_time_ns()).value);
         response.set_backup_history(parts_.backup_history());
-        parts_.rpc.replies.answer(*call, response);
+        parts_.rpc.replies.respond(*call, response);
       });
   register_unary<holdfastpb::PeersRequest>(
       server, rpc, "/holdfastpb.Monitor/Peers", OnLearner::served,
@@ -230,7 +230,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
         if (!permitted(*call, permissions.require_user(context.caller))) return;
         const limits::Requester& client = *call;
         peers_.join(0, context, client, [this, call = std::move(call)](const auto& encoded) mutable {
-          if (!encoded.ok()) return parts_.rpc.replies.answer(*call, encoded.status());
+          if (!encoded.ok()) return parts_.rpc.replies.respond(*call, encoded.status());
           grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{*encoded, {}});
         });
       });
@@ -265,10 +265,10 @@ void MonitorService::query_peers(env::Executor& thread, UniqueFunction<void(absl
 void MonitorService::hash_state(grpc::UnaryCallRef call, const api::CallContext& context) {
   const limits::Requester& client = *call;
   state_hashes_.join(0, context, client, [this, call = std::move(call)](const auto& hashes) {
-    if (!hashes.ok()) return parts_.rpc.replies.answer(*call, hashes.status());
+    if (!hashes.ok()) return parts_.rpc.replies.respond(*call, hashes.status());
     holdfastpb::HashStateResponse response;
     response.mutable_hashes()->insert(hashes->begin(), hashes->end());
-    parts_.rpc.replies.answer(*call, response);
+    parts_.rpc.replies.respond(*call, response);
   });
 }
 
@@ -289,7 +289,7 @@ void MonitorService::overview(grpc::UnaryCall& call) {
     to.set_p99_us(whole_us(sample.p99));
   }
   response.set_leases(parts_.lessor.with([](const lease::Lessor& lessor) { return lessor.size(); }));
-  parts_.rpc.replies.answer(call, response);
+  parts_.rpc.replies.respond(call, response);
 }
 
 void MonitorService::add_members(holdfastpb::OverviewResponse& response) {
@@ -359,13 +359,13 @@ void MonitorService::top(grpc::UnaryCall& call) {
   response.set_window_ms(whole_ms(report.window));
   add_rows(report.prefixes, *response.mutable_prefixes());
   add_rows(report.clients, *response.mutable_clients());
-  parts_.rpc.replies.answer(call, response);
+  parts_.rpc.replies.respond(call, response);
 }
 
 void MonitorService::inspect(grpc::UnaryCallRef call) {
   if (++inspections_ > kInspectionsMax) {
     --inspections_;
-    return parts_.rpc.replies.answer(*call, error(EtcdError::too_many_requests));
+    return parts_.rpc.replies.respond(*call, error(EtcdError::too_many_requests));
   }
   parts_.inspector.post([this, call = std::move(call)]() mutable {
     holdfastpb::InspectResponse response;

@@ -44,19 +44,19 @@ class Replies {
   // Rejects a call before its method runs. Such calls aren't logged as slow requests.
   void refuse(grpc::UnaryCall& call, const absl::Status& status) const { call.finish(status); }
   // Sends a serialized response that includes its header.
-  void answer(grpc::UnaryCall& call, std::string response) const {
+  void respond(grpc::UnaryCall& call, std::string response) const {
     log_if_slow(call, response);
     call.finish(std::move(response));
   }
-  void answer(grpc::UnaryCall& call, const absl::Status& status) const {
+  void respond(grpc::UnaryCall& call, const absl::Status& status) const {
     log_if_slow(call, {});
     call.finish(to_wire(status));
   }
   // Sends a response whose header is complete, or an error if it is too large.
-  void answer(grpc::UnaryCall& call, const google::protobuf::MessageLite& response) const {
+  void respond(grpc::UnaryCall& call, const google::protobuf::MessageLite& response) const {
     absl::StatusOr<std::string> bytes = apply::serialize(response);
-    if (!bytes.ok()) return answer(call, bytes.status());
-    answer(call, *std::move(bytes));
+    if (!bytes.ok()) return respond(call, bytes.status());
+    respond(call, *std::move(bytes));
   }
 
   // Responds to a read-only call. If the response is large and the client has many unread ones, the call runs again
@@ -69,14 +69,14 @@ class Replies {
 
   // Responds with an error, or retries a read that was held back.
   void respond_or_retry(grpc::UnaryCall& call, const absl::Status& status) const {
-    if (!limits::is_held_back(status) || !call.repeat_if_held_back()) answer(call, status);
+    if (!limits::is_held_back(status) || !call.repeat_if_held_back()) respond(call, status);
   }
 
   // Returns a callback for the services that responds to `call`.
   auto of_bytes(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       if (!response.ok()) return respond_or_retry(*call, response.status());
-      answer(*call, *std::move(response));
+      respond(*call, *std::move(response));
     };
   }
   auto of_read(grpc::UnaryCallRef call) const {
@@ -87,7 +87,7 @@ class Replies {
   auto of_response(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<api::EncodedResponse>&& response) {
       if (!response.ok()) return respond_or_retry(*call, response.status());
-      if (response->pieces == nullptr) return answer(*call, std::move(response->bytes));
+      if (response->pieces == nullptr) return respond(*call, std::move(response->bytes));
       log_if_slow(*call, response->bytes, response->pieces.get());
       call->finish(grpc::OutMessage{.pieces = std::move(response->pieces)});
     };

@@ -58,7 +58,7 @@ absl::StatusOr<std::string> V3Server::encode(apply::Result& result) const {
   return apply::serialize(message);
 }
 
-consensus::ProposalDone V3Server::answer(api::Done done) const {
+consensus::ProposalDone V3Server::respond(api::Done done) const {
   return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable { done(encode(*result)); };
 }
 
@@ -105,10 +105,10 @@ void V3Server::put(const api::CallContext& context, const api::PutView& request,
 consensus::ProposalDone V3Server::respond_to_put(api::ResponseDone&& done) const {
   return [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (!result->status.ok()) return done(std::move(result->status));
-    absl::StatusOr<api::EncodedResponse> answer = api::EncodedResponse();
-    answer->bytes.reserve(kHeaderBytesMax);
-    append_header(answer->bytes, result->revision);
-    done(std::move(answer));
+    absl::StatusOr<api::EncodedResponse> response = api::EncodedResponse();
+    response->bytes.reserve(kHeaderBytesMax);
+    append_header(response->bytes, result->revision);
+    done(std::move(response));
   };
 }
 

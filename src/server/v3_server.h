@@ -153,7 +153,7 @@ class V3Server final : public api::Kv,
   enum class Authorization : uint8_t { caller, root };
 
   // Return callbacks that encode the result of a proposal: any response, or one that may be large.
-  consensus::ProposalDone answer(api::Done done) const;
+  consensus::ProposalDone respond(api::Done done) const;
   template <class Response>
   consensus::ProposalDone respond_large(api::ResponseDone done) const;
   consensus::ProposalDone respond_to_put(api::ResponseDone&& done) const;
@@ -175,8 +175,8 @@ class V3Server final : public api::Kv,
                                                            limits::StopToken& stop) const;
   absl::StatusOr<api::EncodedResponse> encode_sorted(mvcc::ReadTxn& txn, const api::RangeView& request,
                                                      limits::StopToken& stop) const;
-  void finish_range(const api::RangeView& request, env::Instant started, absl::StatusOr<api::EncodedResponse>&& answer,
-                    api::ResponseDone& done) const;
+  void finish_range(const api::RangeView& request, env::Instant started,
+                    absl::StatusOr<api::EncodedResponse>&& response, api::ResponseDone& done) const;
   std::unique_ptr<apply::Result> read_txn(const api::CallContext& context, const etcdserverpb::TxnRequest& request,
                                           limits::StopToken& stop) const;
   void finish_txn(const etcdserverpb::TxnRequest& request, env::Instant started, std::unique_ptr<apply::Result> result,

@@ -38,7 +38,7 @@ absl::Status V3Server::check_auth_size(api::Command command, size_t request_byte
 
 void V3Server::execute(const api::CallContext& context, api::Command command, std::string_view bytes, api::Done done) {
   if (absl::Status status = check_auth_size(command, bytes.size()); !status.ok()) return done(std::move(status));
-  parts_.proposer.propose(context, command, bytes, answer(std::move(done)));
+  parts_.proposer.propose(context, command, bytes, respond(std::move(done)));
 }
 
 // Replaces the password by its hash, so that the Raft log never contains a password, and proposes the request.

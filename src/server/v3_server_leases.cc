@@ -44,11 +44,11 @@ absl::StatusOr<std::string> encode_time_to_live(std::string response, LeaseId id
 
 void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantRequest& request, std::string_view bytes,
                      api::Done done) {
-  if (!has_capacity(api::kLeaseCostBytes)) return refuse_with_no_space(context, answer(std::move(done)));
+  if (!has_capacity(api::kLeaseCostBytes)) return refuse_with_no_space(context, respond(std::move(done)));
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
     return done(std::move(status));
   if (request.id() != 0) {
-    parts_.proposer.propose(context, api::Command::lease_grant, bytes, answer(std::move(done)));
+    parts_.proposer.propose(context, api::Command::lease_grant, bytes, respond(std::move(done)));
     return;
   }
   // LEA-01. The last value of a field wins, so the id can simply be appended to the message.
@@ -56,14 +56,14 @@ void V3Server::grant(const api::CallContext& context, const pb::LeaseGrantReques
   while (id == 0) id = parts_.ids.next() & ~(uint64_t{1} << 63);
   std::string with_id(bytes);
   wire::Writer(with_id).put_uint64(2, id);
-  parts_.proposer.propose(context, api::Command::lease_grant, with_id, answer(std::move(done)));
+  parts_.proposer.propose(context, api::Command::lease_grant, with_id, respond(std::move(done)));
 }
 
 void V3Server::revoke(const api::CallContext& context, const pb::LeaseRevokeRequest& request, std::string_view bytes,
                       api::Done done) {
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
     return done(std::move(status));
-  parts_.proposer.propose(context, api::Command::lease_revoke, bytes, answer(std::move(done)));
+  parts_.proposer.propose(context, api::Command::lease_revoke, bytes, respond(std::move(done)));
 }
 
 // Returns the header with the current revision. It must be read before a renewal. Otherwise a response could report a

@@ -93,7 +93,7 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
   if (request.action() == pb::AlarmRequest::ACTIVATE &&
       !options_.limits.alarms.allows(parts_.member.alarms().size() + 1))
     return done(absl::ResourceExhaustedError("etcdserver: too many alarms"));
-  parts_.proposer.propose(context, api::Command::alarm, bytes, answer(std::move(done)));
+  parts_.proposer.propose(context, api::Command::alarm, bytes, respond(std::move(done)));
 }
 
 void V3Server::status(const api::CallContext& context, api::Done done) {

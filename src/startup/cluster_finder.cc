@@ -137,7 +137,7 @@ void ClusterFinder::find(Done done) {
     if (!members.ok()) return finish(members.status());
     members_ = *std::move(members);
     if (config_.initial_cluster_state == cluster::ClusterState::existing) return join();
-    found();
+    bootstrap();
   });
 }
 
@@ -197,7 +197,7 @@ void ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::st
 
 // --- a new cluster ---
 
-void ClusterFinder::found() {
+void ClusterFinder::bootstrap() {
   compare_urls(config_.advertise_peer_urls, config_.initial_cluster.at(config_.name),
                parts_.executor.now() + kResolveTimeout, [this](absl::Status equal) {
                  if (!equal.ok()) return finish(not_advertised(config_, equal));

@@ -52,7 +52,7 @@ class ClusterFinder {
  private:
   using Members = std::vector<membership::MemberRecord>;
   using Next = UniqueFunction<void(absl::Status)>;
-  void found();
+  void bootstrap();
   void query_bootstrapped();
   void discover();
   void join();

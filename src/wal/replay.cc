@@ -223,7 +223,7 @@ absl::StatusOr<std::vector<SnapshotRecord>> Replay::valid_snapshots(const Segmen
   return valid;
 }
 
-std::optional<std::vector<raft::Entry>> Replay::take_entries_behind(const SnapshotRecord& newest) {
+std::optional<std::vector<raft::Entry>> Replay::take_entries_after(const SnapshotRecord& newest) {
   for (const SnapshotRecord& snapshot : snapshots_)
     if (snapshot.index == newest.index && snapshot.term != newest.term) return std::nullopt;
   std::optional<Tail> tail = newest_tail_->take(newest);

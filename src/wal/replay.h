@@ -85,7 +85,7 @@ class Replay {
 
   Replay(const SnapshotRecord& from, Entries entries) : keep_(entries), tail_(from) {}
   // Replays from the newest committed snapshot, which is only known at the end. Call scan() with a decoder for `run`,
-  // then valid_snapshots() and take_entries_behind(). `guess`: the probable index of that snapshot. Entries in segments
+  // then valid_snapshots() and take_entries_after(). `guess`: the probable index of that snapshot. Entries in segments
   // before the last one that may contain this index are skipped.
   Replay(const std::vector<SegmentName>& run, Index guess);
 
@@ -109,7 +109,7 @@ class Replay {
   std::vector<raft::Entry> take_entries() { return tail_.take_entries(); }
   // Returns the entries after `newest`, one of valid_snapshots(). Returns nothing if the log must be read again from
   // there.
-  std::optional<std::vector<raft::Entry>> take_entries_behind(const SnapshotRecord& newest);
+  std::optional<std::vector<raft::Entry>> take_entries_after(const SnapshotRecord& newest);
 
  private:
   absl::Status read_all(Decoder& decoder);

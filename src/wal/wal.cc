@@ -182,7 +182,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
   if (!snapshots.ok()) return snapshots.status();
   const SnapshotRecord from = newest_of(*snapshots);
   std::optional<std::vector<raft::Entry>> entries;
-  if (!snapshots->empty() && wal->release_before(from.index)) entries = replay.take_entries_behind(from);
+  if (!snapshots->empty() && wal->release_before(from.index)) entries = replay.take_entries_after(from);
   if (!entries) {
     wal.reset();
     if (guess > Index(0)) return open_newest(environment, options, directory);
