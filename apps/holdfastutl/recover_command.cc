@@ -12,6 +12,7 @@
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "datadir/file_names.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -79,8 +80,8 @@ void refuse_hidden_directories(const cli::Arguments& directories) {
       const auto is_same = [&](const std::string& given) {
         return std::filesystem::equivalent(given, at->path(), ignored);
       };
-      if (name.starts_with("set-aside-") || name == kUnfinished || std::ranges::any_of(directories, is_same) ||
-          !std::filesystem::exists(at->path() / "member/snap", ignored))
+      if (name.starts_with(datadir::kSetAsidePrefix) || name == kUnfinished ||
+          std::ranges::any_of(directories, is_same) || !std::filesystem::exists(at->path() / "member/snap", ignored))
         continue;
       expect(failed_precondition(fmt::format(
           "{} contains another data directory, {}, which was last written at {}. Name that one instead, or move it out",
@@ -115,8 +116,7 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
       doubts.push_back(fmt::format("the log of {} shows that up to {} committed entries would be lost",
                                    other.paths.data_dir,
                                    recovery::committed_in(other.data).value - plan.committed.value));
-  if (std::error_code ignored;
-      std::filesystem::exists(datadir::marker_path(plan.best->paths, datadir::Marker::retired), ignored))
+  if (os::PosixFileSystem files; value_of(datadir::has_marker(files, plan.best->paths, datadir::Marker::retired)))
     doubts.push_back(
         fmt::format("the cluster has removed the member of {}, and went on without it", plan.best->paths.data_dir));
   for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
@@ -335,7 +335,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   const bool existed = value_of(console.files.exists(options.data_dir));
   const FileOwners owners({.path = options.data_dir});
   const absl::Cleanup clean_up = [&] {
-    console.files.remove_all(config.data_dir).IgnoreError();
+    warn_if_not_removed(console.files.remove_all(config.data_dir));
     if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty
   };
   const auto [plan, salvage] = salvage_best(console, survivors, config);

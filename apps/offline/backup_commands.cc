@@ -156,7 +156,7 @@ ScratchDirectory::ScratchDirectory(env::FileSystem& files, const std::string& pa
 }
 
 ScratchDirectory::~ScratchDirectory() {
-  files_.remove_all(path_).IgnoreError();
+  warn_if_not_removed(files_.remove_all(path_));
   handle_interrupts(SIG_DFL);
 }
 

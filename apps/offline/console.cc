@@ -72,4 +72,8 @@ void Warnings::write(LogLevel, std::string_view text, const std::vector<LogField
   fmt::print(stderr, "{}\n", line);
 }
 
+void warn_if_not_removed(const absl::Status& status) {
+  if (!status.ok()) Warnings().warn("failed to remove temporary files", {{"error", message(status)}});
+}
+
 }  // namespace holdfast::utl

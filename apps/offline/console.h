@@ -59,4 +59,7 @@ struct Console {
   wal::WalEnvironment wal_environment() { return {files, clock, log, metrics}; }
 };
 
+// Prints a warning if removing temporary files has failed. They may hold a copy of the database.
+void warn_if_not_removed(const absl::Status& status);
+
 }  // namespace holdfast::utl

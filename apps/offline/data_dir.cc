@@ -107,7 +107,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> copy_etcd_database(Console& con
   auto engine =
       backend::open_lmdb_engine({.path = path, .sync = backend::Sync::no}, console.files, console.process, console.log);
   const absl::Status status = engine.ok() ? backend::import_database(**source, **engine) : engine.status();
-  console.files.remove_all(path).IgnoreError();
+  warn_if_not_removed(console.files.remove_all(path));
   backend::remove_helper_files(console.files, path);
   if (!status.ok()) return status;
   return engine;
@@ -248,7 +248,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
         fmt::format("{}. The copy of the database needs about {}; the directory is still Holdfast's", message(written),
                     human_bytes(database.engine->sizes().in_use_bytes)));
   RETURN_IF_ERROR(written);
-  const absl::Cleanup remove_copy = [&] { console.files.remove_all(temporary_database(dir)).IgnoreError(); };
+  const absl::Cleanup remove_copy = [&] { warn_if_not_removed(console.files.remove_all(temporary_database(dir))); };
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   const auto log = lock_log(console, dir);
   if (!log.ok()) return log.status();
@@ -295,7 +295,7 @@ absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& co
         datadir::check_data_format(console.files, {.data_dir = env::parent_of(env::parent_of(env::parent_of(path)))}));
   if (("/" + path).ends_with("/db") && !console.files.exists(path).value_or(true)) {
     const std::string early = path.substr(0, path.size() - 2) + "holdfast.lmdb";
-    if (console.files.exists(early).value_or(false)) return backend::open_database_file(console.files, early);
+    if (console.files.exists(early).value_or(true)) return backend::open_database_file(console.files, early);
   }
   return backend::open_database_file(console.files, path);
 }
@@ -385,7 +385,7 @@ absl::Status write_bbolt_file(Console& console, backend::Engine& engine, const s
   state->begin();
   absl::Status status = write_database(console, *state, path);
   state->end();
-  if (!status.ok()) console.files.remove_all(path).IgnoreError();
+  if (!status.ok()) warn_if_not_removed(console.files.remove_all(path));
   return status;
 }
 

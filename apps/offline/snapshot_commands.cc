@@ -305,7 +305,7 @@ absl::Status check_target(Console& console, const cluster::MemberConfig& config)
 void undo_restore(env::FileSystem& files, const cluster::MemberConfig& config,
                   const std::vector<std::string>& created) {
   for (const std::string& directory : {config.snap_dir(), config.wal_path()})
-    datadir::remove_member_files(files, directory).IgnoreError();  // the caller reports the first error
+    warn_if_not_removed(datadir::remove_member_files(files, directory));
   for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }
 

@@ -468,7 +468,7 @@ void Machine::end(Loss loss) {
   (void)disk_.take_busy_time();
   for (const std::string& path : disk_.files_under(config_.data_dir))
     if (datadir::classify_file(path.substr(path.rfind('/') + 1)) == datadir::FileKind::foreign &&
-        path.find("/holdfast-restore/") == std::string::npos)
+        !path.starts_with(config_.restore_dir()))
       world_.violation(fmt::format("{} is missing from datadir/file_names.cc", path));
 }
 

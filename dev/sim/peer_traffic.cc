@@ -305,7 +305,7 @@ void SnapshotStream::write(std::string piece) {
     download_->is_expected = true;
     // An old and a new leader may send snapshots of the same index at the same time.
     download_->path =
-        fmt::format("{}/tmp{:016x}-{:x}-{}", to_.snap_dir(), snapshot_.message.snapshot->metadata.index.value,
+        fmt::format("{}/tmp{:016x}-{:x}{}", to_.snap_dir(), snapshot_.message.snapshot->metadata.index.value,
                     scheduler_.now().nanoseconds, from_.address().value);
   }
   download_->write(to_.disk(), piece);

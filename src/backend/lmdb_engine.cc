@@ -309,8 +309,13 @@ void LmdbEngine::stop_for_repair(const absl::Status& corruption, NextOpen next) 
   coverage_probe<"backend.stopped_for_repair">();
   if (!is_replaced_) {
     const std::string path = next == NextOpen::refuses ? refusal_path(options_.path) : suspect_path(options_.path);
-    if (const auto file = files_.open(path, env::OpenMode::create_or_open); file.ok())
-      (*file)->write_at(0, message(corruption)).IgnoreError();  // the disk may be full
+    const auto file = files_.open(path, env::OpenMode::create_or_open);
+    // Without the marker, a restart would serve the same database again.
+    if (!file.ok())
+      process_.die(fmt::format("the database is damaged: {}; marking it failed: {}", message(corruption),
+                               message(file.status())));
+    (*file)->write_at(0, message(corruption)).IgnoreError();  // the disk may be full, and the text is only a hint
+    sync_directory_or_die();
   }
   process_.restart(fmt::format("the database is damaged; starting again to repair it: {}", message(corruption)));
   std::abort();
@@ -336,7 +341,7 @@ absl::StatusOr<std::unique_ptr<Engine>> open_or_create(const LmdbOptions& option
   if (!corrupted.ok()) return corrupted.status();
   auto env = is_new ? create_env(options, kSuccessorSuffix, files, log) : LmdbEnv::open(options, files, log);
   if (!env.ok()) return env.status();
-  if (is_new) forget_corruption(files, options.path);
+  if (is_new) RETURN_IF_ERROR(forget_corruption(files, options.path));
   if (is_new) RETURN_IF_ERROR(move_env(**env, options.path + kSuccessorSuffix, options, files));
   if (options.sync == Sync::yes) RETURN_IF_ERROR(files.sync_directory(env::parent_of(options.path)));
   auto engine = std::make_unique<LmdbEngine>(options, files, process, log, std::move(guard), *std::move(env));
@@ -363,7 +368,7 @@ absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   guard_ = before.guard_;
   options_ = before.options_;
   sync_directory_or_die();
-  forget_corruption(files_, options_.path);
+  if (const absl::Status status = forget_corruption(files_, options_.path); !status.ok()) process_.die(message(status));
   return absl::OkStatus();
 }
 
@@ -389,8 +394,9 @@ bool is_in_use(env::FileSystem& files, const std::string& path) {
 
 std::string suspect_path(const std::string& path) { return path + ".suspect"; }
 
-void forget_corruption(env::FileSystem& files, const std::string& path) {
-  for (const std::string& marker : {suspect_path(path), refusal_path(path)}) files.remove_all(marker).IgnoreError();
+absl::Status forget_corruption(env::FileSystem& files, const std::string& path) {
+  RETURN_IF_ERROR(files.remove_all(suspect_path(path)));
+  return files.remove_all(refusal_path(path));
 }
 
 void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except) {
@@ -404,7 +410,7 @@ void remove_helper_files(env::FileSystem& files, const std::string& path) {
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix}) remove_file(files, path + suffix).IgnoreError();
   for (const std::string& helper : {path + std::string(kLockSuffix), path + kGuardSuffix})
     files.remove_all(helper).IgnoreError();
-  forget_corruption(files, path);
+  forget_corruption(files, path).IgnoreError();  // a new file of this name removes them too
 }
 
 }  // namespace holdfast::backend

@@ -49,8 +49,8 @@ absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& opti
 bool is_in_use(env::FileSystem& files, const std::string& path);
 // Returns the path of the file .suspect.
 std::string suspect_path(const std::string& path);
-// Removes the files .suspect and .refused. Ignores errors.
-void forget_corruption(env::FileSystem& files, const std::string& path);
+// Removes the files .suspect and .refused.
+absl::Status forget_corruption(env::FileSystem& files, const std::string& path);
 // Removes the unfinished imports next to `path`. Ignores errors.
 void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except = {});
 // Removes the other files next to `path`, which must not be open. Ignores errors.

@@ -43,7 +43,6 @@ absl::StatusCode code_of(int rc) {
     case MDB_MAP_RESIZED:
     case MDB_PANIC:
     case MDB_BAD_TXN:
-    case EIO:
       return absl::StatusCode::kDataLoss;
     case ENOENT:
       return absl::StatusCode::kNotFound;
@@ -82,7 +81,7 @@ absl::Status lmdb_status(int rc, std::string_view operation, std::string_view pa
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
   // These two follow from a failed write or fsync, which a repair doesn't help.
-  return absl::IsDataLoss(status) && rc != EIO && rc != MDB_PANIC ? as_corruption(std::move(status)) : status;
+  return absl::IsDataLoss(status) && rc != MDB_PANIC ? as_corruption(std::move(status)) : status;
 }
 
 absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& options, env::FileSystem& files,

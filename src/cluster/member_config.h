@@ -127,6 +127,7 @@ struct MemberConfig {
   std::string member_dir() const { return data_dir + "/member"; }
   std::string snap_dir() const { return member_dir() + "/snap"; }
   std::string wal_path() const { return wal_dir.empty() ? member_dir() + "/wal" : wal_dir; }
+  std::string restore_dir() const { return snap_dir() + "/holdfast-restore"; }  // temporary
   std::string tokens_path() const { return member_dir() + "/tokens"; }
   // The database, in Holdfast's format or in etcd's.
   std::string backend_path() const { return snap_dir() + "/db"; }

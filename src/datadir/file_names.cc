@@ -11,12 +11,12 @@ namespace {
 // In these patterns, '#' stands for 16 hexadecimal digits, and '*' for one or more.
 constexpr std::string_view kMemberFiles[] = {
     "#-#.wal",         "#-#.wal.tmp", "0.tmp",    "1.tmp",   // WAL segments (wal/segments.h)
-    "#-#.snap",        "#.snap.db",   "tmp*",     "tmp*-*",  // snapshots and their downloads (wal/snap_file.h)
+    "#-#.snap",        "#.snap.db",   "tmp*",     "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
     "db.damaged",                                            // the database that a repair has replaced
     "db.tmp-holdfast", "doctor.tmp",  ".touch",              // temporary files of the tools and of startup
     "tokens",          "format-*",    "cluster-*"};
-constexpr std::string_view kPreservedFiles[] = {"db.etcd-#",      "holdfast.lmdb",   "holdfast.lmdb.kept-#",
-                                                "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
+constexpr std::string_view kPreservedFiles[] = {
+    "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb_engine.h).
 constexpr std::string_view kDatabaseFiles[] = {"db", "db.import-#", "db.tmp-lmdb", "holdfast.lmdb"};
 constexpr std::string_view kDatabaseSuffixes[] = {"",        "-lock",        ".guard",     ".suspect",       ".refused",
@@ -52,9 +52,11 @@ absl::Status remove_member_files(env::FileSystem& files, const std::string& dire
   if (absl::IsNotFound(names.status())) return absl::OkStatus();
   RETURN_IF_ERROR(names.status());
   const std::string prefix = directory + "/";
+  absl::Status status;
   for (const std::string& name : *names)
-    if (classify_file(name) == FileKind::member) RETURN_IF_ERROR(files.remove(prefix + name));
-  return files.sync_directory(directory);
+    if (classify_file(name) == FileKind::member) status.Update(files.remove(prefix + name));
+  status.Update(files.sync_directory(directory));
+  return status;
 }
 
 }  // namespace holdfast::datadir

@@ -8,7 +8,7 @@
 // terminate the process.
 //
 // Paths are strings, separated by '/'. All methods are thread-safe, but only one thread at a time may use a File.
-// Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (EIO), Unavailable
+// Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (EIO from a read, and nothing else, because DataLoss can start a repair), Unavailable
 // (lock held by another process), otherwise Unknown. The message contains the operation, the path and errno's text.
 #pragma once
 
@@ -89,7 +89,6 @@ class FileSystem {
   virtual absl::Status remove_all(const std::string& path) = 0;          // OK if absent
   virtual absl::Status create_directories(const std::string& path) = 0;  // 0700; OK if present
   virtual absl::Status sync_directory(const std::string& path) = 0;
-  // These three never return DataLoss: a failed lookup says nothing about the data, so it must not start a repair.
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& path) = 0;  // names, sorted
   virtual absl::StatusOr<bool> exists(const std::string& path) = 0;
   virtual absl::StatusOr<bool> is_directory(const std::string& path) = 0;

@@ -15,7 +15,7 @@ BackupRestore::BackupRestore(const BackupParts& backup, const cluster::MemberCon
       place_{{environment.files, environment.clock, environment.log, unexported_metrics_},
              environment.process,
              std::move(open_engine),
-             config.snap_dir() + "/holdfast-restore"} {}
+             config.restore_dir()} {}
 
 absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   env::FileSystem& files = place_.environment.files;
@@ -41,7 +41,6 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
           fmt::format("{} is newer than {}; name that, or use `holdfastutl backup restore`", other.id.text(), choice));
   log.warn("all members are empty; restoring the backup", {{"history", (*timeline)->id.text()}});
 
-  RETURN_IF_ERROR(files.remove_all(place_.directory));  // of an attempt that was killed
   RETURN_IF_ERROR(files.create_directories(place_.directory));
   auto restored =
       backup::restore({backup_.bulk.store, backup_.options.key, std::move(progress)}, place_, **timeline, {});

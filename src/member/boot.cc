@@ -51,12 +51,6 @@ bool is_valid_transition(State from, State to) {
   return false;
 }
 
-// An unreadable file counts as Holdfast's. Opening it reports the error.
-bool has_etcd_database(env::FileSystem& files, const cluster::MemberConfig& config) {
-  return backend::format_of(files, config.backend_path()).value_or(backend::FileFormat::unknown) ==
-         backend::FileFormat::bbolt;
-}
-
 // A member that was restored alone must not serve clients yet. The others still look empty, so they would restore the
 // backup again if this member were cut off and replaced.
 bool needs_second_voter(const cluster::MemberConfig& config, const cluster::MemberStatus& status) {
@@ -111,7 +105,7 @@ void Boot::wait_for_lock(uint64_t polls) {
   }
   if (!enter(State::inspecting)) return;
   if (absl::Status status = inspect(); !status.ok()) return fail(std::move(status));
-  if (had_wal_) return has_etcd_database(files, config_) ? check_takeover() : open_member();
+  if (had_wal_) return has_etcd_database_ ? check_takeover() : open_member();
   if (!config_.is_auto()) return find_cluster();
   wait_for_cluster(datadir::prepare_data_directory(files, config_).status());
 }
@@ -122,7 +116,10 @@ absl::Status Boot::inspect() {
   const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
   RETURN_IF_ERROR(has_wal.status());
   had_wal_ = *has_wal;
-  return absl::OkStatus();
+  const auto format = backend::format_of(parts_.environment.files, config_.backend_path());
+  if (!absl::IsDataLoss(format.status())) RETURN_IF_ERROR(format.status());  // opening reports corruption
+  has_etcd_database_ = format.ok() && *format == backend::FileFormat::bbolt;
+  return parts_.environment.files.remove_all(config_.restore_dir());
 }
 
 void Boot::find_cluster() {
@@ -195,7 +192,8 @@ void Boot::check_takeover() {
   if (!enter(State::checking_takeover)) return;
   coverage_probe<"member.etcd_data_taken_over">();
   const auto peers = datadir::read_stored_peers(parts_.environment.for_wal(), config_, config_.backend_path());
-  // The takeover itself reports a database that can't be read.
+  if (absl::IsUnknown(peers.status())) return fail(peers.status());
+  // The takeover itself reports a corrupt database.
   if (!peers.ok() || !membership::is_too_old_for_a_peer(peers->cluster_version.value_or(membership::Version())))
     return open_member();
   const cluster::VersionSurvey survey{parts_.executor, parts_.network.remote, parts_.environment.log, kVersionTimeout,
@@ -236,8 +234,7 @@ void Boot::open_member() {
 }
 
 void Boot::on_open_failed(absl::Status status) {
-  const bool is_repairable =
-      backend::is_corruption(status) && !origin_ && !has_etcd_database(parts_.environment.files, config_);
+  const bool is_repairable = backend::is_corruption(status) && !origin_ && !has_etcd_database_;
   if (!is_repairable) return wait_for_cluster(std::move(status));
   if (fetcher_ != nullptr)
     parts_.environment.process.restart(fmt::format("the database is damaged again: {}", message(status)));

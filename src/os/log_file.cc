@@ -128,7 +128,7 @@ bool LogFile::was_moved() const {
 
 absl::Status LogFile::append(std::string_view& lines, int timeout_ms) {
   absl::Status rotated;
-  if (!is_in_line_ && was_moved()) reopen().IgnoreError();
+  if (!is_in_line_ && was_moved()) rotated = reopen();
   while (!lines.empty()) {
     std::string_view part = lines;
     if (rotation_ && size_ + lines.size() > rotation_->size_bytes_max) {

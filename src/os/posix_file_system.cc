@@ -44,8 +44,6 @@ absl::StatusCode code_of(int error) {
     case EPERM:
     case EROFS:
       return absl::StatusCode::kPermissionDenied;
-    case EIO:
-      return absl::StatusCode::kDataLoss;
     default:
       return absl::StatusCode::kUnknown;
   }
@@ -215,14 +213,9 @@ int flags_of(env::OpenMode mode) {
   return O_RDONLY;
 }
 
-absl::Status lookup_error(int error, std::string_view operation, std::string_view path) {
-  const absl::Status status = errno_status(error, operation, path);
-  return absl::IsDataLoss(status) ? make_status(absl::StatusCode::kUnknown, message(status)) : status;
-}
-
 absl::StatusOr<struct stat> stat_of(const std::string& path) {
   struct stat info;
-  if (::stat(path.c_str(), &info) != 0) return lookup_error(errno, "stat", path);
+  if (::stat(path.c_str(), &info) != 0) return errno_status(errno, "stat", path);
   return info;
 }
 
@@ -230,7 +223,7 @@ absl::StatusOr<struct stat> stat_of(const std::string& path) {
 
 absl::Status errno_status(int error, std::string_view operation, std::string_view path) {
   char text[128];
-  return make_status(code_of(error),
+  return make_status(error == EIO && operation == "read" ? absl::StatusCode::kDataLoss : code_of(error),
                      fmt::format("{} {}: {}", operation, path, ::strerror_r(error, text, sizeof(text))));
 }
 
@@ -309,7 +302,7 @@ absl::Status PosixFileSystem::sync_directory(const std::string& path) {
 
 absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string& path) {
   DIR* directory = ::opendir(path.c_str());
-  if (directory == nullptr) return lookup_error(errno, "list", path);
+  if (directory == nullptr) return errno_status(errno, "list", path);
   std::vector<std::string> names;
   errno = 0;
   while (const dirent* entry = ::readdir(directory)) {
@@ -319,7 +312,7 @@ absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string
   }
   const int error = errno;
   ::closedir(directory);
-  if (error != 0) return lookup_error(error, "list", path);
+  if (error != 0) return errno_status(error, "list", path);
   std::sort(names.begin(), names.end());
   return names;
 }

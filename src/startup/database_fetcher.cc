@@ -96,11 +96,9 @@ void DatabaseFetcher::fetch(absl::Status corruption, UniqueFunction<void(absl::S
     corruption_ = std::move(corruption);
     done_ = std::move(done);
     absl::StatusOr<RepairSources> found = find_repair_sources(parts_.environment, config_);
-    if (absl::IsUnknown(found.status()))
-      return done_(found.status());  // an I/O error, which proves nothing about the WAL
     if (!found.ok()) {
       const absl::Status both = make_status(
-          corruption_.code(),
+          found.status().code(),
           fmt::format("{}. The log can't be used either: {}", message(corruption_), message(found.status())));
       return done_(datadir::needs_new_id(found.status()) ? datadir::make_needs_new_id(both) : both);
     }
@@ -256,7 +254,7 @@ absl::Status DatabaseFetcher::replace_database() {
   RETURN_IF_ERROR(log->wal->close());
   const absl::Status kept = environment.files.rename(config_.backend_path(), config_.corrupt_backend_path());
   if (!absl::IsNotFound(kept)) RETURN_IF_ERROR(kept);
-  backend::forget_corruption(environment.files, config_.backend_path());
+  RETURN_IF_ERROR(backend::forget_corruption(environment.files, config_.backend_path()));
   RETURN_IF_ERROR(environment.files.open(config_.backend_path(), env::OpenMode::create).status());
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
   coverage_probe<"startup.database_fetched">();

@@ -325,10 +325,13 @@ absl::StatusOr<Metadata> read_metadata(const WalEnvironment& environment, const 
   if (!names.ok()) return names.status();
   for (const SegmentName& name : *names) {
     const auto open = open_for_read(environment.files, directory, {name});
-    if (!open.ok()) continue;
+    if (absl::IsNotFound(open.status())) continue;  // purged meanwhile
+    RETURN_IF_ERROR(open.status());
     Decoder decoder(open->sources);
-    for (Record record; decoder.next(record).value_or(false);)
+    absl::StatusOr<bool> more;
+    for (Record record; (more = decoder.next(record)).value_or(false);)
       if (record.type == RecordType::metadata) return decode_metadata(record.data);
+    if (absl::IsUnknown(more.status())) return more.status();
   }
   return absl::DataLossError("no segment in " + directory + " has readable metadata");
 }

@@ -76,7 +76,9 @@ TEST_F(PosixFileSystemTest, ErrorsNameOperationPathAndReason) {
   EXPECT_EQ(message(status), "open " + path("none") + ": No such file or directory");
   EXPECT_EQ(errno_status(ENOSPC, "write", "/f").code(), absl::StatusCode::kResourceExhausted);
   EXPECT_EQ(errno_status(EDQUOT, "write", "/f").code(), absl::StatusCode::kResourceExhausted);
-  EXPECT_EQ(errno_status(EIO, "fdatasync", "/f").code(), absl::StatusCode::kDataLoss);
+  EXPECT_EQ(errno_status(EIO, "read", "/f").code(), absl::StatusCode::kDataLoss);
+  for (const char* operation : {"stat", "open", "fdatasync"})
+    EXPECT_TRUE(absl::IsUnknown(errno_status(EIO, operation, "/f")));
   EXPECT_EQ(message(errno_status(EIO, "fdatasync", "/f")), "fdatasync /f: Input/output error");
   EXPECT_EQ(errno_status(EACCES, "open", "/f").code(), absl::StatusCode::kPermissionDenied);
   EXPECT_EQ(errno_status(EROFS, "open", "/f").code(), absl::StatusCode::kPermissionDenied);

@@ -14,7 +14,7 @@ struct MarkerCase {
 
 class BootMarkers : public testing::TestWithParam<MarkerCase> {};
 
-// Fails each lookup of a start in turn. The member must either exit, or decide as it does without the error.
+// Fails each lookup, open and directory fsync of a start in turn. The member must either exit, or decide as it does without the error.
 TEST_P(BootMarkers, AreNotHiddenByAnIoError) {
   Knobs knobs = quiet_knobs(3, 3);
   knobs.config.initial_cluster_state = cluster::ClusterState::automatic;
@@ -31,7 +31,9 @@ TEST_P(BootMarkers, AreNotHiddenByAnIoError) {
     machine.restore(data);
     lookups = 0;
     machine.disk().set_hook([&](const DiskOperation& operation) {
-      if (operation.action != DiskAction::list) return absl::OkStatus();
+      if (operation.action != DiskAction::list && operation.action != DiskAction::open &&
+          operation.action != DiskAction::sync_directory)
+        return absl::OkStatus();
       return ++lookups == failing ? absl::UnknownError("Input/output error") : absl::OkStatus();
     });
     machine.start();
