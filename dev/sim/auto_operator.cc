@@ -54,6 +54,7 @@ void AutoOperator::on_step(const raft::Raft& raft) {
     const ClusterId cluster = machine->member().info().cluster_id();
     if (cluster_ && cluster != cluster_) violation_(fmt::format("{} leads a second cluster", machine->name()));
     cluster_ = cluster;
+    last_voters_ = machine->member().info().cluster()->voters();
   }
 }
 
@@ -73,14 +74,30 @@ Machine* AutoOperator::most_advanced() const {
   return best;
 }
 
-bool AutoOperator::has_majority_without(const Machine* lost) const {
+std::vector<MemberId> AutoOperator::current_voters() const {
   Machine* const best = most_advanced();
-  if (best == nullptr) return false;
+  if (best == nullptr) return last_voters_;
   std::vector<MemberId> voters = best->member().info().cluster()->voters();
   // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
   for (const auto& machine : machines_)
     if (voters == std::vector{machine->id()} && machine->serving())
       voters = machine->member().info().cluster()->voters();
+  return voters;
+}
+
+// A voter that gave up good data doesn't count as lost, because that would excuse a bug.
+bool AutoOperator::has_lost_majority() const {
+  const std::vector<MemberId> voters = current_voters();
+  const auto is_intact = [&](MemberId id) {
+    return std::ranges::any_of(machines_,
+                               [id](const auto& each) { return each->id() == id || each->abandoned_ids.contains(id); });
+  };
+  return 2 * std::ranges::count_if(voters, is_intact) <= std::ssize(voters);
+}
+
+bool AutoOperator::has_majority_without(const Machine* lost) const {
+  if (most_advanced() == nullptr) return false;
+  const std::vector<MemberId> voters = current_voters();
   const auto left = std::ranges::count_if(machines_, [&](const auto& machine) {
     return machine.get() != lost && std::ranges::count(voters, machine->id()) != 0;
   });

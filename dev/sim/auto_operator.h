@@ -30,8 +30,8 @@ class AutoOperator {
 
   // True if the voters are exactly the desired machines.
   bool settled() const;
-  // True if too few voters have their data to elect a leader.
-  bool has_lost_majority() const { return !has_majority_without(nullptr); }
+  // True if injected faults have destroyed the data of so many voters that the others can't elect a leader.
+  bool has_lost_majority() const;
   uint64_t wipes() const { return wipes_; }
 
  private:
@@ -41,6 +41,7 @@ class AutoOperator {
   void wipe();
   void change_list();
   std::vector<List> lists_in_use() const;
+  std::vector<MemberId> current_voters() const;
   Machine* most_advanced() const;
   bool has_majority_without(const Machine* lost) const;
 
@@ -56,8 +57,9 @@ class AutoOperator {
     env::Instant replaced{INT64_MAX};
   };
   std::vector<Published> lists_;
-  std::vector<size_t> delivered_;  // for each machine: the position of its list
-  ClusterId cluster_;              // the first that had a leader
+  std::vector<size_t> delivered_;      // for each machine: the position of its list
+  ClusterId cluster_;                  // the first that had a leader
+  std::vector<MemberId> last_voters_;  // according to the last leader
   uint64_t wipes_ = 0;
   bool is_over_ = false;
 };

@@ -94,12 +94,12 @@ bool ClusterRun::quorum_needs(const Machine& machine) const {
   const auto is_elsewhere = [&](MemberId id) {
     return id != machine.id() && std::ranges::count(machines_, id, &Machine::id) != 0;
   };
-  const auto lacks_quorum = [&](const auto& each) {
-    if (!each->serving()) return false;
-    const std::vector<MemberId> voters = each->member().info().cluster()->voters();
-    return 2 * std::ranges::count_if(voters, is_elsewhere) <= std::ssize(voters);
-  };
-  return std::ranges::none_of(machines_, &Machine::serving) || std::ranges::any_of(machines_, lacks_quorum);
+  const auto& best = *std::ranges::max_element(
+      machines_, {}, [](const auto& each) { return each->serving() ? each->member().info().applied() + 1 : Index(0); });
+  if (!best->serving()) return true;
+  const std::vector<MemberId> voters = best->member().info().cluster()->voters();
+  const auto others = std::ranges::count_if(voters, is_elsewhere);
+  return machine.has_lost_fsyncs ? 2 * others <= std::ssize(voters) : others == 0;
 }
 
 bool ClusterRun::cannot_recover() {

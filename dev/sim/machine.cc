@@ -290,6 +290,8 @@ void Machine::on_transition(member::Boot::State to) {
   // A lagging member may still list this address under an earlier ID, whose disk was wiped. An ID must not be reused.
   if (const auto& origin = boot_->origin(); to == opening && is_joining_ && origin && origin->self != id_)
     process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
+  if (to == opening && boot_->origin()) expects_corruption = may_lose_id = has_lost_fsyncs = false;
+  if (to == waiting_for_cluster && id_ && !may_lose_id) abandoned_ids.insert(id_);
   if (to == waiting_for_cluster) id_ = {};
   if (to == repairing && !expects_corruption) world_.violation(fmt::format("{} finds corruption at startup", name()));
   if (to == verifying) on_opened();
@@ -299,7 +301,7 @@ void Machine::on_opened() {
   member_ = boot_->member();
   is_joining_ = false;
   const std::string marker = datadir::marker_path(config_, datadir::Marker::lacks_entries);
-  if (std::ranges::count(disk_.files_under(config_.member_dir()), marker) != 0 && !member_->has_missed_entries())
+  if (std::ranges::count(disk_.files_under(config_.member_dir()), marker) != 0 && !member_->status().lacks_entries)
     world_.violation(fmt::format("{} has forgotten that it lost acknowledged entries", name()));
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();

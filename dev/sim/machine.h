@@ -16,6 +16,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "backend/lmdb_engine.h"
@@ -183,7 +184,11 @@ class Machine {
   // The text of --members-file, and whether the operator wants this machine.
   std::string members_file;
   bool is_wanted = true;
-  bool detects_stalls = false;  // for the next start
+  // Set by a fault that makes the WAL unusable. Like expects_corruption, it ends when the machine becomes a new member.
+  bool may_lose_id = false;
+  bool has_lost_fsyncs = false;
+  std::set<MemberId> abandoned_ids;  // that it has given up without such a fault
+  bool detects_stalls = false;       // for the next start
   // Unless it is set, corruption that the member finds in its database is a violation.
   bool expects_corruption = false;
   // For the next start; without the path.

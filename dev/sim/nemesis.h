@@ -130,7 +130,6 @@ class Nemesis {
   struct FaultState {
     Disk disk = Disk::good;
     bool excused = false;        // a fault since its last start may kill the process
-    bool forgot = false;         // its disk lost synced data
     std::string stalls;          // the next fsync under this directory stalls; empty: none
     env::Instant busy_until{0};  // its I/O thread
     Random latency{0};

@@ -156,7 +156,7 @@ bool Nemesis::is_expendable(const Machine& machine) {
 
 const Machine* Nemesis::unrepaired_victim() {
   if (victim_ == nullptr || !victim_->expects_corruption) return nullptr;
-  return fault_state(*victim_).forgot || !databases_are_intact() ? victim_ : nullptr;
+  return victim_->has_lost_fsyncs || !databases_are_intact() ? victim_ : nullptr;
 }
 
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
@@ -289,6 +289,7 @@ void Nemesis::rot() {
   if (rot_random_.chance(1, 4)) {
     rot_snapshot(machine, fault_states_[i].rot);
   } else {
+    machine.may_lose_id = true;
     note(FaultKind::corrupt_wal, "a bit of the log flips", machine.name());
     (void)fault_states_[i].rot.corrupt_any_file(machine.disk(), machine.wal_dir());
   }
@@ -376,7 +377,7 @@ void Nemesis::forget(Machine& machine, LostSyncFault lie) {
     if (now < earliest || settled_term(machine) != term || !others_have_all_of(machine, machines_))
       return forget(machine, lie);
     note(FaultKind::lost_fsync, "power cut; what was synced is lost", machine.name());
-    fault_state(machine).forgot = true;
+    machine.has_lost_fsyncs = machine.may_lose_id = true;
     machine.crash(Machine::Loss::cache);
     machine.expects_corruption = true;
     restart_later(machine, seconds(3));
@@ -384,15 +385,13 @@ void Nemesis::forget(Machine& machine, LostSyncFault lie) {
 }
 
 bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {
-  if (!fault_state(machine).forgot) return false;
+  if (!machine.has_lost_fsyncs || knobs_.config.is_auto()) return false;  // then it must replace itself
   return message.starts_with("does not start: ") || message == kLostEntries;
 }
 
 void Nemesis::replace(Machine& machine) {
   log_.warn("a member that lost what it had synced is given up", {{"member", machine.name()}});
-  if (!knobs_.config.is_auto()) return machine.leave();
-  machine.wipe();
-  restart_later(machine);
+  machine.leave();
 }
 
 }  // namespace holdfast::sim

@@ -120,6 +120,13 @@ TEST_P(Mistakes, MemberThatLostEntriesIsRepairedByTheNextLeader) {
   const Machine::Backup old = back_up(*victim);
   for (const Machine::Backup& directory : {old, Machine::Backup()}) {
     ASSERT_TRUE(serves(*victim));
+    if (directory.files.empty()) {  // an empty member starts only with --initial-cluster-state=existing
+      cluster.initial_cluster = [this] { return config_of(cluster.knobs, 0).initial_cluster; };
+      const MemberId id = victim->id();
+      victim->crash(Machine::Loss::process);
+      victim->leave();
+      victim->join(id);
+    }
     restart(*victim, directory);
     EXPECT_FALSE(serves(*victim));
     EXPECT_TRUE(serves(*third));
