@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "apply/alarm_store.h"
+#include "base/check.h"
 #include "fmt/format.h"
 #include "sim/peer_traffic.h"
 
@@ -28,6 +29,7 @@ ClusterRun::ClusterRun(const SimOptions& options, DrawKnobs draw)
       knobs_(draw(scheduler_.random(), options)),
       network_(scheduler_),
       configurations_(Index(static_cast<uint64_t>(knobs_.members))) {
+  checks_invariants = true;
   report_.seed = options.seed;
   report_.members = knobs_.members;
   network_.set_quality(knobs_.link);
@@ -89,7 +91,7 @@ bool ClusterRun::last_voter_is_stranded() const {
   });
 }
 
-// Uses the member list of each running machine.
+// Judges by the running member that has applied the most. A corrupt database counts only if no other voter could repair it.
 bool ClusterRun::quorum_needs(const Machine& machine) const {
   const auto is_elsewhere = [&](MemberId id) {
     return id != machine.id() && std::ranges::count(machines_, id, &Machine::id) != 0;

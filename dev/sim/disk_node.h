@@ -29,7 +29,8 @@ inline absl::Status not_found(std::string_view operation, std::string_view path)
   return failure(absl::StatusCode::kNotFound, operation, path, "No such file or directory");
 }
 inline absl::Status io_error(std::string_view operation, std::string_view path) {
-  return failure(absl::StatusCode::kDataLoss, operation, path, "Input/output error");
+  return failure(operation == "read" ? absl::StatusCode::kDataLoss : absl::StatusCode::kUnknown, operation, path,
+                 "Input/output error");
 }
 
 constexpr uint64_t kSectorBytes = 512;

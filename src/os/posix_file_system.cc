@@ -254,7 +254,7 @@ absl::Status PosixFileSystem::remove(const std::string& path) {
 absl::Status PosixFileSystem::remove_all(const std::string& path) {
   std::error_code error;
   std::filesystem::remove_all(path, error);
-  if (error && error.value() != ENOENT) return errno_status(error.value(), "remove", path);
+  if (error && error.value() != ENOENT && error.value() != ENOTDIR) return errno_status(error.value(), "remove", path);
   return absl::OkStatus();
 }
 
