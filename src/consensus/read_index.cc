@@ -161,6 +161,9 @@ void ReadIndex::drop_abandoned() {
   const env::Instant now = executor_.now();
   std::vector<Reader> expired, cancelled;
   const auto sweep = [&](std::vector<Reader>& readers) {
+    if (std::ranges::none_of(readers,
+                             [now](const Reader& each) { return each.deadline <= now || each.client->gone(); }))
+      return;
     for (Reader& reader : std::exchange(readers, {}))
       (reader.deadline <= now ? expired : reader.client->gone() ? cancelled : readers).push_back(std::move(reader));
   };

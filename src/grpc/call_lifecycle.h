@@ -78,6 +78,8 @@ class CallLifecycle {
   // caller must destroy it later.
   [[nodiscard]] std::unique_ptr<StreamSession> end(absl::StatusCode code) {
     Call& call = *this->call();
+    // The server can end a stream whose request is still queued, for example when the leader is lost.
+    if (code != absl::StatusCode::kOk && stream_ && !call.abandoned_) charge_as_abandoned(call);
     call.done_ = true;
     call.stream_ = nullptr;
     call.cancel_hook_ = Task();
@@ -95,9 +97,7 @@ class CallLifecycle {
   void cancel(const absl::Status& reason, EndCall end_call) {
     Call& call = *this->call();
     const bool held = call.try_retain();  // another thread may just have dropped the last handle
-    // The session of a server stream passes its one request on. Other sessions free their memory now.
-    const size_t streamed = method_->kind == MethodKind::server_stream ? session_bytes() : 0;
-    if (held) call.abandoned_ = call.peer().charge_abandoned_request(call.request_bytes() + streamed);
+    if (held) charge_as_abandoned(call);
     call.cancel_reason_ = reason;
     call.cancelled_.store(true, std::memory_order_release);
     Task hook = std::exchange(call.cancel_hook_, {});
@@ -109,6 +109,11 @@ class CallLifecycle {
   }
 
  private:
+  void charge_as_abandoned(Call& call) const {
+    // The session of a server stream passes its one request on. Other sessions free their memory now.
+    const size_t streamed = method_->kind == MethodKind::server_stream ? session_bytes() : 0;
+    call.abandoned_ = call.peer().charge_abandoned_request(call.request_bytes() + streamed);
+  }
   void set_up(Call& call, const Start& start) {
     observer_ = start.observer;
     summary_ = {};

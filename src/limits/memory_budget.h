@@ -22,6 +22,8 @@
 
 namespace holdfast::limits {
 
+inline constexpr size_t kSmallRequestBytesMax = 16 * 1024;  // see MemoryBudget::admits()
+
 struct MemoryLimits {
   Limit connection = Limits().connection_memory;
   Limit total = Limits().client_memory;
@@ -78,7 +80,7 @@ class MemoryBudget {
   };
   using Hosts = std::map<HostId, Host>;
 
-  static size_t size_class_of(size_t request_bytes) { return request_bytes > 16 * 1024 ? 1 : 0; }
+  static size_t size_class_of(size_t request_bytes) { return request_bytes > kSmallRequestBytesMax ? 1 : 0; }
   int64_t abandoned_bytes_max() const { return static_cast<int64_t>(limits_.total.value / 4); }
   bool admits_above_limit(HostId host, size_t size_class);
   void add_abandoned(HostId host, size_t size_class, int64_t bytes);

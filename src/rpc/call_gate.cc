@@ -70,9 +70,10 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
 
 namespace {
 
-// Status and Watch enter no queue. The inner calls of Lock and Election belong to a call that was admitted.
+// Status and Watch enter no queue. A small inner call of Lock or Election may be the one that releases a key.
 bool is_never_throttled(const grpc::Call& call) {
-  return call.method().name == "Status" || call.method().name == "Watch" || !call.peer().on_behalf_of.empty();
+  return call.method().name == "Status" || call.method().name == "Watch" ||
+         (!call.peer().on_behalf_of.empty() && call.request_bytes() <= limits::kSmallRequestBytesMax);
 }
 
 }  // namespace
@@ -86,8 +87,10 @@ absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, Clien
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
   versions.count(version);
   if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
-  // The request of a server stream hasn't arrived yet, so it counts as large.
-  const size_t bytes = call.method().kind == grpc::MethodKind::server_stream ? SIZE_MAX : call.request_bytes();
+  // The request of a RangeStream hasn't arrived yet, so it counts as large.
+  const size_t bytes = call.method().kind == grpc::MethodKind::server_stream && call.method().name == "RangeStream"
+                           ? SIZE_MAX
+                           : call.request_bytes();
   if (!call.peer().may_start_request(bytes) && !is_never_throttled(call)) return error(EtcdError::too_many_requests);
   return absl::OkStatus();
 }

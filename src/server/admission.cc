@@ -9,9 +9,11 @@
 
 namespace holdfast::server {
 
-void recheck(consensus::LinearizableReader& reader, const api::CallContext& context, absl::Status first,
-             UniqueFunction<absl::Status()> check, UniqueFunction<void(absl::Status)> done) {
-  if (is(first, EtcdError::user_empty) && context.client->request_bytes() > kUnauthenticatedRecheckBytesMax)
+void recheck(consensus::LinearizableReader& reader, const auth::Permissions& permissions,
+             const api::CallContext& context, absl::Status first, UniqueFunction<absl::Status()> check,
+             UniqueFunction<void(absl::Status)> done) {
+  if (!first.ok() && context.client->request_bytes() > kUnauthenticatedRecheckBytesMax &&
+      is(permissions.require_user(context.caller), EtcdError::user_empty))
     return context.reply_on->post(
         [first = std::move(first), done = std::move(done)]() mutable { done(std::move(first)); });
   reader.wait_read(context, [check = std::move(check), done = std::move(done)](absl::Status status) mutable {
@@ -33,7 +35,7 @@ void Admission::propose(const api::CallContext& context, api::Command command, s
     return parts_.proposer.propose(context, command, request, std::move(done));
   const auto copy = std::make_shared<const std::string>(request);  // shared by the two callbacks
   recheck(
-      parts_.reader, context, std::move(first.status),
+      parts_.reader, parts_.auth.permissions(), context, std::move(first.status),
       [this, caller = context.caller, command, copy] { return check(caller, command, *copy).status; },
       [this, context, command, copy, done = std::move(done)](absl::Status status) mutable {
         if (status.ok()) return parts_.proposer.propose(context, command, *copy, std::move(done));
@@ -56,7 +58,7 @@ std::unique_ptr<apply::Result> Admission::result_without_proposal(api::Command c
   result->revision = parts_.member.store()->current_revision();
   auto& response = result->as<etcdserverpb::AuthStatusResponse>();
   response.set_enabled(true);
-  response.set_authrevision(parts_.auth.auth_revision());
+  response.set_authrevision(parts_.auth.permissions().revision());
   return result;
 }
 

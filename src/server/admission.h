@@ -16,8 +16,9 @@ inline constexpr size_t kUnauthenticatedRecheckBytesMax = 64 << 10;
 
 // Waits until this member's state is current, and passes the result of `check`, or the error of the wait, to `done`.
 // `first` is the result of the first check. Both callbacks run on context.reply_on, never inside the call.
-void recheck(consensus::LinearizableReader& reader, const api::CallContext& context, absl::Status first,
-             UniqueFunction<absl::Status()> check, UniqueFunction<void(absl::Status)> done);
+void recheck(consensus::LinearizableReader& reader, const auth::Permissions& permissions,
+             const api::CallContext& context, absl::Status first, UniqueFunction<absl::Status()> check,
+             UniqueFunction<void(absl::Status)> done);
 
 class Admission final : public consensus::Proposer {
  public:

@@ -24,7 +24,7 @@ class AuthPrecheck {
   bool allows_put(const auth::Caller& caller, std::string_view key) const {
     return !is_unauthenticated(caller) && (!checks_permissions_ || auth_.may_put(caller, key).ok());
   }
-  uint64_t auth_revision() const { return auth_.revision(); }
+  const auth::Permissions& permissions() const { return auth_; }
 
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 

@@ -128,7 +128,8 @@ void CostlyWrites::check_caller(const WritePtr& write) {
   const absl::Status first = check_alarm_and_permission(*write);
   if (first.ok()) return check_cost(write);
   recheck(
-      parts_.reader, write->context, first, [this, write] { return check_alarm_and_permission(*write); },
+      parts_.reader, parts_.permissions, write->context, first,
+      [this, write] { return check_alarm_and_permission(*write); },
       [this, write](absl::Status status) {
         if (!status.ok()) return fail(write->done, std::move(status));
         check_cost(write);

@@ -49,7 +49,7 @@ void V3Server::propose_hashed(const api::CallContext& context, api::Command comm
   const auto check = [this, caller = context.caller] { return parts_.permissions.require_admin(caller); };
   const absl::Status first = check();
   if (first.ok()) return hash_and_propose(context, command, std::move(request), std::move(done));
-  recheck(parts_.reader, context, first, check,
+  recheck(parts_.reader, parts_.permissions, context, first, check,
           [this, context, command, request = std::move(request), done = std::move(done)](absl::Status status) mutable {
             if (!status.ok()) return done(std::move(status));
             hash_and_propose(context, command, std::move(request), std::move(done));

@@ -9,21 +9,24 @@ namespace {
 
 TEST(Recheck, OnlyLargeUnauthenticatedRequestsSkipTheReadIndex) {
   V3World w;
+  auth::AuthStore auth;
   limits::FakeRequester client;
-  const auto is_admitted = [&](EtcdError first, size_t bytes) {
+  const auto is_admitted = [&](const auth::Caller& caller, size_t bytes) {
     client.bytes = bytes;
     std::optional<absl::Status> result;
     recheck(
-        w.reader, {.reply_on = &w.world.owner, .client = &client}, error(first), [] { return absl::OkStatus(); },
-        [&](absl::Status status) { result = status; });
+        w.reader, auth, {.reply_on = &w.world.owner, .caller = caller, .client = &client}, error(EtcdError::no_space),
+        [] { return absl::OkStatus(); }, [&](absl::Status status) { result = status; });
     EXPECT_FALSE(result) << "never inside the call";
     w.world.run_ready();
     EXPECT_EQ(w.reader.reads.exchange(0), result.value().ok() ? 1 : 0);
     return result->ok();
   };
-  EXPECT_TRUE(is_admitted(EtcdError::user_empty, kUnauthenticatedRecheckBytesMax));
-  EXPECT_FALSE(is_admitted(EtcdError::user_empty, kUnauthenticatedRecheckBytesMax + 1));
-  EXPECT_TRUE(is_admitted(EtcdError::permission_denied, 1 << 20));
+  EXPECT_TRUE(is_admitted({}, 1 << 20)) << "authentication is off";
+  ASSERT_TRUE(auth.add_user("root", "", true).ok() && auth.grant_role("root", "root").ok() && auth.enable().ok());
+  EXPECT_TRUE(is_admitted({}, kUnauthenticatedRecheckBytesMax));
+  EXPECT_FALSE(is_admitted({}, kUnauthenticatedRecheckBytesMax + 1));
+  EXPECT_TRUE(is_admitted({"root", auth.revision()}, 1 << 20));
 }
 
 }  // namespace
