@@ -191,7 +191,8 @@ class Planner {
   Step transfer_leadership(const Participant& leader) {
     std::vector<SuccessorCandidate> candidates;
     for (const Participant& each : input_.participants)
-      if (each.is_wanted && votes(each) && is_healthy(each)) candidates.push_back({each.member, each.status});
+      if (each.is_wanted && votes(each) && is_healthy(each))
+        candidates.push_back({each.member, each.status, input_.failed_successors.contains(each.member)});
     const MemberId successor = choose_successor(StepDownReason::removal, self_.applied, candidates);
     if (!successor)
       return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");

@@ -39,6 +39,7 @@ struct PlanInput {
   std::set<MemberId> abandoned = {};         // learners that have been unresponsive for a long time
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
   std::optional<std::set<MemberId>> probe_acks = {};
+  std::set<MemberId> failed_successors = {};  // see SuccessorCandidate::has_failed
 };
 
 struct MembershipStep {

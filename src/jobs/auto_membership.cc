@@ -143,6 +143,7 @@ void AutoMembership::query(bool is_current_leader) {
                            .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
                            .max_learners = parts_.config.max_learners,
                            .advertised = parts_.config.advertise_peer_urls};
+  input.failed_successors = parts_.transfer.failed_successors();
   input.participants = cluster::list_participants(input.self.wanted, input.self.members);
   std::vector<std::vector<std::string>> urls;
   urls.reserve(input.participants.size());

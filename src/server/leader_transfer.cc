@@ -83,9 +83,9 @@ std::vector<membership::MemberRecord> LeaderTransfer::connected_voters() const {
   return voters;
 }
 
-bool LeaderTransfer::has_failed(MemberId id) const {
+std::set<MemberId> LeaderTransfer::failed_successors() const {
   const MutexLock lock(mutex_);
-  return last_failure_ == std::pair(parts_.member.term(), id);
+  return failures_term_ == parts_.member.term() ? failures_ : std::set<MemberId>();
 }
 
 void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason reason, Done done) {
@@ -113,7 +113,7 @@ void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason 
     std::vector<cluster::SuccessorCandidate> candidates;
     candidates.reserve(voters.size());
     for (const membership::MemberRecord& voter : voters)
-      candidates.push_back({voter.id, statuses.at(voter.id), has_failed(voter.id)});
+      candidates.push_back({voter.id, statuses.at(voter.id), failed_successors().contains(voter.id)});
     const MemberId to = cluster::choose_successor(reason, applied, candidates);
     if (!to) return done(error(EtcdError::unhealthy));
     transfer_to(executor, to, std::move(done));
@@ -125,7 +125,10 @@ void LeaderTransfer::transfer_to(env::Executor& executor, MemberId to, Done done
   auto note_failure = [this, to, term = parts_.member.term(), done = std::move(done)](absl::Status status) mutable {
     if (!status.ok()) {
       const MutexLock lock(mutex_);
-      last_failure_ = {term, to};
+      // A second failure of the same member means that all were tried, so the next round begins.
+      if (failures_term_ != term || failures_.contains(to)) failures_.clear();
+      failures_term_ = term;
+      failures_.insert(to);
     }
     done(std::move(status));
   };

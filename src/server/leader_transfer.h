@@ -46,20 +46,22 @@ class LeaderTransfer {
   void step_down(env::Executor& executor, cluster::StepDownReason reason, Done done);
   // The same for a caller that has the statuses, and has called choose_successor() itself.
   void transfer_to(env::Executor& executor, MemberId to, Done done);
+  // The members to which step_down() or transfer_to() has failed in this term.
+  std::set<MemberId> failed_successors() const;
 
  private:
   struct Transfer;
   enum class Wait : uint8_t { until_deadline, while_connected };
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   std::vector<membership::MemberRecord> connected_voters() const;
-  bool has_failed(MemberId id) const;
   void begin(env::Executor& executor, env::Instant deadline, MemberId to, Wait wait, Done done);
   void poll(Transfer transfer);
 
   const Parts parts_;
   const Options options_;
   mutable Mutex mutex_;
-  std::pair<Term, MemberId> last_failure_ ABSL_GUARDED_BY(mutex_);
+  Term failures_term_ ABSL_GUARDED_BY(mutex_);
+  std::set<MemberId> failures_ ABSL_GUARDED_BY(mutex_);
 };
 
 // LeaderTransfer::step_down(), bound to the executor of the job that calls it.

@@ -98,11 +98,11 @@ TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
 TEST_F(LeaderTransferTest, TriesAnotherVoterAfterAFailure) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
   cluster.raft.transfers_succeed = false;
-  for (int i = 0; i < 2; ++i) {
+  for (int i = 0; i < 4; ++i) {
     transfer_leadership();
     w.world.pass(seconds(8));
   }
-  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo}));
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo, kThree, kTwo}));
 }
 
 // OPS-11
