@@ -99,7 +99,8 @@ std::string Url::port() const {
 
 std::optional<uint16_t> Url::port_number(std::optional<uint16_t> if_missing) const {
   const std::string digits = port();
-  if (digits.empty()) return if_missing;
+  const bool has_stray_colon = host.find(':') != std::string::npos && !host.ends_with(']');
+  if (digits.empty()) return has_stray_colon && !split_host_port(host).ok() ? std::nullopt : if_missing;
   uint16_t number = 0;
   const auto [end, failure] = std::from_chars(digits.data(), digits.data() + digits.size(), number);
   return failure == std::errc() && end == digits.data() + digits.size() ? std::optional(number) : std::nullopt;

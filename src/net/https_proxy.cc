@@ -8,6 +8,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/str_split.h"
 #include "base/url.h"
 #include "fmt/format.h"
@@ -54,7 +55,10 @@ bool is_excepted(const std::string& entry, const std::string& host, uint16_t por
 
 std::optional<HttpsProxy> parse_proxy(std::string_view text) {
   constexpr uint16_t kHttpPort = 80;
-  const Url url = split_url(text);
+  // Passwords often contain these characters unescaped.
+  const size_t host = text.rfind('@') + 1;
+  const Url url = split_url(
+      absl::StrReplaceAll(std::string(text.substr(0, host)), {{"#", "%23"}, {"?", "%3F"}}).append(text.substr(host)));
   const std::optional<uint16_t> port = url.port_number(kHttpPort);
   if (url.hostname().empty() || !port) return std::nullopt;
   HttpsProxy proxy;

@@ -61,7 +61,8 @@ TEST(Urls, AreSplitWithOrWithoutScheme) {
     EXPECT_EQ(split_url(text).hostname(), "fe80::1%lan") << text;
   EXPECT_EQ(split_url("h:65535").port_number(), 65535);
   EXPECT_EQ(split_url("[::1]").port_number(80), 80);
-  for (const char* text : {"h:65536", "h:-1", "h:1x"}) EXPECT_EQ(split_url(text).port_number(80), std::nullopt) << text;
+  for (const char* text : {"h:65536", "h:-1", "h:1x", "h:1:x"})
+    EXPECT_EQ(split_url(text).port_number(80), std::nullopt) << text;
 }
 
 }  // namespace
