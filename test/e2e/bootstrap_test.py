@@ -83,7 +83,7 @@ class Dns(unittest.TestCase):
                                                    for m in cluster.members]
         resolv = os.path.join(cluster.folder, "resolv.conf")
         with open(resolv, "w") as f:
-            f.write(f"nameserver {self.ADDRESS}\noptions timeout:1 attempts:1\n")
+            f.write(f"nameserver {self.ADDRESS}\nsearch other example\noptions timeout:1 attempts:1\n")
         for member in cluster.members:
             member.prefix = ["unshare", "--mount", "sh", "-c",
                              f'mount --bind {resolv} /etc/resolv.conf && exec "$@"', "sh"]
@@ -98,6 +98,10 @@ class Dns(unittest.TestCase):
         self.assertEqual(second.get("k"), "v")
         urls = {u for m in first.json("member", "list")["members"] for u in m["peerURLs"]}
         self.assertEqual(urls, {f"http://{m.name}.example:{m.peer_port}" for m in cluster.members})
+
+    def test_srv_records_follow_the_search_list(self):
+        cluster = self.start_cluster("_etcd-server._tcp.etcd.example", ["--discovery-srv", "etcd"]).start()
+        cluster.members[0].put("k", "v")
 
     def test_the_gateway_checks_the_endpoints_that_it_finds(self):
         member = self.start_cluster("_etcd-client-ssl._tcp.example").members[0]

@@ -21,6 +21,7 @@ TEST(Address, OfUrls) {
   EXPECT_EQ(six->host, "[::1]:2380");
   EXPECT_TRUE(six->tls);
   // TLS-09
+  EXPECT_EQ(parse_address("http://[fe80::1%25lan]:2380").value().name, "fe80::1%lan");
   const auto local = parse_address("unix://localhost:m1");
   ASSERT_TRUE(local);
   EXPECT_EQ(local->unix_path, "localhost:m1");

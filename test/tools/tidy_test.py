@@ -29,6 +29,10 @@ class Tidy(unittest.TestCase):
             "friend test": "friend class RaftTest;",
             "test branch": "void clear_for_testing();",
             "global": "int g_count = 0;",
+            "url": 'auto at = url.find("://");',
+            "lookup": "bool is_there = files.exists(path).value_or(false);",
+            "parts": "Job job(Job::Parts{clock, log});",
+            "side effect": "if (stopped() || std::exchange(busy_, true)) return;",
             "unfinished": "// TODO: later",
             "commented code": "// count_ = 0;",
         }
