@@ -95,7 +95,7 @@ absl::Status shake_hands(const tls::TlsServerOptions& server_options, const tls:
       return failed_precondition("rejects the certificate with which this member answers: " + client.error());
   }
   const auto names = address.empty() ? std::nullopt : server.names_to_check(address);
-  if (names && tls::fits_at_once(*names) == false)
+  if (names && tls::matches_without_dns(*names) == false)
     return failed_precondition(fmt::format("rejects calls from {}, which the certificate doesn't name", address));
   return absl::OkStatus();
 }

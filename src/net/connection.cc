@@ -328,7 +328,7 @@ std::string Connection::read_error(std::string_view why) const {
 
 std::string Connection::address_error() const {
   const tls::AlternativeNames names = tls_->peer_names().value_or(tls::AlternativeNames());
-  if (names.hosts.empty()) return tls::names_do_not_fit(names, remote_address_);
+  if (names.hosts.empty()) return tls::hostname_error_text(names, remote_address_);
   return fmt::format("tls: \"{}\" does not match any of DNSNames [\"{}\"]", remote_address_,
                      fmt::join(names.hosts, "\" \""));
 }
@@ -336,7 +336,7 @@ std::string Connection::address_error() const {
 void Connection::check_address() {
   auto names = tls_->names_to_check(remote_address_);
   if (!names) return;
-  if (const auto fits = tls::fits_at_once(*names)) {
+  if (const auto fits = tls::matches_without_dns(*names)) {
     if (!*fits) address_checked(false);
     return;
   }

@@ -262,11 +262,11 @@ PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {
   return [&source](http::HttpExchangeRef exchange) {
     if (!http::HttpReply(exchange, {}).require_method("POST")) return;
     const std::string_view request = exchange->request().body;
-    source.answer(request, [exchange](absl::StatusOr<std::string> answer) mutable {
+    source.respond(request, [exchange](absl::StatusOr<std::string> response) mutable {
       env::Executor& thread = exchange->executor();
-      thread.post([exchange = std::move(exchange), answer = std::move(answer)]() mutable {
-        if (!answer.ok()) return reply_plain_error(*exchange, 503, message(answer.status()));
-        exchange->respond(200, {{"Content-Type", "application/octet-stream"}}, *std::move(answer));
+      thread.post([exchange = std::move(exchange), response = std::move(response)]() mutable {
+        if (!response.ok()) return reply_plain_error(*exchange, 503, message(response.status()));
+        exchange->respond(200, {{"Content-Type", "application/octet-stream"}}, *std::move(response));
       });
     });
   };

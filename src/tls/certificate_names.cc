@@ -80,14 +80,14 @@ bool carries_name(X509* certificate, const std::string& name) {
                              [&](const std::string& own) { return matches_host(ascii_lower(own), ascii_lower(name)); });
 }
 
-std::string names_do_not_fit(X509* certificate, const std::string& wanted) {
+std::string hostname_error_text(X509* certificate, const std::string& wanted) {
   if (X509_get_ext_by_NID(certificate, NID_subject_alt_name, -1) < 0 && !is_ip_address(wanted) &&
       matches_host(ascii_lower(common_name(certificate)), ascii_lower(wanted)))
     return "x509: certificate relies on legacy Common Name field, use SANs instead";
-  return names_do_not_fit(alternative_names(certificate), wanted);
+  return hostname_error_text(alternative_names(certificate), wanted);
 }
 
-std::string names_do_not_fit(const AlternativeNames& names, const std::string& wanted) {
+std::string hostname_error_text(const AlternativeNames& names, const std::string& wanted) {
   const bool by_address = is_ip_address(wanted);
   if (by_address && names.addresses.empty())
     return fmt::format("x509: cannot validate certificate for {} because it doesn't contain any IP SANs", wanted);
@@ -102,7 +102,7 @@ bool is_wildcard(std::string_view host) { return host.starts_with("*."); }
 
 }  // namespace
 
-std::optional<bool> fits_at_once(const CertificateNames& names) {
+std::optional<bool> matches_without_dns(const CertificateNames& names) {
   if (!names.has_addresses && names.hosts.empty()) return true;
   if (names.has_this_address) return true;
   if (names.hosts.empty()) return false;

@@ -24,8 +24,8 @@ bool carries_name(X509* certificate, const std::string& name);
 bool is_ip_address(const std::string& name);
 
 // Returns Go's error text for a certificate that isn't valid for `wanted`.
-std::string names_do_not_fit(const AlternativeNames& names, const std::string& wanted);
-std::string names_do_not_fit(X509* certificate, const std::string& wanted);
+std::string hostname_error_text(const AlternativeNames& names, const std::string& wanted);
+std::string hostname_error_text(X509* certificate, const std::string& wanted);
 
 // Checks whether a client's address matches the alternative names of its certificate (TLS-05; etcd client/pkg/transport
 // listener_tls.go checkCertSAN).
@@ -38,7 +38,7 @@ struct CertificateNames {
 };
 
 // Returns the result if it doesn't need a DNS look-up; otherwise nothing.
-std::optional<bool> fits_at_once(const CertificateNames& names);
+std::optional<bool> matches_without_dns(const CertificateNames& names);
 
 // Compares a reverse DNS name of the address with the certificate's `hosts`. As in etcd, a wildcard matches any number
 // of labels.

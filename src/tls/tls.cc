@@ -213,7 +213,7 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   if (code != X509_V_OK || misnamed) {
     filter.refusal_ =
         fmt::format("tls: failed to verify certificate: {}",
-                    misnamed ? names_do_not_fit(certificate, self.server_name_) : verification_error(code));
+                    misnamed ? hostname_error_text(certificate, self.server_name_) : verification_error(code));
     X509_STORE_CTX_set_error(chain, alert_code(code, self.client_ ? TlsSide::client : TlsSide::server));
     return 0;
   }

@@ -31,7 +31,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   X509_STORE_CTX_init(context.get(), store.get(), certificate.get(), nullptr);
   verify_chain(certificate.get(), nullptr, context.get(), CertificateUse::client);
   for (const char* name : {"a.example.com.", "10.0.0.1"})
-    if (!carries_name(certificate.get(), name)) names_do_not_fit(certificate.get(), name);
+    if (!carries_name(certificate.get(), name)) hostname_error_text(certificate.get(), name);
   const auto names =
       owned(X509_get_ext_d2i(certificate.get(), NID_subject_alt_name, nullptr, nullptr), GENERAL_NAMES_free);
   const auto constraints =
