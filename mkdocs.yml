@@ -29,7 +29,7 @@ nav:
       - undo.md
       - quotas.md
       - lost-majority.md
-      - damage.md
+      - corruption.md
       - tuning.md
       - security.md
       - proxy.md

@@ -68,6 +68,7 @@ endfunction()
 # Records that a test uses these files of the current directory. See holdfast_check_test_files().
 function(holdfast_use_test_files)
   list(TRANSFORM ARGN PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+  list(TRANSFORM ARGN REPLACE "[^/]+/\\.\\./" "")
   set_property(GLOBAL APPEND PROPERTY HOLDFAST_TEST_FILES ${ARGN})
 endfunction()
 

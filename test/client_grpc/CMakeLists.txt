@@ -1,4 +1,5 @@
-holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc concurrency_test.cc endpoint_test.cc
+# The tests of recipes/ share this program, because they use the same fixture of real servers.
+holdfast_test(client_grpc_test SOURCES caching_test.cc client_test.cc endpoint_test.cc ../recipes/concurrency_test.cc
               DEPENDS client_grpc recipes NEEDS holdfast PARTS core
               ENVIRONMENT HOLDFAST_ETCD=${reference_etcd})
 foreach(release IN LISTS etcd_releases)

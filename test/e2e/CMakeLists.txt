@@ -15,12 +15,12 @@ holdfast_e2e_tests(abandoned_requests auto backup quotas OPTIONS PARTS core thre
 holdfast_e2e_tests(footprint learner scripts OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
-holdfast_e2e_tests(damage OPTIONS PARTS core threads SELECT "not endurance")
+holdfast_e2e_tests(disk_faults OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
 holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery doctor doctor_random
-                   large_answers lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
+                   large_responses lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(docs OPTIONS PARTS e2e SELECT "not test_undo")
@@ -34,7 +34,7 @@ holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)
 holdfast_python_test(e2e_catch_up_endurance catch_up_test.py SELECT endurance NEEDS programs PARTS endurance TIMEOUT 900)
-holdfast_python_test(e2e_damage_endurance damage_test.py SELECT endurance NEEDS programs PARTS endurance TIMEOUT 1800)
+holdfast_python_test(e2e_disk_faults_endurance disk_faults_test.py SELECT endurance NEEDS programs PARTS endurance TIMEOUT 1800)
 holdfast_python_test(e2e_space_slow_readers space_test.py SELECT reads_ NEEDS programs PARTS endurance TIMEOUT 1200)
 
 foreach(release IN LISTS etcd_releases)

@@ -19,7 +19,7 @@ else()
   target_link_libraries(replay_driver PUBLIC holdfast_base)
 endif()
 
-holdfast_fuzz(answers_fuzz SOURCES answers_fuzz.cc DEPENDS proxy)
+holdfast_fuzz(responses_fuzz SOURCES responses_fuzz.cc DEPENDS proxy)
 holdfast_fuzz(backup_fuzz SOURCES backup_fuzz.cc DEPENDS s3)
 holdfast_fuzz(bbolt_fuzz SOURCES bbolt_fuzz.cc DEPENDS backend)
 holdfast_fuzz(certificate_fuzz SOURCES certificate_fuzz.cc DEPENDS net)

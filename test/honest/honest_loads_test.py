@@ -283,7 +283,7 @@ class HoldfastWithLittleMemory(Case, unittest.TestCase):
         clients = [self.connect(server) for _ in range(1000)]
         self.wait_for([start(client, "KV/Put", rpc.pb.PutRequest(key=b"k", value=b"v" * 400_000)) for client in clients])
 
-    def test_many_large_answers_of_each_kind(self):
+    def test_many_large_responses_of_each_kind(self):
         client = self.connect(self.start_server(self.FLAG, "--limit-connection-memory=134217728"))
         client.LeaseGrant(ID=7, TTL=600)
         for n in range(600):

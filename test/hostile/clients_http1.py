@@ -44,7 +44,7 @@ def headers(target):
 
 
 @hostile(sees("bytes received", 150 << 20))
-def idle_after_large_answers(target):
+def idle_after_large_responses(target):
     "Connections that stay open after they have read a response of 670 KB."
     target.put(b"http-medium", b"v" * 500_000)
     body = json.dumps({"key": base64.b64encode(b"http-medium").decode()}).encode()

@@ -2,8 +2,6 @@ holdfast_test(sim_test
   SOURCES boot_test.cc checkers_test.cc cluster_parts_test.cc history_file_test.cc kv_model_test.cc
           linearizability_test.cc mistakes_test.cc sim_disk_test.cc world_test.cc
   DEPENDS sim_disk sim_world sim)
-# Not a unit test, because its 100 simulations are slow without optimization.
-holdfast_test(sim_recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized coverage)
 
 holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)
 holdfast_python_test(holdfast_sim_seeds_test holdfast_sim_test.py SELECT ManySeeds NEEDS holdfast-sim PARTS optimized BUSY

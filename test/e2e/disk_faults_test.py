@@ -1,5 +1,5 @@
 """Corrupts the database of a member. No response and no backup may be wrong, and the member must repair itself from the
-others, or say what to do (docs/damage.md)."""
+others, or say what to do (docs/corruption.md)."""
 import collections
 import contextlib
 import json

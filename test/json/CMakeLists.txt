@@ -1,0 +1,1 @@
+holdfast_test(json_test SOURCES scanner_test.cc DEPENDS json)

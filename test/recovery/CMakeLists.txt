@@ -1,0 +1,2 @@
+# Not a unit test, because its 100 simulations are slow without optimization.
+holdfast_test(recovery_test SOURCES recovery_test.cc DEPENDS sim recovery PARTS optimized coverage)
