@@ -53,24 +53,24 @@ def find_go():
     if tuple(map(int, re.findall(r"\d+", version)[:2])) >= GO_RELEASE[:2]:
         return installed
     toolchain = f"golang.org/toolchain@v0.0.1-go{'.'.join(map(str, GO_RELEASE))}.{system}-{architecture}"
-    folder = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])
-    for program in [*folder.glob("bin/*"), *folder.glob("pkg/tool/*/*")]:
+    directory = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])
+    for program in [*directory.glob("bin/*"), *directory.glob("pkg/tool/*/*")]:
         program.chmod(0o555)  # modules have no executable files
-    return str(folder / "bin" / "go")
+    return str(directory / "bin" / "go")
 
 
 def build(version):
-    folder = ROOT / "build" / f"etcd-{version}"
-    flags = ["-buildvcs=false", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w", "-o", f"{folder}/"]
+    directory = ROOT / "build" / f"etcd-{version}"
+    flags = ["-buildvcs=false", "-trimpath", "-gcflags=all=-dwarf=false", "-ldflags=-s -w", "-o", f"{directory}/"]
     if version == REFERENCE:
         go(find_go(), MODULE, "build", *flags, "./...")
-    elif not (folder / "etcd").exists():
+    elif not (directory / "etcd").exists():
         with tempfile.TemporaryDirectory() as module:
             shutil.copytree(MODULE / "etcd", f"{module}/etcd")
             go(find_go(), module, "mod", "init", "etcd")
             go(find_go(), module, "get", f"{SERVER}@v{version}")
             go(find_go(), module, "build", *flags, "./etcd")
-    return folder
+    return directory
 
 
 if __name__ == "__main__":

@@ -52,8 +52,8 @@ void Workload::put_kept_key() {
   if (stopped_) return;
   KvOp put = draw_put();
   put.key = kKeptKey;
-  send(clients_.front(), random_.below(machines_.size()), {.op = std::move(put)}, [this](const KvResponse& answer) {
-    if (answer.outcome == Outcome::ok) return begin();
+  send(clients_.front(), random_.below(machines_.size()), {.op = std::move(put)}, [this](const KvResponse& result) {
+    if (result.outcome == Outcome::ok) return begin();
     scheduler_.after(kHastyThinkMax, [this] { put_kept_key(); });
   });
 }
@@ -73,8 +73,8 @@ void Workload::operate(size_t at, OperatorStep chore) {
   const std::vector<apply::Alarm> alarms = machine.member().info().alarms();
   const auto alarm = std::ranges::find(alarms, apply::AlarmType::nospace, &apply::Alarm::type);
   const auto perform = [&](Request request, OperatorStep next) {
-    send(operator_client(), at, std::move(request), [this, at, next](const KvResponse& answer) {
-      answer.outcome == Outcome::ok || answer.outcome == Outcome::compacted ? operate(at, next) : operate_later();
+    send(operator_client(), at, std::move(request), [this, at, next](const KvResponse& result) {
+      result.outcome == Outcome::ok || result.outcome == Outcome::compacted ? operate(at, next) : operate_later();
     });
   };
   switch (chore) {
@@ -119,10 +119,10 @@ void Workload::send_request_later(Client& client) {
 
 void Workload::send_request(Client& client) {
   if (random_.chance(1, client.behavior.loyal ? 50 : 5)) client.machine = random_.below(machines_.size());
-  send(client, client.machine, draw_request(client), [this, &client](const KvResponse& answer) {
+  send(client, client.machine, draw_request(client), [this, &client](const KvResponse& result) {
     // Another member may know the leader.
     if (client.behavior.loyal) return send_request_later(client);
-    if (answer.outcome == Outcome::unknown || answer.outcome == Outcome::refused)
+    if (result.outcome == Outcome::unknown || result.outcome == Outcome::refused)
       client.machine = random_.below(machines_.size());
     send_request_later(client);
   });
@@ -134,10 +134,10 @@ void Workload::probe(size_t machine, UniqueFunction<void(bool)> done) {
   KvOp put = draw_put();
   KvOp range{.kind = KvKind::range, .key = put.key};
   send(client, machine, {.op = std::move(put)},
-       [this, &client, machine, range = std::move(range), done = std::move(done)](const KvResponse& answer) mutable {
-         if (answer.outcome != Outcome::ok) return done(false);
+       [this, &client, machine, range = std::move(range), done = std::move(done)](const KvResponse& result) mutable {
+         if (result.outcome != Outcome::ok) return done(false);
          send(client, machine, {.op = std::move(range)},
-              [done = std::move(done)](const KvResponse& answer) mutable { done(answer.outcome == Outcome::ok); });
+              [done = std::move(done)](const KvResponse& result) mutable { done(result.outcome == Outcome::ok); });
        });
 }
 
@@ -153,9 +153,9 @@ void Workload::send(Client& client, size_t machine, Request request, UniqueFunct
   if (request.kind == Kind::revoke && lease->second.record.revoked_by_client.nanoseconds < 0)
     lease->second.record.revoked_by_client = scheduler_.now();
   auto learning = [this, request, had_key, asked = scheduler_.now(),
-                   done = std::move(done)](const KvResponse& answer) mutable {
-    learn_lease(request, asked, had_key, answer);
-    done(answer);
+                   done = std::move(done)](const KvResponse& result) mutable {
+    learn_lease(request, asked, had_key, result);
+    done(result);
   };
   auto call = std::make_shared<Call>(Call{client.id, ++client.call, 0, std::move(request), std::move(learning)});
   const bool kv = call->request.kind == Kind::kv;
@@ -180,10 +180,10 @@ void Workload::call_library(Client& client, size_t machine, env::Duration call_t
                        {.timeout = call_timeout, .endpoint = client.behavior.loyal ? machines_[machine]->name() : ""},
                        [this, &client, call, began](const absl::StatusOr<std::string>& response) {
                          const Request& request = call->request;
-                         KvResponse answer = decode_kv_response(request, response);
+                         KvResponse result = decode_kv_response(request, response);
                          if (rights_ != nullptr && request.kind == Kind::kv)
-                           rights_->on_response(client.user, request.op, began, answer);
-                         finish(*call, std::move(answer));
+                           rights_->on_response(client.user, request.op, began, result);
+                         finish(*call, std::move(result));
                        });
 }
 
@@ -213,13 +213,13 @@ KvResponse Workload::decode_kv_response(const Request& request, const absl::Stat
 
 void Workload::arrive(size_t at, std::shared_ptr<Call> call) {
   Machine& machine = *machines_[at];
-  if (!machine.serving()) return answer(call, {Outcome::refused, {}, {}, 0});
+  if (!machine.serving()) return respond(call, {Outcome::refused, {}, {}, 0});
   machine.rpc().post([this, &machine, call = std::move(call)] {
     auto on_reply = [this, &machine, call](const absl::StatusOr<std::string>& response) {
       if (strikes(knobs_.lost_response_ppm)) return;
       scheduler_.at(machine.process()->effect_time(),
                     [this, call, result = decode_kv_response(call->request, response)]() mutable {
-                      answer(call, std::move(result));
+                      respond(call, std::move(result));
                     });
     };
     EncodedRequest request = encode_request(call->request);
@@ -227,28 +227,28 @@ void Workload::arrive(size_t at, std::shared_ptr<Call> call) {
   });
 }
 
-void Workload::answer(const std::shared_ptr<Call>& call, KvResponse answer) {
-  scheduler_.after(travel(), [this, call, answer = std::move(answer)]() mutable { finish(*call, std::move(answer)); });
+void Workload::respond(const std::shared_ptr<Call>& call, KvResponse result) {
+  scheduler_.after(travel(), [this, call, result = std::move(result)]() mutable { finish(*call, std::move(result)); });
 }
 
-void Workload::finish(Call& call, KvResponse answer) {
+void Workload::finish(Call& call, KvResponse result) {
   Client& client = clients_[static_cast<size_t>(call.client)];
   if (client.call != call.number || !client.busy) return;  // too late
   client.busy = false;
-  if (answer.outcome == Outcome::ok) ++counts_.acknowledged;
-  if (answer.outcome == Outcome::unknown) ++counts_.unknown;
+  if (result.outcome == Outcome::ok) ++counts_.acknowledged;
+  if (result.outcome == Outcome::unknown) ++counts_.unknown;
   if (call.request.kind == Kind::kv) {
-    learn(call.request.op, answer);
-    recorder_.finish(call.entry, answer.outcome, answer.result);
+    learn(call.request.op, result);
+    recorder_.finish(call.entry, result.outcome, result.result);
   }
-  scheduler_.note(static_cast<uint64_t>(answer.outcome) + static_cast<uint64_t>(answer.result.revision) * 8);
+  scheduler_.note(static_cast<uint64_t>(result.outcome) + static_cast<uint64_t>(result.result.revision) * 8);
   auto done = std::move(call.done);
-  done(answer);
+  done(result);
 }
 
-void Workload::learn(const KvOp& op, const KvResponse& answer) {
-  if (answer.outcome != Outcome::ok) return;
-  latest_revision_ = std::max(latest_revision_, answer.result.revision);
+void Workload::learn(const KvOp& op, const KvResponse& result) {
+  if (result.outcome != Outcome::ok) return;
+  latest_revision_ = std::max(latest_revision_, result.result.revision);
   if (op.kind == KvKind::compact) compacted_ = std::max(compacted_, op.revision);
   const auto see = [this](const KvPair& pair) {
     if (recent_.size() < kRecentMax) {
@@ -257,8 +257,8 @@ void Workload::learn(const KvOp& op, const KvResponse& answer) {
       recent_[random_.below(kRecentMax)] = {pair.key, pair};
     }
   };
-  for (const KvPair& pair : answer.result.pairs) see(pair);
-  if (op.kind == KvKind::put) see({op.key, op.value, answer.result.revision, answer.result.revision, 1});
+  for (const KvPair& pair : result.result.pairs) see(pair);
+  if (op.kind == KvKind::put) see({op.key, op.value, result.result.revision, result.result.revision, 1});
 }
 
 std::string Workload::draw_key() {
@@ -389,20 +389,20 @@ std::vector<LeaseHistory> Workload::leases() const {
   return records;
 }
 
-void Workload::learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& answer) {
+void Workload::learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& result) {
   const auto found = leases_.find(request.lease);
   if (found == leases_.end()) return;
   Lease& lease = found->second;
   const env::Instant now = scheduler_.now();
   lease.record.watched_until = now;
   if (request.kind == Kind::revoke) return;
-  if (answer.outcome != Outcome::ok) return;
+  if (result.outcome != Outcome::ok) return;
   if (request.kind == Kind::grant) {
-    lease.record.id = answer.lease_id;
-    lease.record.renewals.push_back({asked, now, answer.ttl_seconds});
+    lease.record.id = result.lease_id;
+    lease.record.renewals.push_back({asked, now, result.ttl_seconds});
   } else if (request.op.kind == KvKind::put) {
     lease.has_key = true;
-  } else if (had_key && answer.result.count == 0 && lease.record.seen_gone.nanoseconds < 0) {
+  } else if (had_key && result.result.count == 0 && lease.record.seen_gone.nanoseconds < 0) {
     lease.record.seen_gone = now;
   }
 }

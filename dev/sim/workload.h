@@ -86,9 +86,9 @@ class Workload {
   EncodedRequest encode_request(const Request& request) const;
   static KvResponse decode_kv_response(const Request& request, const absl::StatusOr<std::string>& response);
   void arrive(size_t machine, std::shared_ptr<Call> call);
-  void answer(const std::shared_ptr<Call>& call, KvResponse answer);
-  void finish(Call& call, KvResponse answer);
-  void learn(const KvOp& op, const KvResponse& answer);
+  void respond(const std::shared_ptr<Call>& call, KvResponse result);
+  void finish(Call& call, KvResponse result);
+  void learn(const KvOp& op, const KvResponse& result);
   env::Duration travel();
 
   // The operator's steps, in their order. See ClientKnobs::has_operator.
@@ -107,7 +107,7 @@ class Workload {
   };
   static std::string prefix_of(int64_t lease) { return fmt::format("expiring{}/", lease); }
   bool draw_lease_request(Request& request);
-  void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& answer);
+  void learn_lease(const Request& request, env::Instant asked, bool had_key, const KvResponse& result);
 
   Request draw_request(const Client& client);
   KvOp draw_operation();

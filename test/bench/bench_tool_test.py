@@ -63,8 +63,8 @@ class Callgrind(unittest.TestCase):
 
 class Table(unittest.TestCase):
     def rows(self, samples):
-        with tempfile.TemporaryDirectory() as folder:
-            args = argparse.Namespace(folder=folder, bin=folder, etcd="etcd", keys=1000, growth_keys=10, rounds=1,
+        with tempfile.TemporaryDirectory() as directory:
+            args = argparse.Namespace(folder=directory, bin=directory, etcd="etcd", keys=1000, growth_keys=10, rounds=1,
                                       smoke=False, watchers=1000)
             b = bench.Bench(args)
             for (measurement, figure, server), values in samples.items():

@@ -193,10 +193,10 @@ class Cluster(cluster_harness.Cluster):
             latest = self.members[0].ask("Range", key=b"?")
             if not latest or not all(m.serves() for m in self.members[1:]):
                 return None
-            answers = [m.ask("HashKV", revision=latest.header.revision) for m in self.members]
-            return answers if all(answers) and len({a.compact_revision for a in answers}) == 1 else None
-        answers = self.wait_until("all members have a hash of the same revisions", comparable_hashes)
-        assert len({a.hash for a in answers}) == 1, f"the members' hashes differ: {answers}"
+            responses = [m.ask("HashKV", revision=latest.header.revision) for m in self.members]
+            return responses if all(responses) and len({a.compact_revision for a in responses}) == 1 else None
+        responses = self.wait_until("all members have a hash of the same revisions", comparable_hashes)
+        assert len({a.hash for a in responses}) == 1, f"the members' hashes differ: {responses}"
 
     def check_sanitizers(self):
         for path in sorted(pathlib.Path(self.folder).glob("m?.log")):

@@ -24,9 +24,9 @@ def run(*command, **options):
 class Library(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-examples-")
-        cls.addClassCleanup(folder.cleanup)
-        cls.folder = pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-examples-")
+        cls.addClassCleanup(directory.cleanup)
+        cls.folder = pathlib.Path(directory.name)
         installed = cls.folder / "installed"
         run("cmake", "--install", os.path.dirname(harness.PROGRAMS), "--prefix", installed, "--component", "client")
         cls.headers = sorted(path for path in installed.glob("include/holdfast/*.h") if ".pb." not in path.name)

@@ -57,11 +57,11 @@ class PythonEtcd3(unittest.TestCase):
 
     def test_transactions(self):
         t = self.client.transactions
-        ok, answers = self.client.transaction(
+        ok, responses = self.client.transaction(
             compare=[t.version("a") == 0], success=[t.put("a", "1"), t.get("a")], failure=[t.delete("a")])
         self.assertTrue(ok)
-        self.assertEqual(answers[1][0][0], b"1")
-        ok, answers = self.client.transaction(
+        self.assertEqual(responses[1][0][0], b"1")
+        ok, responses = self.client.transaction(
             compare=[t.value("a") == "1", t.mod("a") > 1, t.create("a") > 0],
             success=[t.txn(compare=[t.value("a") != "1"], success=[], failure=[t.put("b", "2")])], failure=[])
         self.assertTrue(ok)

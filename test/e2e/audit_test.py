@@ -65,8 +65,8 @@ class AuditLog(unittest.TestCase):
             with contextlib.suppress(ValueError, KeyError):  # streams report errors in another form
                 post(server.url, "/v3/" + path, fields, token)
             harness_wait(lambda: expected in summary(lines_of(self.path)), 20, lambda: f"{expected}\n{self.path.read_text()}")
-        with urllib.request.urlopen(server.url + "/metrics", timeout=20) as answer:
-            metrics = answer.read().decode()
+        with urllib.request.urlopen(server.url + "/metrics", timeout=20) as response:
+            metrics = response.read().decode()
         self.assertRegex(metrics, r"(?m)^holdfast_auth_failed_logins_total 1$")
         server.stop()
         self.assertEqual(summary(lines_of(self.path))[len(USERS):], [case[-1] for case in cases])

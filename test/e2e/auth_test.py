@@ -67,27 +67,27 @@ class AuthBesideEtcd(unittest.TestCase):
 
     def both(self, method, request, user=None):
         """Sends the request to both servers, as `user` if it is logged in."""
-        answers = [client.answer(method, request, [("token", token)] if token else None)
+        responses = [client.answer(method, request, [("token", token)] if token else None)
                    for client, token in zip(self.clients, self.tokens.get(user, (None, None)))]
-        self.assertEqual(*answers, f"{method} {request} of {user}")
+        self.assertEqual(*responses, f"{method} {request} of {user}")
         if method in ("UserDelete", "UserChangePassword") and request.name in self.tokens:
             # The tokens may be invalid now. We report that before errors in the request, etcd after them.
             if "UNAUTHENTICATED" in self.both("Range", rpc.pb.RangeRequest(key=b"k"), request.name):
                 del self.tokens[request.name]
-        return answers[0]
+        return responses[0]
 
     def log_in(self, user):
         request = rpc.pb.AuthenticateRequest(name=user, password=password(user))
-        answers = []
+        responses = []
         for client in self.clients:
             try:
-                answers.append(client.call("Authenticate", request).token)
+                responses.append(client.call("Authenticate", request).token)
             except rpc.grpc.RpcError as error:
-                answers.append(error)
-        errors = [(a.code(), a.details()) if isinstance(a, rpc.grpc.RpcError) else None for a in answers]
+                responses.append(error)
+        errors = [(a.code(), a.details()) if isinstance(a, rpc.grpc.RpcError) else None for a in responses]
         self.assertEqual(*errors, user)
         if errors[0] is None:
-            self.tokens[user] = answers
+            self.tokens[user] = responses
 
     def compare_everything(self, user=None):
         pb = rpc.pb
@@ -124,9 +124,9 @@ class AuthBesideEtcd(unittest.TestCase):
             if step % 40 == 0:
                 self.compare_everything(changes.random.choice(USERS))
             method, request = requests.next()
-            answer = self.both(method, request, changes.random.choice(USERS))
-            refused += "PERMISSION_DENIED" in answer
-            permitted += "StatusCode" not in answer
+            response = self.both(method, request, changes.random.choice(USERS))
+            refused += "PERMISSION_DENIED" in response
+            permitted += "StatusCode" not in response
         self.assertGreater(min(permitted, refused), 50)
         self.compare_everything("root")
         self.both("AuthDisable", rpc.pb.AuthDisableRequest(), "root")
@@ -326,5 +326,5 @@ class AuthInMixedCluster(unittest.TestCase):
         self.assertEqual([put(c, b"a1", token) for c in clients], [False] * 3)
         for method, request in (("AuthStatus", pb.AuthStatusRequest()), ("UserList", pb.AuthUserListRequest()),
                                 ("RoleGet", pb.AuthRoleGetRequest(role="r")), ("HashKV", pb.HashKVRequest())):
-            answers = {c.answer(method, request, root) for c in clients}
-            self.assertEqual(len(answers), 1, answers)
+            responses = {c.answer(method, request, root) for c in clients}
+            self.assertEqual(len(responses), 1, responses)

@@ -24,8 +24,8 @@ def post(url, path, fields, token=None):
     """Returns the gateway's response, or the HTTP status and message of an error."""
     request = urllib.request.Request(url + path, json.dumps(fields).encode(), {"Authorization": token} if token else {})
     try:
-        with urllib.request.urlopen(request, timeout=20) as answer:
-            return json.loads(answer.readline())  # of a stream, the first one
+        with urllib.request.urlopen(request, timeout=20) as response:
+            return json.loads(response.readline())  # of a stream, the first one
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)["message"]
 
@@ -35,8 +35,8 @@ def log_in(url, user="ann"):
 
 
 def reads(url, token, key=b"a"):
-    answer = post(url, "/v3/kv/range", {"key": base64.b64encode(key).decode()}, token)
-    return "header" in answer or answer
+    response = post(url, "/v3/kv/range", {"key": base64.b64encode(key).decode()}, token)
+    return "header" in response or response
 
 
 @unittest.skipUnless(harness.have("etcdctl", "openssl", "curl"), "etcdctl, openssl or curl is not installed")
@@ -145,8 +145,8 @@ class Tokens(unittest.TestCase):
         holdfast.stop()
         holdfast.etcdctl = lambda *command, **more: subprocess.CompletedProcess(command, 0)  # nobody can log in
         holdfast.start()
-        answer = post(holdfast.url, "/v3/auth/authenticate", {"name": "ann", "password": "ann-secret"})
-        self.assertEqual(answer, (500, "auth: token signing attempted with verify-only key"))
+        response = post(holdfast.url, "/v3/auth/authenticate", {"name": "ann", "password": "ann-secret"})
+        self.assertEqual(response, (500, "auth: token signing attempted with verify-only key"))
 
     def test_common_name_of_a_certificate(self):
         ca = Authority()
@@ -170,9 +170,9 @@ class Tokens(unittest.TestCase):
         self.assertIn("permission denied", server.etcdctl("put", "b", "1", check=False).stderr)
         server.etcdctl("--user", "root:root-secret", "put", "b", "1")  # the token wins
         self.assertIn("permission denied", plain(*files("stranger"), "get", "a", check=False).stderr)
-        answer = subprocess.run(["curl", "-s", "-m", "20", *files("ann"), server.url + "/v3/kv/range", "-d", "{}"],
+        response = subprocess.run(["curl", "-s", "-m", "20", *files("ann"), server.url + "/v3/kv/range", "-d", "{}"],
                                 capture_output=True, text=True).stdout
-        self.assertIn("CommonName of client", answer)
+        self.assertIn("CommonName of client", response)
 
     def test_a_snapshot_does_not_bring_a_revoked_token_back(self):  # AUT-02
         cluster = self.start_cluster(harness.HOLDFAST, "--snapshot-count=10", "--snapshot-catchup-entries=5")

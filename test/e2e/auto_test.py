@@ -24,8 +24,8 @@ AUTO = "--initial-cluster-state=auto"
 
 def readiness(member):
     try:
-        with urllib.request.urlopen(member.url + "/readyz", timeout=2) as answer:
-            return answer.read().decode()
+        with urllib.request.urlopen(member.url + "/readyz", timeout=2) as response:
+            return response.read().decode()
     except urllib.error.HTTPError as error:
         return error.read().decode()
     except OSError:

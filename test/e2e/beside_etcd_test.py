@@ -129,11 +129,11 @@ class BesideEtcd(unittest.TestCase):
         requests = Requests(20261125)
         for step in range(500):
             method, request = requests.next()
-            answer = self.both(method, request)
+            response = self.both(method, request)
             revision = self.clients[0].Range(key=b"k", count_only=True).header.revision
             if method == "Put" and revision > requests.revision:
                 requests.puts.append(revision)
-            if method == "Compact" and "StatusCode" not in answer:
+            if method == "Compact" and "StatusCode" not in response:
                 requests.compacted = request.revision
             requests.revision = revision
             if step % 100 == 99:

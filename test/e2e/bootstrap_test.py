@@ -16,8 +16,8 @@ class NameServer:
     """DNS server for A and SRV queries on a UDP port. `answers` maps (name, type) to a list of record data."""
     A, SRV = 1, 33
 
-    def __init__(self, address, answers):
-        self.answers = answers
+    def __init__(self, address, responses):
+        self.answers = responses
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self.socket.bind((address, 53))
         self.closing = False

@@ -68,13 +68,13 @@ class BrowserCase(MonitorCase):
 
     def check_layout(self, name):
         """The page must fit a phone's width."""
-        folder = os.environ.get("HOLDFAST_SCREENSHOTS")
-        for width, theme in (375, "light"), *([(1280, "dark")] if folder else []), (1280, "light"):
+        directory = os.environ.get("HOLDFAST_SCREENSHOTS")
+        for width, theme in (375, "light"), *([(1280, "dark")] if directory else []), (1280, "light"):
             self.emulate(width, theme)
             self.eventually(lambda: self.value("document.documentElement.scrollWidth"), lambda used: used <= width)
-            if folder:
+            if directory:
                 self.emulate(width, theme, self.value("document.body.scrollHeight") + 1)
-                self.browser.save_screenshot(f"{folder}/{name}-{width}-{theme}.png")
+                self.browser.save_screenshot(f"{directory}/{name}-{width}-{theme}.png")
         self.emulate(1280, "light")
 
     def local_console(self, *flags):

@@ -106,13 +106,13 @@ class CatchUp(unittest.TestCase):
         for number in range(30):
             client.Put(key=b"big%d" % number, value=b"v" * VALUE_BYTES)
         everything = json.dumps({"key": "AA==", "range_end": "AA=="}).encode()
-        with urllib.request.urlopen(f"http://{behind.host}:{behind.client_port}/v3/kv/range", everything, 60) as answer:
+        with urllib.request.urlopen(f"http://{behind.host}:{behind.client_port}/v3/kv/range", everything, 60) as response:
             behind.process.send_signal(signal.SIGSTOP)
             for _ in range(1500):  # more than Raft keeps in flight
                 client.Put(key=b"later", value=b"v" * 10_000)
             behind.process.send_signal(signal.SIGCONT)
             harness_wait(lambda: behind.has_said("applied snapshot"), 60, behind.log, behind)
-            self.assertEqual(len(json.load(answer)["kvs"]), 30)
+            self.assertEqual(len(json.load(response)["kvs"]), 30)
 
     def test_memory_stays_small(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3,

@@ -142,10 +142,10 @@ def context_with(side, sent):
 def setUpModule():
     global CASES
     harness.require(harness.have("openssl"), "openssl is not installed")
-    folder = tempfile.TemporaryDirectory(prefix="holdfast-tls-")
-    unittest.addModuleCleanup(folder.cleanup)
+    directory = tempfile.TemporaryDirectory(prefix="holdfast-tls-")
+    unittest.addModuleCleanup(directory.cleanup)
     unittest.addModuleCleanup(os.chdir, os.getcwd())
-    os.chdir(folder.name)
+    os.chdir(directory.name)
     CASES = list(cases())
 
 
@@ -206,11 +206,11 @@ class Certificates:
     # TLS-21
     def test_authorities_of_the_system(self):
         (root,), sent = chain(CA, NAME)
-        folder = tempfile.mkdtemp(dir=".")
-        os.link(root.pem, os.path.join(folder, "any-name"))
-        self.assertTrue(self.client_accepts([], sent, SSL_CERT_DIR=f"/no/such/folder:{folder}"))
+        directory = tempfile.mkdtemp(dir=".")
+        os.link(root.pem, os.path.join(directory, "any-name"))
+        self.assertTrue(self.client_accepts([], sent, SSL_CERT_DIR=f"/no/such/folder:{directory}"))
         self.assertTrue(self.client_accepts([], sent, SSL_CERT_FILE=root.pem))
-        with open(root.pem) as whole, open(os.path.join(folder, "bundle"), "w") as bundle:
+        with open(root.pem) as whole, open(os.path.join(directory, "bundle"), "w") as bundle:
             text = whole.read()
             bundle.write(text[:200] + "\n" + text)
         self.assertTrue(self.client_accepts([], sent, SSL_CERT_FILE=bundle.name))

@@ -130,13 +130,13 @@ class Member:
 
     def version_json(self):
         """Returns the response of the member's /version."""
-        with urllib.request.urlopen(self.url + "/version", timeout=10) as answer:
-            return answer.read().decode()
+        with urllib.request.urlopen(self.url + "/version", timeout=10) as response:
+            return response.read().decode()
 
     def metric(self, name):
         """Returns the sum of all series with this name."""
-        with urllib.request.urlopen(self.url + "/metrics", timeout=20) as answer:
-            return sum(float(line.split()[-1]) for line in answer.read().decode().splitlines()
+        with urllib.request.urlopen(self.url + "/metrics", timeout=20) as response:
+            return sum(float(line.split()[-1]) for line in response.read().decode().splitlines()
                        if line.startswith((name + "{", name + " ")))
 
     def put(self, key, value):
@@ -160,8 +160,8 @@ class Member:
 
     def hash_kv(self, revision=0):
         """Returns (hash, revision) of the data up to `revision` (0: the latest)."""
-        answer = self.json("endpoint", "hashkv", f"--rev={revision}")[0]["HashKV"]
-        return answer["hash"], answer["header"]["revision"]
+        response = self.json("endpoint", "hashkv", f"--rev={revision}")[0]["HashKV"]
+        return response["hash"], response["header"]["revision"]
 
 
 def harness_wait(condition, seconds=20, describe=lambda: "timed out waiting for a condition", member=None):

@@ -43,8 +43,8 @@ class ThreeMembers(unittest.TestCase):
         refused = leader.etcdctl("put", "k", "v", timeout="2s", check=False)
         self.assertNotEqual(refused.returncode, 0)
         # TRP-36: a member without a leader returns its own member list, and its status reports the error.
-        with urllib.request.urlopen(leader.url + "/v3/cluster/member/list", b"{}", timeout=10) as answer:
-            self.assertEqual(len(json.load(answer)["members"]), 3)
+        with urllib.request.urlopen(leader.url + "/v3/cluster/member/list", b"{}", timeout=10) as response:
+            self.assertEqual(len(json.load(response)["members"]), 3)
         harness_wait(lambda: leader.status().get("errors") == ["etcdserver: no leader"], 20,
                      lambda: str(leader.status()))
         # A joining member sends this request first. The quorum may depend on it, so it must get an error instead of
@@ -81,11 +81,11 @@ class PeerPort(unittest.TestCase):
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
         self.addCleanup(connection.close)
         connection.request(method, path, body, fields or {})
-        answer = connection.getresponse()
+        response = connection.getresponse()
         try:
-            return answer, answer.read().decode()
+            return response, response.read().decode()
         except http.client.IncompleteRead as cut:  # etcd truncates some of its error responses
-            return answer, cut.partial.decode()
+            return response, cut.partial.decode()
 
     def introduction(self, **changes):
         fields = {"X-Server-From": "1234", "X-Server-Version": "3.7.4", "X-Min-Cluster-Version": "3.0.0",
@@ -97,8 +97,8 @@ class PeerPort(unittest.TestCase):
         return self.ask("GET", "/members")[0].headers["X-Etcd-Cluster-ID"]
 
     def test_members_and_versions(self):
-        answer, body = self.ask("GET", "/members")
-        self.assertEqual(answer.status, 200)
+        response, body = self.ask("GET", "/members")
+        self.assertEqual(response.status, 200)
         members = json.loads(body)
         self.assertEqual([m["peerURLs"] for m in members], sorted([[m.peer_url] for m in self.cluster.members]))
         # VER-01: the leader decides it after it has queried all members.
@@ -106,15 +106,15 @@ class PeerPort(unittest.TestCase):
                      lambda: "the cluster's version stays " + self.ask("GET", "/version")[1])
         self.assertEqual(self.ask("GET", "/downgrade/enabled")[1], "false")
         self.assertTrue(json.loads(self.ask("GET", "/raft/probing")[1])["OK"])
-        answer, body = self.ask("GET", "/members/hashkv", {"X-Etcd-Cluster-ID": self.cluster_id()}, '{"revision":0}')
+        response, body = self.ask("GET", "/members/hashkv", {"X-Etcd-Cluster-ID": self.cluster_id()}, '{"revision":0}')
         self.assertEqual(json.loads(body)["hash"], self.cluster.members[0].hash_kv()[0])
 
     # RAFT-05
     def test_wrong_methods_and_paths(self):
         for method, path, allowed in (("GET", "/raft", "POST"), ("GET", "/raft/snapshot", "POST"),
                                       ("POST", "/raft/stream/message/1", "GET"), ("PUT", "/members", "GET")):
-            answer, body = self.ask(method, path)
-            self.assertEqual((answer.status, answer.headers["Allow"], body), (405, allowed, "Method Not Allowed\n"))
+            response, body = self.ask(method, path)
+            self.assertEqual((response.status, response.headers["Allow"], body), (405, allowed, "Method Not Allowed\n"))
         self.assertEqual(self.ask("GET", "/nothing")[0].status, 404)
 
     # RAFT-04
@@ -122,32 +122,32 @@ class PeerPort(unittest.TestCase):
         for changes, text in (({"X-Etcd-Cluster-ID": "1"}, "cluster ID mismatch\n"),
                               ({"X_Server_Version": "2.3.0"}, "incompatible version\n"),
                               ({"X_Min_Cluster_Version": "3.8.0"}, "incompatible version\n")):
-            answer, body = self.ask("POST", "/raft", self.introduction(**changes), b"")
-            self.assertEqual((answer.status, body), (412, text))
+            response, body = self.ask("POST", "/raft", self.introduction(**changes), b"")
+            self.assertEqual((response.status, body), (412, text))
 
     # RAFT-07
     def test_rejected_stream_requests(self):
         for path, to, status, text in (("/raft/stream/message/zz", "1", 404, "invalid from\n"),
                                        ("/raft/stream/other/1", "1", 404, "invalid path\n"),
                                        ("/raft/stream/message/1234", "1", 404, "error sender not found\n")):
-            answer, body = self.ask("GET", path, {**self.introduction(), "X-Raft-To": to})
-            self.assertEqual((answer.status, body), (status, text))
-            self.assertEqual(answer.headers["X-Server-Version"], "3.7.4")
+            response, body = self.ask("GET", path, {**self.introduction(), "X-Raft-To": to})
+            self.assertEqual((response.status, body), (status, text))
+            self.assertEqual(response.headers["X-Server-Version"], "3.7.4")
         other = format(self.cluster.members[1].id(), "x")
-        answer, body = self.ask("GET", f"/raft/stream/message/{other}", {**self.introduction(), "X-Raft-To": "1"})
-        self.assertEqual((answer.status, body), (412, "to field mismatch\n"))
+        response, body = self.ask("GET", f"/raft/stream/message/{other}", {**self.introduction(), "X-Raft-To": "1"})
+        self.assertEqual((response.status, body), (412, "to field mismatch\n"))
 
     # RAFT-16, RAFT-17, RAFT-21
     def test_malformed_posts(self):
-        answer, body = self.ask("POST", "/raft", self.introduction(), b"\xff\xff")
-        self.assertEqual((answer.status, body), (400, "error unmarshalling raft message\n"))
+        response, body = self.ask("POST", "/raft", self.introduction(), b"\xff\xff")
+        self.assertEqual((response.status, body), (400, "error unmarshalling raft message\n"))
         # MsgHeartbeat to member 7.
-        answer, body = self.ask("POST", "/raft", self.introduction(), bytes([0x08, 8, 0x10, 7, 0x18, 9]))
-        self.assertEqual((answer.status, body), (500, "error processing raft message\n"))
-        answer, body = self.ask("POST", "/raft/snapshot", self.introduction(), bytes(7) + b"\x02\x08\x08rest")
-        self.assertEqual((answer.status, body), (400, "wrong raft message type\n"))
-        answer, body = self.ask("POST", "/raft/snapshot", self.introduction(), b"\x7f" + bytes(20))
-        self.assertEqual(answer.status, 400)
+        response, body = self.ask("POST", "/raft", self.introduction(), bytes([0x08, 8, 0x10, 7, 0x18, 9]))
+        self.assertEqual((response.status, body), (500, "error processing raft message\n"))
+        response, body = self.ask("POST", "/raft/snapshot", self.introduction(), bytes(7) + b"\x02\x08\x08rest")
+        self.assertEqual((response.status, body), (400, "wrong raft message type\n"))
+        response, body = self.ask("POST", "/raft/snapshot", self.introduction(), b"\x7f" + bytes(20))
+        self.assertEqual(response.status, 400)
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")

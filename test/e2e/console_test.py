@@ -124,10 +124,10 @@ class InBrowser(BrowserCase):
         self.click("Compare with 2")
         self.click("Compare with 1")
         self.see('"same": 0, - "password": 0 + "password": 2 }')
-        folder = self.enterContext(tempfile.TemporaryDirectory())
-        self.browser.execute_cdp_cmd("Page.setDownloadBehavior", {"behavior": "allow", "downloadPath": folder})
+        directory = self.enterContext(tempfile.TemporaryDirectory())
+        self.browser.execute_cdp_cmd("Page.setDownloadBehavior", {"behavior": "allow", "downloadPath": directory})
         self.click("Download")
-        self.eventually(lambda: [each.read_text() for each in pathlib.Path(folder).glob("a-4.json")], ['{"same":0,"password":2}'].__eq__)
+        self.eventually(lambda: [each.read_text() for each in pathlib.Path(directory).glob("a-4.json")], ['{"same":0,"password":2}'].__eq__)
 
     def test_its_doctor_has_no_note_about_the_data_that_it_skips(self):
         member = self.new_cluster(3).start().members[0]

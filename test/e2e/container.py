@@ -81,8 +81,8 @@ class Container:
         return self
 
     def find(self, program):
-        folders = [""] if "/" in program else self.environment["PATH"].split(":")
-        return next(path for path in (os.path.join(folder, program) for folder in folders)
+        directories = [""] if "/" in program else self.environment["PATH"].split(":")
+        return next(path for path in (os.path.join(directory, program) for directory in directories)
                     if os.path.lexists(self.path(path)))
 
     def running(self):

@@ -104,8 +104,8 @@ class Ctl(unittest.TestCase):
     maxDiff = None
 
     def test_prints_what_etcdctl_prints(self):
-        with tempfile.TemporaryDirectory() as folder:
-            runner = Runner(PROGRAM, harness.HOLDFAST, folder)
+        with tempfile.TemporaryDirectory() as directory:
+            runner = Runner(PROGRAM, harness.HOLDFAST, directory)
             self.addCleanup(runner.server.close)
             for case in read_file():
                 if isinstance(case, Case):
@@ -235,8 +235,8 @@ class LongCommands(unittest.TestCase):
 
 def record():
     parts = read_file()
-    with tempfile.TemporaryDirectory() as folder:
-        runner = Runner(harness.ETCDCTL_37, harness.ETCD_37, folder)
+    with tempfile.TemporaryDirectory() as directory:
+        runner = Runner(harness.ETCDCTL_37, harness.ETCD_37, directory)
         try:
             for case in parts:
                 if isinstance(case, Case):

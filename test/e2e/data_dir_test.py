@@ -253,8 +253,8 @@ class DataDir(unittest.TestCase):
     # be there.
     @unittest.skipUnless(harness.have("gcc"), "gcc is not installed")
     def test_failing_sync(self):
-        with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
-            library, switch = os.path.join(folder, "broken.so"), os.path.join(folder, "broken")
+        with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as directory:
+            library, switch = os.path.join(directory, "broken.so"), os.path.join(directory, "broken")
             subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, os.path.join(HERE, "broken_disk.c"), "-ldl"],
                            check=True)
             server = self.server(environment={"LD_PRELOAD": library, "BROKEN_DISK": switch})
@@ -274,14 +274,14 @@ class DataDir(unittest.TestCase):
 
     # Uses a small tmpfs. MNT-03
     def test_full_disk(self):
-        with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
-            if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "none", folder],
+        with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as directory:
+            if os.geteuid() != 0 or subprocess.run(["mount", "-t", "tmpfs", "-o", "size=160m", "none", directory],
                                                    capture_output=True).returncode != 0:
                 self.skipTest("may not mount a tmpfs")
             try:
-                self.fill(folder)
+                self.fill(directory)
             finally:
-                subprocess.run(["umount", "-l", folder], check=True)
+                subprocess.run(["umount", "-l", directory], check=True)
 
     # Reads, deletes and compactions continue, and free space for writes.
     def fill(self, folder):
@@ -322,22 +322,22 @@ class Flags(unittest.TestCase):
                                     (["stray"], 1, "is not a valid flag"),
                                     (["--listen-client-urls=http://example.com:1"], 1, "expected IP in URL"),
                                     (["--initial-cluster=other=http://127.0.0.1:1"], 1, "couldn't find local name")):
-            with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
-                ran = subprocess.run([harness.HOLDFAST, "--data-dir", os.path.join(folder, "d"), *flags],
+            with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as directory:
+                ran = subprocess.run([harness.HOLDFAST, "--data-dir", os.path.join(directory, "d"), *flags],
                                      capture_output=True, text=True, timeout=30)
                 self.assertEqual(ran.returncode, status, (flags, ran.stderr))
                 self.assertIn(text, ran.stderr)
-                self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
+                self.assertFalse(os.path.exists(os.path.join(directory, "d", "member", "wal")))
 
     # FLG-12: the server couldn't accept connections.
     def test_too_few_files(self):
         for files, threads in (150, 0), (32, 8), (200, 64):
-            with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as folder:
+            with tempfile.TemporaryDirectory(prefix="holdfast-e2e-") as directory:
                 ran = subprocess.run(["prlimit", f"--nofile={files}", harness.HOLDFAST, f"--io-threads={threads}",
-                                      "--data-dir", os.path.join(folder, "d")], capture_output=True, text=True, timeout=30)
+                                      "--data-dir", os.path.join(directory, "d")], capture_output=True, text=True, timeout=30)
                 self.assertEqual(ran.returncode, 1, ran.stderr)
                 self.assertIn("file descriptor limit of etcd process is too low; please set higher", ran.stderr)
-                self.assertFalse(os.path.exists(os.path.join(folder, "d", "member", "wal")))
+                self.assertFalse(os.path.exists(os.path.join(directory, "d", "member", "wal")))
 
     @unittest.skipUnless(rpc.available, "protoc or python3-grpcio is not installed")
     def test_nested_request_with_a_small_stack(self):

@@ -238,10 +238,10 @@ class Diagnoses(MonitorCase):
         self.expect(first, {"no-leader": first.url}, "--user=root:pw", SHORT)
 
     def bundle(self, member, user):
-        with tempfile.TemporaryDirectory(prefix="holdfast-doctor-") as folder:
-            ctl(member, "doctor", f"--user={user}:pw", f"--bundle={folder}/bundle")
-            self.assertEqual(os.stat(f"{folder}/bundle").st_mode & 0o777, 0o600)
-            with tarfile.open(f"{folder}/bundle") as archive:
+        with tempfile.TemporaryDirectory(prefix="holdfast-doctor-") as directory:
+            ctl(member, "doctor", f"--user={user}:pw", f"--bundle={directory}/bundle")
+            self.assertEqual(os.stat(f"{directory}/bundle").st_mode & 0o777, 0o600)
+            with tarfile.open(f"{directory}/bundle") as archive:
                 return {os.path.basename(file.name): archive.extractfile(file).read().decode() for file in archive}
 
     def test_permissions_and_bundle(self):

@@ -125,16 +125,16 @@ class Differential(unittest.TestCase):
             path = f"/etcdserverpb.{rpc.SERVICES.get(method, 'KV')}/{method}"
             data = request if isinstance(request, bytes) else request.SerializeToString()
             try:
-                answer = client.channel.unary_unary(path)(data, 60, self.tokens.get(user))
+                response = client.channel.unary_unary(path)(data, 60, self.tokens.get(user))
             except rpc.grpc.RpcError as error:
                 self.assertTrue(member.running(), member.log())
                 return error.details()
-        return getattr(rpc.pb, rpc.REQUESTS[method].replace("Request", "Response")).FromString(answer)
+        return getattr(rpc.pb, rpc.REQUESTS[method].replace("Request", "Response")).FromString(response)
 
     def must(self, member, method, **fields):
-        answer = self.call(member, method, getattr(rpc.pb, rpc.REQUESTS[method])(**fields))
-        self.assertNotIsInstance(answer, str, f"{method} at {member.name}")
-        return answer
+        response = self.call(member, method, getattr(rpc.pb, rpc.REQUESTS[method])(**fields))
+        self.assertNotIsInstance(response, str, f"{method} at {member.name}")
+        return response
 
     def await_service(self, member):
         """Like wait_ready(), while a login is needed."""
@@ -205,10 +205,10 @@ class Differential(unittest.TestCase):
             member = requests.random.choice([self.etcd, *self.cluster.members])
             requests.daring = member is not self.etcd
             method, request = requests.next()
-            answer = self.call(member, method, request, requests.random.choice(["root", "narrow"]))
-            if not isinstance(answer, str):
+            response = self.call(member, method, request, requests.random.choice(["root", "narrow"]))
+            if not isinstance(response, str):
                 accepted += 1
-                requests.revision = max(requests.revision, answer.header.revision)
+                requests.revision = max(requests.revision, response.header.revision)
         self.assertGreater(accepted, count / 10)
         self.disarm()
 

@@ -106,8 +106,8 @@ def all_metrics():
         server.start().etcdctl("put", "/a/b", "c")
 
         def page():
-            with urllib.request.urlopen(server.url + "/metrics", timeout=60) as answer:
-                return answer.read().decode()
+            with urllib.request.urlopen(server.url + "/metrics", timeout=60) as response:
+                return response.read().decode()
         harness_wait(lambda: 'prefix="/a/"' in page(), 60, page)  # these counts appear a second later
         for name, text, kind in re.findall(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)", page()):
             metrics[name] = kind, text

@@ -32,9 +32,9 @@ class DoctorTest(unittest.TestCase):
                      120, lambda: self.run_program(cluster, "doctor"))
 
         next(member for member in cluster.members if member is not cluster.leader()).kill()
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-doctor-")
-        self.addCleanup(folder.cleanup)
-        bundle = os.path.join(folder.name, "bundle.tar.gz")
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-doctor-")
+        self.addCleanup(directory.cleanup)
+        bundle = os.path.join(directory.name, "bundle.tar.gz")
         result = self.run_program(cluster, "doctor", "-w", "json", f"--bundle={bundle}")
         self.assertEqual(result.returncode, 1)
         findings = json.loads(result.stdout)["findings"]

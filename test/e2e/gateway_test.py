@@ -41,8 +41,8 @@ class Gateway:
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=20)
         try:
             connection.request(method, path, body, {k.replace("_", "-"): v for k, v in fields.items()})
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode(), dict(answer.getheaders())
+            response = connection.getresponse()
+            return response.status, response.read().decode(), dict(response.getheaders())
         finally:
             connection.close()
 
@@ -175,9 +175,9 @@ class BesideEtcd(unittest.TestCase):
         self.both("/v3/lease/keepalive", {"ID": "77"})
         for path in ("/v3/lease/timetolive", "/v3/kv/lease/timetolive"):
             for gateway in (self.ours, self.theirs):
-                status, (answer,) = gateway.ask(path, {"ID": "7", "keys": True})
-                self.assertIn(int(answer.pop("TTL")), range(90, 101))
-                self.assertEqual((status, answer["grantedTTL"], answer["keys"]), (200, "100", [b64("leased")]))
+                status, (response,) = gateway.ask(path, {"ID": "7", "keys": True})
+                self.assertIn(int(response.pop("TTL")), range(90, 101))
+                self.assertEqual((status, response["grantedTTL"], response["keys"]), (200, "100", [b64("leased")]))
         self.both("/v3/lease/timetolive", {"ID": "78"})
         self.both("/v3/kv/lease/revoke", {"ID": "8"})
         self.both("/v3/lease/leases", {})
@@ -203,8 +203,8 @@ class BesideEtcd(unittest.TestCase):
                     ("/v3/election/leader", {"name": b64("e")}, "election: no leader"),
                     ("/v3/election/proclaim", {"leader": won["leader"]}, "election: not leader"),
                     ("/v3/election/resign", {}, '"leader" field must be provided')):
-                status, (answer,) = gateway.ask(path, message)
-                self.assertEqual((status, answer["message"], answer["code"]), (500, text, 2))
+                status, (response,) = gateway.ask(path, message)
+                self.assertEqual((status, response["message"], response["code"]), (500, text, 2))
 
     # LCK-01: the second client waits until the first has released the lock; ELC-01, ELC-04.
     def test_waiting_for_a_lock_and_for_leadership(self):
@@ -212,15 +212,15 @@ class BesideEtcd(unittest.TestCase):
             for lease in ("50", "51"):
                 gateway.ask("/v3/lease/grant", {"TTL": "100", "ID": lease})
             _, (first,) = gateway.ask("/v3/lock/lock", {"name": b64("q"), "lease": "50"})
-            answers = []
-            waiting = threading.Thread(target=lambda: answers.append(  # pylint: disable=cell-var-from-loop
+            responses = []
+            waiting = threading.Thread(target=lambda: responses.append(  # pylint: disable=cell-var-from-loop
                 gateway.ask("/v3/lock/lock", {"name": b64("q"), "lease": "51"})))
             waiting.start()
             harness_wait(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("q/"), "range_end": b64("q0")})[1][0]["kvs"]) == 2)
-            self.assertEqual(answers, [])
+            self.assertEqual(responses, [])
             gateway.ask("/v3/lock/unlock", {"key": first["key"]})
             waiting.join(20)
-            self.assertEqual([(s, a["key"]) for s, (a,) in answers], [(200, b64("q/33"))])
+            self.assertEqual([(s, a["key"]) for s, (a,) in responses], [(200, b64("q/33"))])
 
             observer = Stream(gateway, "/v3/election/observe")
             self.addCleanup(observer.close)
@@ -230,13 +230,13 @@ class BesideEtcd(unittest.TestCase):
             self.assertEqual(observer.line()["result"]["kv"]["value"], b64("a"))
             gateway.ask("/v3/election/proclaim", {"leader": won["leader"], "value": b64("b")})
             self.assertEqual(observer.line()["result"]["kv"]["value"], b64("b"))
-            standing = threading.Thread(target=lambda: answers.append(  # pylint: disable=cell-var-from-loop
+            standing = threading.Thread(target=lambda: responses.append(  # pylint: disable=cell-var-from-loop
                 gateway.ask("/v3/election/campaign", {"name": b64("o"), "lease": "51", "value": b64("c")})))
             standing.start()
             harness_wait(lambda: len(gateway.ask("/v3/kv/range", {"key": b64("o/"), "range_end": b64("o0")})[1][0]["kvs"]) == 2)
             gateway.ask("/v3/lease/revoke", {"ID": "50"})
             standing.join(20)
-            self.assertEqual(answers[-1][1][0]["leader"]["key"], b64("o/33"))
+            self.assertEqual(responses[-1][1][0]["leader"]["key"], b64("o/33"))
             self.assertEqual(observer.line()["result"]["kv"]["value"], b64("c"))
 
     def own_server(self):
@@ -289,8 +289,8 @@ class BesideEtcd(unittest.TestCase):
                  "etcdserver: mvcc: required revision is a future revision"),
                 ("/v3/lease/grant", {"TTL": "99999999999"}, 400, 11, "etcdserver: too large lease TTL")):
             for gateway in (self.ours, self.theirs):
-                status, (answer,) = gateway.ask(path, message)
-                self.assertEqual((status, answer["code"], answer["message"]), (http_status, code, text))
+                status, (response,) = gateway.ask(path, message)
+                self.assertEqual((status, response["code"], response["message"]), (http_status, code, text))
         # Only in version 2 of grpc-gateway, which 3.4 doesn't have.
         self.assertEqual(self.ours.request("/v3/kv/range", "{}")[1],
                          '{"code":3,"message":"etcdserver: key is not provided"}')

@@ -66,9 +66,9 @@ class Templates(unittest.TestCase):
 
 class Cluster(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-helm-")
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-helm-")
+        self.addCleanup(directory.cleanup)
+        self.folder = pathlib.Path(directory.name)
         image_test.make_image(self.folder / "image.tar")
         image = container.Image(self.folder / "image.tar")
         self.addCleanup(image.close)

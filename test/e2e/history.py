@@ -283,13 +283,13 @@ class Load:
         put = pb.PutRequest(key=b"k0", value=b"nobody's")
         first = pb.RangeResponse()
         first.header.revision = 1
-        for method, request, answer in (("Put", put, pb.PutResponse(header={"revision": self.recorder.step})),
+        for method, request, response in (("Put", put, pb.PutResponse(header={"revision": self.recorder.step})),
                                         ("Range", pb.RangeRequest(key=b"k0"), first)):
             with open(path, "w") as f:
                 f.writelines(self.recorder.lines)
                 step = self.recorder.step
                 f.write(f"operation 99 1 {step + 1} {step + 2} ok {method} {text(request.SerializeToString())} "
-                        f"{text(answer.SerializeToString())}\n")
+                        f"{text(response.SerializeToString())}\n")
             test.assertEqual(check(path).returncode, 1)
 
 

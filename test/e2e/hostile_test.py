@@ -212,8 +212,8 @@ class Hostile(unittest.TestCase):
 
     # Messages with ever new sender ids must not create a metric each.
     def test_messages_from_many_unknown_peers(self):
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.server.peer_port}/members", timeout=20) as answer:
-            cluster = answer.headers["X-Etcd-Cluster-ID"]
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.server.peer_port}/members", timeout=20) as response:
+            cluster = response.headers["X-Etcd-Cluster-ID"]
         connection = http.client.HTTPConnection("127.0.0.1", self.server.peer_port, timeout=20)
         self.addCleanup(connection.close)
         for sender in range(1000, 1300):
@@ -221,8 +221,8 @@ class Hostile(unittest.TestCase):
                                {"X-Server-Version": "3.7.1", "X-Etcd-Cluster-ID": cluster})
             self.assertEqual(connection.getresponse().status, 500)
             connection.close()  # the server has closed it, too
-        with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as answer:
-            series = [line for line in answer.read().decode().splitlines() if line.startswith("etcd_network_peer_received")]
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as response:
+            series = [line for line in response.read().decode().splitlines() if line.startswith("etcd_network_peer_received")]
         self.assertEqual(len(series), 1, series)
         self.assertIn('{From="unknown"}', series[0])
 

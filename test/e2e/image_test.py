@@ -17,18 +17,18 @@ MEGABYTE = 1_000_000
 
 
 def make_image(archive):
-    with tempfile.TemporaryDirectory() as folder:
-        subprocess.run([os.path.join(ROOT, "tools", "release"), "--only=image", "--output", folder, BUILD], check=True)
-        shutil.move(os.path.join(folder, *os.listdir(folder)), archive)
+    with tempfile.TemporaryDirectory() as directory:
+        subprocess.run([os.path.join(ROOT, "tools", "release"), "--only=image", "--output", directory, BUILD], check=True)
+        shutil.move(os.path.join(directory, *os.listdir(directory)), archive)
 
 
 class ImageTest(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         harness.require(container.why_not() is None, container.why_not())
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-archive-")
-        cls.addClassCleanup(folder.cleanup)
-        cls.archive = os.path.join(folder.name, "image.tar")
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-archive-")
+        cls.addClassCleanup(directory.cleanup)
+        cls.archive = os.path.join(directory.name, "image.tar")
         make_image(cls.archive)
         cls.image = container.Image(cls.archive)
         cls.addClassCleanup(cls.image.close)

@@ -107,9 +107,9 @@ class Kubelet(threading.Thread):
 
 class Kubeadm(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-kubeadm-")
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-kubeadm-")
+        self.addCleanup(directory.cleanup)
+        self.folder = pathlib.Path(directory.name)
         network.sh(f"cp -a /etc {self.folder}/etc && rm -rf {self.folder}/etc/kubernetes && mount --bind {self.folder}/etc /etc"
                    f" && mkdir {self.folder}/lib && mount --bind {self.folder}/lib /var/lib")
         self.addCleanup(network.sh, "umount -l /etc /var/lib")

@@ -79,8 +79,8 @@ class Pod:
         get = self.description[probe]["httpGet"]
         port = next(port["containerPort"] for port in self.description["ports"] if port["name"] == get["port"])
         try:
-            with urllib.request.urlopen(f"http://{get.get('host', self.address)}:{port}{get['path']}", timeout=15) as answer:
-                return answer.status == 200
+            with urllib.request.urlopen(f"http://{get.get('host', self.address)}:{port}{get['path']}", timeout=15) as response:
+                return response.status == 200
         except (urllib.error.URLError, OSError):
             return False
 
@@ -92,9 +92,9 @@ class Manifests(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
         harness.require(container.why_not() is None, container.why_not())
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-archive-")
-        cls.addClassCleanup(folder.cleanup)
-        archive = os.path.join(folder.name, "image.tar")
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-archive-")
+        cls.addClassCleanup(directory.cleanup)
+        archive = os.path.join(directory.name, "image.tar")
         image_test.make_image(archive)
         cls.image = container.Image(archive)
         cls.addClassCleanup(cls.image.close)

@@ -44,9 +44,9 @@ class BesideEtcd(unittest.TestCase):
         self.addCleanup(self.theirs.close)
 
     def both(self, *arguments, **more):
-        answers = [s.etcdctl(*arguments, check=False, **more) for s in (self.ours, self.theirs)]
-        self.assertEqual(answers[0].stdout, answers[1].stdout, arguments)
-        self.assertEqual(answers[0].returncode, answers[1].returncode, (arguments, answers[0].stderr))
+        responses = [s.etcdctl(*arguments, check=False, **more) for s in (self.ours, self.theirs)]
+        self.assertEqual(responses[0].stdout, responses[1].stdout, arguments)
+        self.assertEqual(responses[0].returncode, responses[1].returncode, (arguments, responses[0].stderr))
 
     def test_same_commands_same_answers_and_hash(self):
         random_ = random.Random(20261124)
@@ -70,6 +70,6 @@ class BesideEtcd(unittest.TestCase):
     def test_error_messages_match_etcd(self):
         for arguments in (["get", "k", "--rev=99"], ["compaction", "99"], ["put", "k", "v", "--lease=1234"],
                           ["put", "", "v"], ["put", "none", "--ignore-value"]):
-            answers = [s.etcdctl(*arguments, check=False) for s in (self.ours, self.theirs)]
-            self.assertNotEqual(answers[0].returncode, 0, arguments)
-            self.assertEqual(*[a.stderr.strip().splitlines()[-1] for a in answers])
+            responses = [s.etcdctl(*arguments, check=False) for s in (self.ours, self.theirs)]
+            self.assertNotEqual(responses[0].returncode, 0, arguments)
+            self.assertEqual(*[a.stderr.strip().splitlines()[-1] for a in responses])

@@ -79,19 +79,19 @@ class LargeAnswers(unittest.TestCase):
             return self.client.call(method, request, TIMEOUT)
 
     def stream(self, path, request, response):
-        answers = self.client.channel.stream_stream(path, type(request).SerializeToString, response.FromString)(
+        responses = self.client.channel.stream_stream(path, type(request).SerializeToString, response.FromString)(
             iter([request]), timeout=TIMEOUT)
-        self.addCleanup(answers.cancel)
-        return answers
+        self.addCleanup(responses.cancel)
+        return responses
 
     def assert_pairs(self, pairs, expected=PAIRS):
         self.assertEqual(len(pairs), len(expected))
         self.assertTrue(pairs == expected)  # a difference would be too long to print
 
     def test_range(self):  # KV-04 KV-05
-        answer = self.call("Range", rpc.pb.RangeRequest(**ALL, revision=self.full, limit=len(PAIRS) - 1))
-        self.assert_pairs(pairs_of(answer.kvs), PAIRS[:-1])
-        self.assertEqual((answer.more, answer.count), (True, len(PAIRS)))
+        response = self.call("Range", rpc.pb.RangeRequest(**ALL, revision=self.full, limit=len(PAIRS) - 1))
+        self.assert_pairs(pairs_of(response.kvs), PAIRS[:-1])
+        self.assertEqual((response.more, response.count), (True, len(PAIRS)))
 
     def test_sorted_range(self):  # KV-10
         request = rpc.pb.RangeRequest(**ALL, revision=self.full, sort_target="VALUE", sort_order="DESCEND")
@@ -100,8 +100,8 @@ class LargeAnswers(unittest.TestCase):
     def test_txn(self):
         read = {"request_range": {**ALL, "revision": self.full}}
         for operations in [read], [{"request_put": {"key": b"other"}}, read]:
-            answer = self.call("Txn", rpc.pb.TxnRequest(success=operations))
-            self.assert_pairs(pairs_of(answer.responses[-1].response_range.kvs))
+            response = self.call("Txn", rpc.pb.TxnRequest(success=operations))
+            self.assert_pairs(pairs_of(response.responses[-1].response_range.kvs))
 
     def test_deleted_pairs(self):  # KV-26
         self.assert_pairs(pairs_of(self.deleted.prev_kvs))
@@ -125,9 +125,9 @@ class LargeAnswers(unittest.TestCase):
         request = rpc.pb.WatchRequest(create_request={**ALL, "start_revision": 1, "prev_kv": True})
         events = []
         with self.little_memory():
-            answers = self.stream("/etcdserverpb.Watch/Watch", request, rpc.pb.WatchResponse)
+            responses = self.stream("/etcdserverpb.Watch/Watch", request, rpc.pb.WatchResponse)
             while len(events) <= len(PAIRS):
-                events += next(answers).events
+                events += next(responses).events
         self.assert_pairs(pairs_of(event.kv for event in events[:len(PAIRS)]))
         self.assert_pairs(pairs_of(event.prev_kv for event in events[len(PAIRS):]))
 
@@ -152,6 +152,6 @@ class LargeAnswers(unittest.TestCase):
 
     def test_snapshot(self):  # MNT-08
         with self.little_memory():
-            size = sum(len(answer.blob) for answer in self.stream(
+            size = sum(len(response.blob) for response in self.stream(
                 "/etcdserverpb.Maintenance/Snapshot", rpc.pb.SnapshotRequest(), rpc.pb.SnapshotResponse))
         self.assertGreater(size, sum(len(value) for _, value in PAIRS))

@@ -23,8 +23,8 @@ class Scale(BenchCase):
         """Returns the number of keys that begin with bench/."""
         question = {"key": base64.b64encode(b"bench/").decode(), "range_end": base64.b64encode(b"bench0").decode(),
                     "count_only": True}
-        with urllib.request.urlopen(self.server.url + "/v3/kv/range", json.dumps(question).encode(), 20) as answer:
-            return int(json.load(answer).get("count", 0))
+        with urllib.request.urlopen(self.server.url + "/v3/kv/range", json.dumps(question).encode(), 20) as response:
+            return int(json.load(response).get("count", 0))
 
     def test_leases_that_expire_together(self):
         keys = f"--key-space={LEASES}"

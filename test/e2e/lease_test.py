@@ -132,9 +132,9 @@ class Cluster(unittest.TestCase):
         killed = time.monotonic()
         harness_wait(lambda: others[0].etcdctl("get", "k", check=False).returncode == 0)
         while True:
-            answer = others[0].etcdctl("get", "k").stdout
+            response = others[0].etcdctl("get", "k").stdout
             if time.monotonic() > killed + 7:  # the old TTL has passed, and the new one expires after killed + 9
                 break
-            self.assertEqual(answer, "k\nv\n")
+            self.assertEqual(response, "k\nv\n")
             time.sleep(0.2)
         harness_wait(lambda: not others[1].etcdctl("get", "k").stdout)

@@ -40,8 +40,8 @@ class Limits(unittest.TestCase):
             self.assertLess(int(re.search(r"VmHWM:\s+(\d+)", status.read())[1]) >> 10, megabytes)
 
     def metric(self, name):
-        with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as answer:
-            return float(re.search(rf"^{re.escape(name)} (\S+)", answer.read().decode(), re.MULTILINE)[1])
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=20) as response:
+            return float(re.search(rf"^{re.escape(name)} (\S+)", response.read().decode(), re.MULTILINE)[1])
 
     def actions(self, flag):
         return self.metric(f'holdfast_limit_actions_total{{flag="limit-{flag}"}}')
@@ -81,8 +81,8 @@ class Limits(unittest.TestCase):
 
         def create(n):
             return {"create_request": {"key": b"%d" % n + b"k" * MEGABYTE}}
-        answers = watch(request for n in range(300) for request in (create(n), {"cancel_request": {"watch_id": n}}))
-        self.assertEqual(len(list(zip(range(600), answers))), 600)
+        responses = watch(request for n in range(300) for request in (create(n), {"cancel_request": {"watch_id": n}}))
+        self.assertEqual(len(list(zip(range(600), responses))), 600)
         with self.assertRaises(rpc.grpc.RpcError):
             list(zip(range(300), watch(map(create, range(300)))))
         self.assertEqual(self.metric('holdfast_connections_closed_for_memory_total{port="client"}'), 1)
@@ -91,8 +91,8 @@ class Limits(unittest.TestCase):
         sizes = [MEGABYTE, 1, 1, MEGABYTE, MEGABYTE, 1, MEGABYTE]
         body = "".join(json.dumps({"create_request": {"key": base64.b64encode(b"k" * size).decode(), "watch_id": n}})
                        for n, size in enumerate(sizes, 1))
-        answer = self.request(self.server.client_port, "POST", "/v3/watch", body)
-        self.assertEqual([json.loads(answer.readline())["result"]["watch_id"] for _ in sizes], list("1234567"))
+        response = self.request(self.server.client_port, "POST", "/v3/watch", body)
+        self.assertEqual([json.loads(response.readline())["result"]["watch_id"] for _ in sizes], list("1234567"))
         harness_wait(lambda: self.metric('holdfast_connections_memory_bytes{port="client"}') > sum(sizes), 20, self.server.log)
 
     def test_events_behind_a_full_socket_are_counted(self):

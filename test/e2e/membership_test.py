@@ -63,8 +63,8 @@ class Membership(unittest.TestCase):
         cluster = self.start(1)
         first = cluster.members[0]
         second = self.new_member(cluster, "m2")
-        answer = self.add(first, second)
-        self.assertIn("ETCD_INITIAL_CLUSTER_STATE=\"existing\"", answer.stdout)
+        response = self.add(first, second)
+        self.assertIn("ETCD_INITIAL_CLUSTER_STATE=\"existing\"", response.stdout)
         second.start(state="existing").wait_ready()
 
         # A learner serves only a few request types, there may be only one, and it is promoted after it has caught up.
@@ -215,19 +215,19 @@ class Membership(unittest.TestCase):
             """Returns the cluster's version, or the error's text."""
             body = json.dumps({"action": action, "version": version}).encode()
             try:
-                with urllib.request.urlopen(member.url + "/v3/maintenance/downgrade", body, timeout=20) as answer:
-                    return json.load(answer)["version"]
+                with urllib.request.urlopen(member.url + "/v3/maintenance/downgrade", body, timeout=20) as response:
+                    return json.load(response)["version"]
             except urllib.error.HTTPError as error:
                 return json.load(error)["message"]
 
         # The WAL's own records decide which segments it needs, not the .snap files, which an operator may have deleted.
         for number in range(20):
             member.put(f"key{number}", "value")
-        folder = os.path.join(member.data_dir, "member", "snap")
-        snapshots = [name for name in os.listdir(folder) if name.endswith(".snap")]
+        directory = os.path.join(member.data_dir, "member", "snap")
+        snapshots = [name for name in os.listdir(directory) if name.endswith(".snap")]
         self.assertGreater(len(snapshots), 0)
         for name in snapshots:
-            os.remove(os.path.join(folder, name))
+            os.remove(os.path.join(directory, name))
         harness_wait(lambda: '"etcdcluster":"3.7.0"' in member.version_json(), 20, member.log)
         self.assertIn("invalid downgrade target version", downgrade("VALIDATE", "3.5"))
         self.assertIn("wrong downgrade target version format", downgrade("VALIDATE", "x"))

@@ -136,10 +136,10 @@ class Page:
 
 
 def scrape(url):
-    with urllib.request.urlopen(urllib.request.Request(url + "/metrics", headers={"Accept-Encoding": "gzip"})) as answer:
-        assert answer.headers["Content-Encoding"] == "gzip"
-        assert answer.headers["Content-Type"].startswith("text/plain; version=0.0.4")
-        return Page(gzip.decompress(answer.read()).decode())
+    with urllib.request.urlopen(urllib.request.Request(url + "/metrics", headers={"Accept-Encoding": "gzip"})) as response:
+        assert response.headers["Content-Encoding"] == "gzip"
+        assert response.headers["Content-Type"].startswith("text/plain; version=0.0.4")
+        return Page(gzip.decompress(response.read()).decode())
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")

@@ -48,23 +48,23 @@ class MonitoringTest(unittest.TestCase):
         cluster.members[0].flags = [f"--backup-url={cluster.folder}/backup", f"--prefix-quotas-file={rules.name}"]
         cluster.start()
         self.addCleanup(cluster.close)
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-prometheus-")
-        self.addCleanup(folder.cleanup)
-        configuration = os.path.join(folder.name, "prometheus.yaml")
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-prometheus-")
+        self.addCleanup(directory.cleanup)
+        configuration = os.path.join(directory.name, "prometheus.yaml")
         with open(configuration, "w") as file:
             targets = json.dumps([member.url.removeprefix("http://") for member in cluster.members])
             file.write(CONFIGURATION.format(rules=os.path.abspath(os.path.join(MONITORING, "alerts.yaml")), targets=targets))
         port, = harness.free_ports(1)
         url = f"http://127.0.0.1:{port}/api/v1"
         prometheus = subprocess.Popen(
-            ["prometheus", f"--config.file={configuration}", f"--storage.tsdb.path={folder.name}/data",
+            ["prometheus", f"--config.file={configuration}", f"--storage.tsdb.path={directory.name}/data",
              f"--web.listen-address=127.0.0.1:{port}"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.addCleanup(prometheus.wait)
         self.addCleanup(prometheus.kill)
 
         def get(path, **arguments):
-            with urllib.request.urlopen(f"{url}/{path}?{urllib.parse.urlencode(arguments)}", timeout=5) as answer:
-                return json.load(answer)["data"]
+            with urllib.request.urlopen(f"{url}/{path}?{urllib.parse.urlencode(arguments)}", timeout=5) as response:
+                return json.load(response)["data"]
 
         def has_data(query):
             cluster.members[0].put("key", "value")

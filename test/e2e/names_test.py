@@ -49,15 +49,15 @@ def answer_to(query, server):
 
 class OverUdp(socketserver.BaseRequestHandler):
     def handle(self):
-        if answer := answer_to(self.request[0], self.server.server_address[0]):
-            self.request[1].sendto(answer, self.client_address)
+        if response := answer_to(self.request[0], self.server.server_address[0]):
+            self.request[1].sendto(response, self.client_address)
 
 
 class OverTcp(socketserver.StreamRequestHandler):
     def handle(self):
         while length := self.rfile.read(2):
-            if answer := answer_to(self.rfile.read(int.from_bytes(length, "big")), self.server.server_address[0]):
-                self.wfile.write(len(answer).to_bytes(2, "big") + answer)
+            if response := answer_to(self.rfile.read(int.from_bytes(length, "big")), self.server.server_address[0]):
+                self.wfile.write(len(response).to_bytes(2, "big") + response)
 
 
 def set_resolver(*lines):

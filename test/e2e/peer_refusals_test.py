@@ -46,13 +46,13 @@ def ask(port, method, path, fields, body):
     head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
     with socket.create_connection(("127.0.0.1", port), timeout=20) as connection:
         connection.sendall(f"{method} {path} HTTP/1.1\r\nHost: a\r\n{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
-        answer = b""
-        while not is_whole(answer):
+        response = b""
+        while not is_whole(response):
             piece = connection.recv(65536)
             if not piece:
                 break
-            answer += piece
-    head, _, body = answer.partition(b"\r\n\r\n")
+            response += piece
+    head, _, body = response.partition(b"\r\n\r\n")
     # Go's protobuf writes some builds' errors with a no-break space, so that nobody relies on the text.
     plain = body.replace("proto:\u00a0".encode(), b"proto: ")
     head = head.replace(b"Content-Length: %d" % len(body), b"Content-Length: %d" % len(plain))
@@ -90,6 +90,6 @@ class PeerRefusals(unittest.TestCase):
     def test_as_etcd(self):
         ours, theirs = self.answers(harness.HOLDFAST), self.answers(harness.ETCD_37)
         self.assertGreater(len(theirs), 40)
-        for request, answer in theirs.items():
+        for request, response in theirs.items():
             with self.subTest(request):
-                self.assertEqual(ours[request], answer)
+                self.assertEqual(ours[request], response)

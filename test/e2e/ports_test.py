@@ -23,8 +23,8 @@ class WhileStarting(unittest.TestCase):
     def get(self, port, path):
         connection = self.connect(port)
         connection.request("GET", path)
-        answer = connection.getresponse()
-        return answer.status, answer.read().decode(), answer.will_close
+        response = connection.getresponse()
+        return response.status, response.read().decode(), response.will_close
 
     def test_probes_are_answered_and_other_requests_wait(self):
         """The second process can't finish its start while the first one has the database."""
@@ -54,9 +54,9 @@ class WhileStarting(unittest.TestCase):
 
 class Taken(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="holdfast-e2e-")
-        self.addCleanup(folder.cleanup)
-        self.data = os.path.join(folder.name, "data")
+        directory = tempfile.TemporaryDirectory(prefix="holdfast-e2e-")
+        self.addCleanup(directory.cleanup)
+        self.data = os.path.join(directory.name, "data")
         self.taken = self.listen(socket.AF_INET, ("127.0.0.1", 0))
         self.client, self.peer = (f"http://127.0.0.1:{port}" for port in harness.free_ports(2))
 
@@ -137,15 +137,15 @@ class PeerPort(unittest.TestCase):
             server = harness.Server(binary)
             self.addCleanup(server.close)
             server.start()
-            answers = {path: self.answer(server, path) for path in [*statuses, *ways]}
-            self.assertEqual({path: answers[path].status for path in statuses}, statuses, binary)
-            self.assertEqual({path: (answers[path].status, answers[path].getheader("Location")) for path in ways},
+            responses = {path: self.answer(server, path) for path in [*statuses, *ways]}
+            self.assertEqual({path: responses[path].status for path in statuses}, statuses, binary)
+            self.assertEqual({path: (responses[path].status, responses[path].getheader("Location")) for path in ways},
                              {path: (307, target) for path, target in ways.items()}, binary)
-            self.assertEqual([path for path in without_cluster if answers[path].getheader("X-Etcd-Cluster-ID")], [], binary)
-            self.assertTrue(answers["/members"].getheader("X-Etcd-Cluster-ID"), binary)
+            self.assertEqual([path for path in without_cluster if responses[path].getheader("X-Etcd-Cluster-ID")], [], binary)
+            self.assertTrue(responses["/members"].getheader("X-Etcd-Cluster-ID"), binary)
             with socket.create_connection(("127.0.0.1", server.peer_port), timeout=10) as s:
                 s.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0")
-                answer = b""
+                response = b""
                 while piece := s.recv(4096):
-                    answer += piece
-            self.assertTrue(answer == b"" or answer.startswith(b"HTTP/1.1 400 "), answer)
+                    response += piece
+            self.assertTrue(response == b"" or response.startswith(b"HTTP/1.1 400 "), response)

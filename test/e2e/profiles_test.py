@@ -28,8 +28,8 @@ class Profiles(unittest.TestCase):
     def request(self, path, body=None, **headers):
         request = urllib.request.Request(self.server.url + path, None if body is None else json.dumps(body).encode(), headers)
         try:
-            with urllib.request.urlopen(request, timeout=120) as answer:
-                return answer.status, answer.read()
+            with urllib.request.urlopen(request, timeout=120) as response:
+                return response.status, response.read()
         except urllib.error.HTTPError as error:
             return error.code, error.read()
 

@@ -17,8 +17,8 @@ TIMEOUT = 60  # seconds
 def page(url, context=None):
     """Returns the status and the text."""
     try:
-        with urllib.request.urlopen(url, timeout=TIMEOUT, context=context) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(url, timeout=TIMEOUT, context=context) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
 

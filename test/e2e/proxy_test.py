@@ -204,8 +204,8 @@ class ProxyTest(ProxyCase):
             self.assertNotIn("etcd_server_has_leader", page(url + "/proxy/metrics")[1])
             self.assertEqual(page(url + "/debug/pprof/")[0], 404)
         profile = self.start_proxy(self.server.url, "--enable-pprof").url + "/debug/pprof/profile?seconds=1"
-        with urllib.request.urlopen(profile, timeout=TIMEOUT) as answer:
-            self.assertIn(b"nanoseconds", gzip.decompress(answer.read()))
+        with urllib.request.urlopen(profile, timeout=TIMEOUT) as response:
+            self.assertIn(b"nanoseconds", gzip.decompress(response.read()))
         self.server.kill()
         self.assertEqual(page(extra + "/health"),
                          (503, '{"health":"false","reason":"GET ERROR:context deadline exceeded"}\n'))
@@ -243,10 +243,10 @@ class ProxyTest(ProxyCase):
         self.assertEqual(page(url + "/metrics", context)[0], 200)
         self.assertEqual(page(self.start_proxy(secure, *dialling).url + "/health")[0], 503)
 
-        folder = self.enterContext(tempfile.TemporaryDirectory())
+        directory = self.enterContext(tempfile.TemporaryDirectory())
         self.proxy = self.start_proxy(secure, *dialling, "--insecure-skip-tls-verify", "--auto-tls",
-                                      f"--data-dir={folder}")
-        context = ssl.create_default_context(cafile=f"{folder}/fixtures/proxy/cert.pem")
+                                      f"--data-dir={directory}")
+        context = ssl.create_default_context(cafile=f"{directory}/fixtures/proxy/cert.pem")
         self.eventually(lambda: page(f"https://{self.proxy.address}/health", context)[0] == 200)
         self.expect_refusal("cert has non empty Common Name (root)", f"--cert={certificate}", f"--key={key}")
 

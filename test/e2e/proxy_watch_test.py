@@ -46,12 +46,12 @@ class ProxyWatchTest(ProxyCase):
                      ({"start_revision": -1}, 1), ({"start_revision": 3}, 2),
                      ({"start_revision": 4, "prev_kv": True}, 2),
                      ({"start_revision": 3, "filters": ["NOPUT"]}, 2), ({"start_revision": 2}, 2)]
-        requests = [({"create_request": {"key": b"k", **fields}}, answers) for fields, answers in creations]
+        requests = [({"create_request": {"key": b"k", **fields}}, responses) for fields, responses in creations]
         requests += [({"cancel_request": {"watch_id": 99}}, 0), ({}, 0), ({"cancel_request": {"watch_id": 1}}, 1)]
-        for request, answers in requests:
+        for request, responses in requests:
             for stream in (member, proxy):
                 stream.send(**request)
-            for _ in range(answers):
+            for _ in range(responses):
                 self.assertEqual(proxy.next(), member.next(), request)
         self.assertIn("too large", proxy.create(key=b"k" * 1600000).cancel_reason)
 
@@ -104,8 +104,8 @@ class ProxyWatchTest(ProxyCase):
         revision = self.client.Put(key=b"other").header.revision
         self.eventually(lambda: periodic.next().header.revision == revision)
         asking.send(progress_request={})
-        answer = asking.next()
-        self.assertEqual((answer.watch_id, answer.header.revision), (-1, revision))
+        response = asking.next()
+        self.assertEqual((response.watch_id, response.header.revision), (-1, revision))
         self.put()
         self.assertEqual(len(quiet.next().events), 1)
 

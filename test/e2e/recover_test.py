@@ -47,8 +47,8 @@ class Recover(unittest.TestCase):
         before = [digests(directory) for directory in directories]
         arguments = [*directories, f"--data-dir={best.data_dir}"]
 
-        for more, answer, code in ([], "no\n", 1), ([], "", 1), (["--dry-run"], "yes\n", 0):
-            result = recover(*arguments, *more, answer=answer)
+        for more, response, code in ([], "no\n", 1), ([], "", 1), (["--dry-run"], "yes\n", 0):
+            result = recover(*arguments, *more, answer=response)
             self.assertEqual(result.returncode, code, result.stderr)
             self.assertFalse(os.path.exists(best.data_dir))
         result = recover(*arguments, answer="yes\n")

@@ -296,15 +296,15 @@ class Restore(unittest.TestCase):
 
     def test_rejects_invalid_input(self):
         path, _ = self.snapshot(harness.HOLDFAST)
-        folder = os.path.dirname(path)
-        target = os.path.join(folder, "new")
+        directory = os.path.dirname(path)
+        target = os.path.join(directory, "new")
 
         def refusal(*arguments, file=path):
             result = run(UTL, "snapshot", "restore", file, "--data-dir", target, *arguments)
             self.assertNotEqual(result.returncode, 0)
             return result.returncode, result.stderr
-        self.assertIn("data-dir \"" + folder + "\" not empty", refusal("--data-dir", folder)[1])
-        self.assertIn(f"wal-dir \"{folder}\" exists", refusal("--wal-dir", folder)[1])
+        self.assertIn("data-dir \"" + directory + "\" not empty", refusal("--data-dir", directory)[1])
+        self.assertIn(f"wal-dir \"{directory}\" exists", refusal("--wal-dir", directory)[1])
         self.assertEqual(refusal("--bump-revision", "3"), (128, "Error: --mark-compacted required if "
                                                                 "--revision-bump > 0\n"))
         self.assertIn("couldn't find local name \"x\"", refusal("--name", "x")[1])
@@ -313,7 +313,7 @@ class Restore(unittest.TestCase):
                       refusal("--initial-advertise-peer-urls", "http://localhost:1")[1])
         self.assertIn("unknown flag: --nonsense", refusal("--nonsense")[1])
         content = content_of(path)
-        damaged, cut, bare = (os.path.join(folder, name) for name in ("damaged", "cut", "bare"))
+        damaged, cut, bare = (os.path.join(directory, name) for name in ("damaged", "cut", "bare"))
         write(damaged, content[:9000] + bytes([content[9000] ^ 1]) + content[9001:])
         write(cut, content[:-40])
         write(bare, content[:-32])

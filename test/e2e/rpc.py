@@ -18,11 +18,11 @@ except ImportError:
 
 def load_messages():
     """Returns the modules rpc_pb2, kv_pb2, ..."""
-    folder = tempfile.mkdtemp(prefix="holdfast-proto-")
-    atexit.register(shutil.rmtree, folder, True)
+    directory = tempfile.mkdtemp(prefix="holdfast-proto-")
+    atexit.register(shutil.rmtree, directory, True)
     names = [n for n in sorted(os.listdir(PROTO)) if n.endswith(".proto")]
-    subprocess.run(["protoc", "-I", PROTO, f"--python_out={folder}", *names], check=True, cwd=PROTO)
-    sys.path.insert(0, folder)
+    subprocess.run(["protoc", "-I", PROTO, f"--python_out={directory}", *names], check=True, cwd=PROTO)
+    sys.path.insert(0, directory)
     import rpc_pb2
     return rpc_pb2
 
@@ -81,11 +81,11 @@ class Client:
         """Sends one request on a stream and returns the first response."""
         call = self.channel.stream_stream(path, request_serializer=lambda m: m.SerializeToString(),
                                           response_deserializer=response.FromString)
-        answers = call(iter([request]), timeout=10, metadata=metadata)
+        responses = call(iter([request]), timeout=10, metadata=metadata)
         try:
-            return next(answers)
+            return next(responses)
         finally:
-            answers.cancel()
+            responses.cancel()
 
     def close(self):
         self.channel.close()

@@ -34,12 +34,12 @@ class ControlPlane:
         self.store, self.authority = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync"), Authority()
 
     def start(self, *flags):
-        programs, folder = self.programs, self.folder
+        programs, directory = self.programs, self.folder
         self.store.start()
         certificate, key = self.authority.issue("api")
         self.tls = ssl.create_default_context(cafile=self.authority.certificate)
-        (folder / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
-        self.kubeconfig = folder / "kubeconfig"
+        (directory / "tokens").write_text(f"{self.token},admin,admin,system:masters\n")
+        self.kubeconfig = directory / "kubeconfig"
         self.kubeconfig.write_text(json.dumps({
             "apiVersion": "v1", "kind": "Config", "current-context": "test",
             "clusters": [{"name": "test", "cluster": {"server": "https://127.0.0.1:6443",
@@ -49,7 +49,7 @@ class ControlPlane:
         self.kubeconfig.chmod(0o600)
         self.run(programs / "kube-apiserver", f"--etcd-servers={self.store.url}", "--bind-address=127.0.0.1",
                  "--advertise-address=fd00::1", "--service-cluster-ip-range=fd01::/112", "--endpoint-reconciler-type=none",
-                 f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={folder}/tokens",
+                 f"--tls-cert-file={certificate}", f"--tls-private-key-file={key}", f"--token-auth-file={directory}/tokens",
                  f"--service-account-key-file={certificate}", f"--service-account-signing-key-file={key}",
                  "--service-account-issuer=test", "--disable-admission-plugins=ServiceAccount", *flags)
 
@@ -75,8 +75,8 @@ class ControlPlane:
                                body and json.dumps(body),
                                {"Authorization": f"Bearer {self.token}",
                                 "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"})
-            answer = connection.getresponse()
-            return json.load(answer) if answer.status < 300 else None
+            response = connection.getresponse()
+            return json.load(response) if response.status < 300 else None
 
     def close(self):
         for process in self.processes:

@@ -72,8 +72,8 @@ class Space(unittest.TestCase):
     def test_space_returns_while_a_client_reads_slowly(self):
         self.start(16 << 30, "--limit-client-memory=100000000", "--limit-compaction-delay=30000")
         self.fill(KEYS)
-        answer = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
-        self.shrinks(lambda: answer.fp and answer.fp.read(20_000))
+        response = self.open_answer("/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
+        self.shrinks(lambda: response.fp and response.fp.read(20_000))
 
     def test_space_returns_when_nobody_reads_a_backup_of_a_full_database(self):
         self.start(300 << 20)

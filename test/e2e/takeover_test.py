@@ -23,8 +23,8 @@ def restore_tool():
 
 
 def storage_version(server):
-    with urllib.request.urlopen(server.url + "/version", timeout=30) as answer:
-        return json.load(answer)["storage"]
+    with urllib.request.urlopen(server.url + "/version", timeout=30) as response:
+        return json.load(response)["storage"]
 
 
 def files_under(folder):
@@ -114,9 +114,9 @@ class TakeOver(unittest.TestCase):
         self.assertEqual(before, after)
 
     def kept(self, server):
-        folder = os.path.join(server.folder, "data", "member", "snap")
-        self.assertTrue(os.path.isfile(os.path.join(folder, "db")))
-        return [name for name in os.listdir(folder) if name.startswith("db.etcd-")]
+        directory = os.path.join(server.folder, "data", "member", "snap")
+        self.assertTrue(os.path.isfile(os.path.join(directory, "db")))
+        return [name for name in os.listdir(directory) if name.startswith("db.etcd-")]
 
     # BKT-08: etcd's file contains no list of free pages.
     def test_after_a_clean_stop(self):

@@ -14,8 +14,8 @@ from monitor_case import CTL, TIMEOUT, MonitorCase, ctl, enable_auth, encoded, p
 
 
 def metrics(url):
-    with urllib.request.urlopen(url + "/metrics", timeout=TIMEOUT) as answer:
-        return answer.read().decode()
+    with urllib.request.urlopen(url + "/metrics", timeout=TIMEOUT) as response:
+        return response.read().decode()
 
 
 class Top(MonitorCase):
@@ -95,8 +95,8 @@ class Top(MonitorCase):
     def test_keys_sort_open_and_quit(self):
         member = self.single()
         self.watch(member, b"/a/\xffb/")
-        for folder in b"x", b"y":
-            put(member, b"/a/\xffb/" + folder + b"/" + folder * 100)
+        for directory in b"x", b"y":
+            put(member, b"/a/\xffb/" + directory + b"/" + directory * 100)
         screen, terminal = pty.openpty()
         self.addCleanup(os.close, screen)
         self.addCleanup(os.close, terminal)

@@ -168,13 +168,13 @@ class TracingTest(unittest.TestCase):
             self.start("--distributed-tracing-address=nowhere")
 
     def test_opentelemetry_reads_the_messages(self):
-        folder = self.enterContext(tempfile.TemporaryDirectory())
+        directory = self.enterContext(tempfile.TemporaryDirectory())
         # The last version that works with Debian 12's protobuf.
-        install = [sys.executable, "-m", "pip", "install", "--no-deps", "--retries=0", "--target", folder,
+        install = [sys.executable, "-m", "pip", "install", "--no-deps", "--retries=0", "--target", directory,
                    "opentelemetry-proto==1.27.0"]
         if subprocess.run(install, capture_output=True).returncode != 0:
             self.skipTest("pip can't install opentelemetry-proto")
-        sys.path.insert(0, folder)
+        sys.path.insert(0, directory)
         from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
         self.start_collector()
         client = self.start("--distributed-tracing-service-name=store", "--distributed-tracing-instance-id=one")

@@ -86,8 +86,8 @@ class Loads(Case):
     def test_compressed_answers(self):
         for n in range(4):
             self.client.Put(key=b"k%d" % n, value=b"%d" % n * 900_000)
-        answer = start(self.client, "KV/Range", rpc.pb.RangeRequest(key=b"k", range_end=b"l"), compression=rpc.grpc.Compression.Gzip)
-        self.assertTrue([kv.value for kv in rpc.pb.RangeResponse.FromString(answer.result()).kvs] == [b"%d" % n * 900_000 for n in range(4)])
+        response = start(self.client, "KV/Range", rpc.pb.RangeRequest(key=b"k", range_end=b"l"), compression=rpc.grpc.Compression.Gzip)
+        self.assertTrue([kv.value for kv in rpc.pb.RangeResponse.FromString(response.result()).kvs] == [b"%d" % n * 900_000 for n in range(4)])
 
     def test_nested_scans(self):
         scans = [{"request_range": {"key": b"%d/" % n, "range_end": b"%d0" % n}} for n in range(20)]
@@ -96,8 +96,8 @@ class Loads(Case):
     def test_nested_scans_of_the_same_keys(self):
         self.client.Txn(success=[{"request_put": {"key": b"k%d" % n}} for n in range(100)])
         count = {"request_range": {"key": b"k", "range_end": b"l", "count_only": True}}
-        answer = self.client.Txn(success=[{"request_txn": {"success": [count] * 64}}] * 64)
-        self.assertEqual(answer.responses[63].response_txn.responses[63].response_range.count, 100)
+        response = self.client.Txn(success=[{"request_txn": {"success": [count] * 64}}] * 64)
+        self.assertEqual(response.responses[63].response_txn.responses[63].response_range.count, 100)
 
     def test_nested_puts_that_keep_their_values(self):
         for fields in {"value": b"v" * 100}, {"ignore_value": True}:
@@ -150,22 +150,22 @@ class WithoutTheProxy(Loads):
         paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=TIMEOUT)
         self.addCleanup(paused.close)
         paused.request("POST", "/v3/kv/range", '{"key":"AA==","range_end":"AA=="}')
-        answer = paused.getresponse()
+        response = paused.getresponse()
         self.client.Compact(revision=self.client.DeleteRange(key=b"k", range_end=b"l").header.revision, physical=True)
-        self.assertEqual([len(pair["value"]) for pair in json.load(answer)["kvs"]], [1_200_000] * 20)
+        self.assertEqual([len(pair["value"]) for pair in json.load(response)["kvs"]], [1_200_000] * 20)
 
     def test_paused_json_watcher_beside_a_compaction(self):
         paused = http.client.HTTPConnection("127.0.0.1", self.port.client_port, timeout=TIMEOUT)
         self.addCleanup(paused.close)
         paused.request("POST", "/v3/watch", '{"create_request":{"key":"YnVzeQ=="}}')
-        answers = paused.getresponse()
-        answers.readline()
+        responses = paused.getresponse()
+        responses.readline()
         for _ in range(30):
             self.client.Put(key=b"busy", value=b"v" * 900_000)
         self.client.Compact(revision=self.client.Put(key=b"other").header.revision, physical=True)
         events = 0
         while events < 30:
-            events += len(json.loads(answers.readline())["result"]["events"])
+            events += len(json.loads(responses.readline())["result"]["events"])
 
     def test_large_event_for_many_streams(self):
         streams = self.watchers(400, b"config")

@@ -11,10 +11,10 @@ POST = b"POST /raft HTTP/1.1\r\nHost: x\r\n"
 
 def introduce(target):
     """Returns the member's ID, and the begin of a POST whose body it reads."""
-    with urllib.request.urlopen(f"http://127.0.0.1:{target.server.peer_port}/members", timeout=TIMEOUT) as answer:
+    with urllib.request.urlopen(f"http://127.0.0.1:{target.server.peer_port}/members", timeout=TIMEOUT) as response:
         fields = ("X-Server-From: 1234\r\nX-Server-Version: 3.7.0\r\nX-Min-Cluster-Version: 3.0.0\r\n"
-                  f"X-Etcd-Cluster-ID: {answer.headers['X-Etcd-Cluster-ID']}\r\n")
-        return json.load(answer)[0]["id"], POST + fields.encode()
+                  f"X-Etcd-Cluster-ID: {response.headers['X-Etcd-Cluster-ID']}\r\n")
+        return json.load(response)[0]["id"], POST + fields.encode()
 
 
 @hostile(sees("HTTP 413"), megabytes=1200)

@@ -168,8 +168,8 @@ class Target:
         urllib.request.urlopen(f"{self.server.url}/v3/kv/put", body.encode(), TIMEOUT).close()
 
     def metrics(self):
-        with urllib.request.urlopen(self.server.url + "/metrics", timeout=TIMEOUT) as answer:
-            return answer.read().decode().splitlines()
+        with urllib.request.urlopen(self.server.url + "/metrics", timeout=TIMEOUT) as response:
+            return response.read().decode().splitlines()
 
     def growth(self, series):
         """Returns by how much the series that begin with this text have grown during the attack."""

@@ -46,10 +46,10 @@ def json_call(path, **fields):
     try:
         body = {name: base64.b64encode(value).decode() for name, value in fields.items()}
         connection.request("POST", path, json.dumps(body))
-        answer = connection.getresponse()
-        text = answer.read()
-        if answer.status != 200:
-            raise RuntimeError(f"{answer.status} {text[:200]}")
+        response = connection.getresponse()
+        text = response.read()
+        if response.status != 200:
+            raise RuntimeError(f"{response.status} {text[:200]}")
         return json.loads(text)
     finally:
         connection.close()

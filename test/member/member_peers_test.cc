@@ -26,7 +26,7 @@ class Phantoms : public consensus::NoPeers {
   void send(std::vector<Message> messages) override {
     for (Message& m : messages) {
       if (on_send) on_send(m);
-      answer(m);
+      respond(m);
       sent.push_back(std::move(m));
     }
   }
@@ -47,7 +47,7 @@ class Phantoms : public consensus::NoPeers {
   std::vector<Message> sent;
 
  private:
-  void answer(const Message& m) {
+  void respond(const Message& m) {
     Message reply;
     switch (m.type) {
       case MessageType::pre_vote:
@@ -426,7 +426,7 @@ TEST_F(MemberPeers, LongApplyDelaysNoHeartbeatAndNoSerializableRead) {
   EXPECT_GE(phantoms->count(MessageType::heartbeat), 2 * 9u);
   bool read = false;
   world->member->v3().range(world->context(), {.key = "k", .serializable = true}, limits::kOwnRequest,
-                            [&](absl::StatusOr<api::EncodedResponse>&& answer) { read = answer.ok(); });
+                            [&](absl::StatusOr<api::EncodedResponse>&& result) { read = result.ok(); });
   EXPECT_TRUE(read);
 }
 

@@ -39,8 +39,8 @@ class Machine:
     def __init__(self, root, architecture):
         harness.require(os.geteuid() == 0, "chroot needs root")
         self.root, self.prefix, self.members = root, ["env", "-i", shutil.which("chroot"), root], []
-        for folder in "opt", "etc":
-            (root / folder).mkdir(parents=True, exist_ok=True)
+        for directory in "opt", "etc":
+            (root / directory).mkdir(parents=True, exist_ok=True)
         run("tar", "-xf", released(f"holdfast-v*-{architecture}.tar.gz"), "--strip-components=1", "-C", root / "opt")
         if MACHINES[architecture] != platform.machine():
             shutil.copy(f"/usr/bin/qemu-{MACHINES[architecture]}-static", root / "qemu")

@@ -22,9 +22,9 @@ SEEDS = os.environ.get("HOLDFAST_RAFT_SEEDS", "1..300")
 class RandomTranscripts(unittest.TestCase):
     @unittest.skipUnless(GENERATOR, "random-raft-transcripts is not built: run tools/reference_etcd.py (needs Go)")
     def test_same_output_as_etcd(self):
-        with tempfile.TemporaryDirectory() as folder:
-            subprocess.run([GENERATOR, f"--seeds={SEEDS}", folder], check=True)
-            transcripts = sorted(pathlib.Path(folder).iterdir(), key=lambda path: int(path.stem))
+        with tempfile.TemporaryDirectory() as directory:
+            subprocess.run([GENERATOR, f"--seeds={SEEDS}", directory], check=True)
+            transcripts = sorted(pathlib.Path(directory).iterdir(), key=lambda path: int(path.stem))
             self.assertTrue(transcripts)
             # Groups of files: the command line has a limit.
             for first in range(0, len(transcripts), 1000):

@@ -60,12 +60,12 @@ TEST_F(V3ServerTest, RangeIsWrittenAsGoWritesIt) {
   pb::RangeRequest request = all_keys();
   request.set_serializable(true);
   const std::string bytes = request.SerializeAsString();
-  std::string answer;
+  std::string result;
   v3.range(w.context(), *api::parse_range(bytes), client,
-           [&](absl::StatusOr<api::EncodedResponse>&& a) { answer = a->bytes; });
+           [&](absl::StatusOr<api::EncodedResponse>&& a) { result = a->bytes; });
   pb::RangeResponse response;
-  ASSERT_TRUE(response.ParseFromString(answer));
-  EXPECT_EQ(response.SerializeAsString(), answer);  // same order of fields, nothing superfluous
+  ASSERT_TRUE(response.ParseFromString(result));
+  EXPECT_EQ(response.SerializeAsString(), result);  // same order of fields, nothing superfluous
   EXPECT_EQ(w.reader.reads, 0);                     // RD-08
 }
 

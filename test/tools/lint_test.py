@@ -12,13 +12,13 @@ FAULTY = "int divide(int a) { return a / 0; }\n"
 
 class Lint(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.lint, self.root = script.load("lint"), pathlib.Path(folder.name)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.lint, self.root = script.load("lint"), pathlib.Path(directory.name)
         self.write(".clang-tidy", (self.lint.ROOT / ".clang-tidy").read_text())
         self.lint.ROOT, self.lint.BUILD = self.root, self.root / "build"
         self.write("build/compile_commands.json",
-                   json.dumps([{"directory": folder.name, "file": "src/a.cc", "command": "c++ -o a.o -c src/a.cc"}]))
+                   json.dumps([{"directory": directory.name, "file": "src/a.cc", "command": "c++ -o a.o -c src/a.cc"}]))
         self.write("src/a.h", "#pragma once\n")
         self.write("src/b.h", '#include "a.h"\n')
         self.write("src/a.cc", '#include "b.h"\n' + FAULTY)

@@ -35,10 +35,10 @@ def remove(*packages):
 
 def on_machine(changes, commands):
     """Runs the shell commands with an empty build directory, after `changes` have been made to /usr."""
-    with tempfile.TemporaryDirectory(prefix="holdfast-machine-") as folder:
+    with tempfile.TemporaryDirectory(prefix="holdfast-machine-") as directory:
         script = f"""set -e
-            mount -t tmpfs none {folder} && mkdir {folder}/upper {folder}/work && mount -t tmpfs none build
-            mount -t overlay -o lowerdir=/usr,upperdir={folder}/upper,workdir={folder}/work none /usr
+            mount -t tmpfs none {directory} && mkdir {directory}/upper {directory}/work && mount -t tmpfs none build
+            mount -t overlay -o lowerdir=/usr,upperdir={directory}/upper,workdir={directory}/work none /usr
             {changes}
             {commands}"""
         return subprocess.run(["unshare", "--mount", "bash", "-c", script], cwd=ROOT, capture_output=True, text=True)

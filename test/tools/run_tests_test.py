@@ -21,12 +21,12 @@ class Results(unittest.TestCase):
     def run_ctest(self, command, cases=""):
         """Returns the results of a ctest with one test: a shell command. `cases` is the body of a TestCase."""
         with tempfile.TemporaryDirectory() as name:
-            folder = pathlib.Path(name)
-            (folder / "gtest.xml").write_text(GTEST)
-            (folder / "cases_test.py").write_text("import threading, unittest\nclass C(unittest.TestCase):\n" + cases)
-            (folder / "CTestTestfile.cmake").write_text(
+            directory = pathlib.Path(name)
+            (directory / "gtest.xml").write_text(GTEST)
+            (directory / "cases_test.py").write_text("import threading, unittest\nclass C(unittest.TestCase):\n" + cases)
+            (directory / "CTestTestfile.cmake").write_text(
                 f"add_test(t {command})\nset_tests_properties(t PROPERTIES SKIP_RETURN_CODE 77)" if command else "")
-            run_tests.folder_of = lambda preset: folder
+            run_tests.folder_of = lambda preset: directory
             run = run_tests.Run()
             run.ctest("test")
             return run.results

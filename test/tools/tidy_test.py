@@ -91,8 +91,8 @@ class Tidy(unittest.TestCase):
         self.assertEqual(self.rules("src/raft/x.cc", "\n" * 1001), ["length"])
 
     def test_headers_have_different_names(self):
-        with tempfile.TemporaryDirectory() as folder:
-            root = pathlib.Path(folder)
+        with tempfile.TemporaryDirectory() as directory:
+            root = pathlib.Path(directory)
             for path in ("src/raft/log.h", "src/base/log.h", "src/base/text.h", "test/base/text.h"):
                 (root / path).parent.mkdir(parents=True, exist_ok=True)
                 (root / path).write_text(HEADER)
@@ -105,8 +105,8 @@ class Tidy(unittest.TestCase):
         self.assertEqual(self.rules("src/lease/example.h", HEADER + "class Backend;\n"), [])
 
     def test_links(self):
-        with tempfile.TemporaryDirectory() as folder:
-            root = pathlib.Path(folder)
+        with tempfile.TemporaryDirectory() as directory:
+            root = pathlib.Path(directory)
             (root / "docs").mkdir()
             (root / "docs/there.md").write_text("")
             text = "[a](there.md#x) [b](https://example.com) [c](#here)\n```\n[d](gone.md)\n```\n[e](gone.md)\n"
@@ -114,8 +114,8 @@ class Tidy(unittest.TestCase):
             self.assertEqual(found, [(5, "link", "gone.md is not there")])
 
     def test_cited_rows_exist(self):
-        with tempfile.TemporaryDirectory() as folder:
-            root = pathlib.Path(folder)
+        with tempfile.TemporaryDirectory() as directory:
+            root = pathlib.Path(directory)
             (root / "docs/behaviour").mkdir(parents=True)
             rows = "".join(f"| KV-0{n} | a |\n" for n in (1, 2, 4, 5))
             (root / "docs/behaviour/kv.md").write_text(rows)
@@ -134,8 +134,8 @@ class Tidy(unittest.TestCase):
             self.assertEqual(again, [(5, "citation", "row KV-02 exists twice")])
 
     def test_built_flags_are_read(self):
-        with tempfile.TemporaryDirectory() as folder:
-            root = pathlib.Path(folder)
+        with tempfile.TemporaryDirectory() as directory:
+            root = pathlib.Path(directory)
             (root / "src/config").mkdir(parents=True)
             (root / "src/config/config.h").write_text("bool locks, quiet; int old;\n")
             (root / "src/config/main.cc").write_text("if (config.quiet) return;\n")

@@ -91,14 +91,14 @@ class AuthMeasurements:
     def directory_with_users(self):
         """Returns a data directory in etcd's format, which both servers accept. Holdfast writes it, because etcd merges
         the ranges of all users again after each change."""
-        folder = os.path.join(self.folder, "users")
-        if not os.path.exists(folder):
+        directory = os.path.join(self.folder, "users")
+        if not os.path.exists(directory):
             with self.server("holdfast", flags=[CHEAP_BCRYPT]) as server:
                 add_users(server, self.auth_size(USERS), self.auth_size(ROLES))
                 server.stop()
-                shutil.move(os.path.join(server.folder, "data"), folder)
-            self.run("auth-requests (before)", [os.path.join(self.args.bin, "holdfastutl"), "migrate", "--data-dir", folder])
-        return folder
+                shutil.move(os.path.join(server.folder, "data"), directory)
+            self.run("auth-requests (before)", [os.path.join(self.args.bin, "holdfastutl"), "migrate", "--data-dir", directory])
+        return directory
 
     def measure_auth_requests(self, label):
         for kind in ("none", "simple", "jwt"):

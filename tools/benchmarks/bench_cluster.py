@@ -39,10 +39,10 @@ def ask(server, path, body, timeout=10, token=None):
     try:
         connection.request("POST", path, json.dumps(body),
                            {"content-type": "application/json", **({"authorization": token} if token else {})})
-        answer = connection.getresponse()
-        read = answer.read()
-        if answer.status != 200:
-            raise OSError(f"{path}: {answer.status} {read[:200]}")
+        response = connection.getresponse()
+        read = response.read()
+        if response.status != 200:
+            raise OSError(f"{path}: {response.status} {read[:200]}")
         return json.loads(read)
     finally:
         connection.close()

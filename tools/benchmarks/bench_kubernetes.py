@@ -104,12 +104,12 @@ class ControlPlane:
         try:
             self.api.request(method, path, body and json.dumps(body),
                              {"Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json"})
-            answer = self.api.getresponse()
-            text = answer.read().decode()
+            response = self.api.getresponse()
+            text = response.read().decode()
         except (OSError, http.client.HTTPException) as error:
             self.api.close()
             raise Failure(f"{method} {path}: {error}") from error
-        if answer.status >= 300:
+        if response.status >= 300:
             raise Failure(f"{method} {path}: {text[:500]}")
         return text
 

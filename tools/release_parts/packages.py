@@ -41,18 +41,18 @@ def debs_of(build):
 
 def rpms_of(build, deb):
     """Returns the contents by file name. The files come from `deb`, the contents of Debian's package holdfast."""
-    with tempfile.TemporaryDirectory() as folder:
-        pathlib.Path(folder, "holdfast.deb").write_bytes(deb)
-        run("dpkg-deb", "--extract", "holdfast.deb", "files", cwd=folder)
-        shutil.copy(ROOT / "LICENSE", folder)
-        spec = pathlib.Path(folder, "holdfast.spec")
+    with tempfile.TemporaryDirectory() as directory:
+        pathlib.Path(directory, "holdfast.deb").write_bytes(deb)
+        run("dpkg-deb", "--extract", "holdfast.deb", "files", cwd=directory)
+        shutil.copy(ROOT / "LICENSE", directory)
+        spec = pathlib.Path(directory, "holdfast.spec")
         spec.write_text((ROOT / "contrib/rpm/holdfast.spec").read_text() +
                         f"* {date():%a %b %d %Y} {MAINTAINER} - {build.version}-1\n- See CHANGELOG.md.gz.\n")
         licenses = sorted({"Apache-2.0", *(f"({each.license})" if " " in each.license else each.license
                                            for each in libraries.libraries_of(build))})
-        macros = {"_topdir": folder, "_sourcedir": folder, "_tmppath": folder, "_dbpath": folder, "holdfast_version": build.version,
+        macros = {"_topdir": directory, "_sourcedir": directory, "_tmppath": directory, "_dbpath": directory, "holdfast_version": build.version,
                   "holdfast_licenses": " AND ".join(licenses), "_buildhost": "holdfast", "use_source_date_epoch_as_buildtime": 1,
                   "clamp_mtime_to_source_date_epoch": 1, "_binary_payload": "w6.gzdio"}
-        run("env", f"HOME={folder}", f"SOURCE_DATE_EPOCH={epoch()}", "rpmbuild", "-bb", f"--target={build.machine}-linux",
+        run("env", f"HOME={directory}", f"SOURCE_DATE_EPOCH={epoch()}", "rpmbuild", "-bb", f"--target={build.machine}-linux",
             *(f"--define={name} {value}" for name, value in macros.items()), spec)
-        return {file.name: file.read_bytes() for file in pathlib.Path(folder).glob("RPMS/*/*.rpm")}
+        return {file.name: file.read_bytes() for file in pathlib.Path(directory).glob("RPMS/*/*.rpm")}
