@@ -65,7 +65,8 @@ struct BenchOptions {
   uint64_t key_space = 10'000;
   uint32_t key_bytes = 32;
   uint32_t value_bytes = 128;
-  uint64_t random_percent = 0;   // of each value, drawn anew
+  // The percentage of each value's bytes that are randomized again for each request.
+  uint64_t random_percent = 0;
   uint32_t value_bytes_max = 0;  // if above value_bytes, sizes are random between the two
   int64_t ttl_seconds = 3600;    // of granted leases
   KeyOrder order = KeyOrder::random;

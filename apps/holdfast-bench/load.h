@@ -65,7 +65,7 @@ class Requests {
   Random random_;
 };
 
-// Latencies of the calls that began in 100 ms.
+// Latencies of the calls that began within one 100 ms interval of the run.
 struct Interval {
   static constexpr env::Duration kLength = std::chrono::milliseconds(100);
   uint64_t calls = 0;
@@ -80,10 +80,12 @@ struct LoadResult {
   std::vector<Interval> timeline;
   std::map<std::string, uint64_t> errors;  // number of errors by text; at most kErrorsKept different texts
   static constexpr size_t kErrorsKept = 10;
-  std::map<std::string, std::vector<double>> figures;  // that only some operations have; add() ignores them
+  // Extra measurements of some operations, by name, such as "dbMegabytes". add() doesn't merge them.
+  std::map<std::string, std::vector<double>> figures;
 
   void add(const LoadResult& other);
   void add_failure(const std::string& error);
+  // Merges `more` into timeline[position].
   void add_to_timeline(size_t position, const Interval& more);
   double rate() const {
     return took.count() == 0 ? 0 : static_cast<double>(calls) * 1e9 / static_cast<double>(took.count());

@@ -41,8 +41,8 @@ class EventCheck {
 
 // Opens `--watchers` watchers over connections x streams watch streams; watcher i watches key i modulo --key-space.
 // When all are created, it sends puts for the given duration or number, but only as fast as the watchers keep up
-// (kEventsUnderWay). In the outcome, `calls` counts events, and the latencies are those of the puts. With
-// BenchOptions::hold or BenchOptions::listen there are no puts.
+// (about 20,000 undelivered events at most). In the result, `calls` counts events, and the latencies are those of the
+// puts. With BenchOptions::hold or BenchOptions::listen there are no puts.
 LoadResult run_watch(const BenchOptions& options, const env::Clock& clock);
 
 }  // namespace holdfast::bench

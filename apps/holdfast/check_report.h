@@ -16,6 +16,7 @@ namespace holdfast::app {
 
 class CheckReport : public Logger {
  public:
+  // Sets the topic, such as "peers", that labels the following lines. The string isn't copied.
   void begin(std::string_view topic) { topic_ = topic; }
   void good(std::string_view text) { print("ok", text); }
   void note(std::string_view text) { print("note", text); }
@@ -25,7 +26,7 @@ class CheckReport : public Logger {
     failed_ = true;
     print("PROBLEM", text);
   }
-  // Reports an error as a problem, and returns false for it.
+  // Prints `status` as a problem unless it is OK. Returns status.ok().
   bool expect(const absl::Status& status) {
     if (!status.ok()) problem(message(status));
     return status.ok();

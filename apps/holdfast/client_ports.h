@@ -26,7 +26,7 @@ tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const 
 tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 
 // Returns the certificate files to use. With --auto-tls or --peer-auto-tls and no given certificate, these are cert.pem
-// and key.pem in `directory`, which are created unless both exist. Otherwise returns the given ones.
+// and key.pem in `directory`, which are created unless both exist. Otherwise returns `given`.
 absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logger& log, const config::TlsFiles& given,
                                                    tls::SelfSignedUse use, const std::string& directory,
                                                    const std::vector<Url>& listen_urls, int64_t unix_seconds,

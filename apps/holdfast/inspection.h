@@ -35,7 +35,8 @@ class Inspection {
         files_(files),
         clock_(clock) {}
 
-  // Blocks while it measures the disk: half a second and one fsync at most.
+  // Fills `response` with the diagnostics. Unless it has a recent measurement of the fsync latency, it blocks to take
+  // one, for at most half a second plus one fsync.
   void describe(holdfastpb::InspectResponse& response);
 
  private:

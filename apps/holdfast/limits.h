@@ -21,14 +21,16 @@ void report_quota(Logger& log, int64_t configured_bytes);
 constexpr size_t kDefaultIoThreadsMax = 8;
 
 // Returns FailedPrecondition if the process may not open enough files to serve clients (FLG-12). `io_threads` is the
-// value of the flag.
+// value of --io-threads.
 absl::Status check_descriptor_limit(size_t io_threads);
 
-// Returns the limits that the flags set, with the defaults for this machine or container.
+// Returns config.limits (the --limit-* flags) with each unset limit replaced by its default. The defaults take into
+// account the available memory, the file descriptor limit and the backend quota.
 limits::Limits effective_limits(const config::ServerConfig& config);
 
-// The peer ports have this many connections of their own, from the descriptors that are reserved for files. They borrow
-// further ones from the clients (Limits::peer_connections).
+// The number of connections that the peer ports can accept even when clients have used up their connection limit. Their
+// file descriptors come from net::kReservedFiles, which clients can't use. Further peer connections count against the
+// clients' limit, and are capped by Limits::peer_connections.
 constexpr size_t kPeerConnectionsReserved = net::kReservedFiles / 4;
 
 // Locks the process's memory as it is touched, so that the system never swaps it out (--memory-mlock). This includes
@@ -36,16 +38,19 @@ constexpr size_t kPeerConnectionsReserved = net::kReservedFiles / 4;
 // may not lock memory.
 absl::Status lock_memory();
 
-// Logs a warning if 80 % of the file descriptors are in use. Checks now and then every ten minutes (OPS-15). Must be
-// called on `executor`; the checks end with it.
+// Logs a warning if 80 % of the file descriptors are in use. Checks immediately, and every ten minutes until `executor`
+// stops (OPS-15). Must be called on `executor`.
 void watch_descriptors(env::Executor& executor, Logger& log);
 
-// Returns the heap's free pages to the system: at once after connections have released much memory, else gradually.
-// Must be called on `executor`, and continues there every 400 ms. The budgets must outlive it.
+// Starts a task that returns free heap pages to the operating system every 400 ms. `clients` and `peers` track the
+// memory that client and peer connections use. If these have released more than 4 MiB since the last run, all free
+// pages are returned; otherwise only pages that have been free for a while. Must be called on `executor`, which also
+// runs the task. Both budgets must outlive the task.
 void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers);
 
-// Logs a warning every few seconds if connections were closed for lack of the memory that the literal `flag` sets.
-// Must be called on `executor`, and continues there. The budget must outlive it.
+// Starts a task that checks every 5 s whether connections were closed because `budget` ran out of memory, and logs a
+// warning if so. The warning names `flag`, the flag that sets the budget, such as "--limit-client-memory". Must be
+// called on `executor`, which also runs the task. `budget` and the string `flag` must outlive the task.
 void report_closed_connections(env::Executor& executor, limits::MemoryBudget& budget, std::string_view flag,
                                Logger& log);
 

@@ -11,7 +11,7 @@
 
 namespace holdfast::app {
 
-// Checks the backup's flags and files, and sends no request.
+// Validates --backup-url, --backup-key-file and --restore-from-backup, without contacting the object store.
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock);
 
 class MemberBackup {
@@ -20,9 +20,13 @@ class MemberBackup {
   static absl::StatusOr<std::unique_ptr<MemberBackup>> open(const config::ServerConfig& config,
                                                             const cluster::Environment& environment);
 
+  // Returns the threads, object stores and options with which the member runs its backup. The result refers to this
+  // object.
   member::BackupParts parts();
-  void describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to);  // any thread
-  // Must be called before the member stops. Waits briefly for the last upload, and stops the threads.
+  // Fills `to` with the backup's URL, timeline, age and error, for `holdfastctl doctor`. Thread-safe.
+  void describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to);
+  // Must be called before the member stops. Waits up to 3 s for the last upload, and stops the threads. Terminates the
+  // process if the threads are still blocked 10 s later.
   void stop(backup::Uploader& uploader);
 
  private:

@@ -15,14 +15,21 @@
 namespace holdfast::app {
 
 struct PeerCheckTask {
-  MemberId self;                                  // 0: unknown, so the peers are only called
-  ClusterId cluster;                              // likewise
-  std::vector<membership::MemberRecord> members;  // may include this one
-  bool has_run = false;                           // otherwise, the others may not exist yet
+  // The ID of the member that is being checked. 0 if unknown: then check_peers() dials the peers, but doesn't compare
+  // cluster IDs or member lists, and doesn't wait for incoming connections.
+  MemberId self;
+  // The cluster ID that the peers must report; 0 if unknown.
+  ClusterId cluster;
+  // The cluster's members. All except `self` are dialled.
+  std::vector<membership::MemberRecord> members;
+  // True if the member has run before, so the fields above come from its data directory. False for a new member, whose
+  // peers may not exist yet.
+  bool has_run = false;
 };
 
-// `tls` are the peer certificates; those of --peer-auto-tls needn't exist. Takes at most about twenty seconds. Returns
-// false if the members that responded don't form a quorum with this one.
+// Runs the checks and prints their results to `report`. `tls` names this member's peer certificate files; with
+// --peer-auto-tls, they needn't exist yet. Blocks for at most about twenty seconds. Returns true if this member and the
+// peers that responded form a quorum, or if there are no peers. Other problems appear only in `report`.
 bool check_peers(const config::ServerConfig& config, const cluster::MemberConfig& settings, const config::TlsFiles& tls,
                  const PeerDialling& dialling, const PeerCheckTask& task, CheckReport& report);
 

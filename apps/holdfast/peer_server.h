@@ -31,7 +31,9 @@ class PeerServer {
     Logger& log;
     limits::MemoryBudget& memory;      // of the peer ports
     limits::ClientQuota& connections;  // to the peer ports
-    limits::ClientQuota& descriptors;  // lends them for connections to the leader
+    // Connections that forward lease requests to the leader borrow their file descriptors from this quota.
+    limits::ClientQuota& descriptors;
+    // Limits the number of connections that forward lease requests.
     limits::Limit lease_connections;
     size_t tls_helpers = 0;  // threads that encrypt large messages
   };
@@ -41,12 +43,16 @@ class PeerServer {
 
   // Binds the ports and starts the thread. Call it before the member is opened.
   absl::Status bind();
+  // Sends Raft messages to the other members.
   consensus::Peers& peers() { return transport_; }
-  cluster::RemoteCluster& remote() { return remote_; }  // valid after bind()
+  // Queries other members over their peer ports. Valid after bind().
+  cluster::RemoteCluster& remote() { return remote_; }
+  // Forwards lease renewals and lookups to the leader.
   server::LeaderLessor& leader_lessor() { return lease_forwarder_; }
-  // Add endpoints before serve().
+  // The HTTP handlers of the peer ports. Further handlers must be added before serve().
   peer::PeerEndpoints& endpoints() { return endpoints_; }
-  // Serves peer requests from `finder` until serve() is called. `finder` must outlive this object.
+  // For a member with --initial-cluster-state=auto that is still deciding which cluster to bootstrap or join: responds
+  // to its peers on behalf of `finder` until serve() is called. `finder` must outlive this object.
   void serve_while_waiting(startup::AutoFinder& finder);
   // Starts to accept requests of peers. Call it before Member::start().
   absl::Status serve(member::Member& member);

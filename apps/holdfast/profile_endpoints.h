@@ -16,8 +16,9 @@
 
 namespace holdfast::app {
 
-// While authentication is on, responds with 401 or 403 and returns false, unless the request has the token or the
-// client certificate of a user with the root role.
+// Returns true if authentication is off, or if the request has the token or the client certificate of a user with the
+// root role. Otherwise responds with 401 or 403, reports the refusal to `auditor` (which may be null), and returns
+// false.
 bool require_root(const http::HttpReply& reply, const server::Authenticator& users, const config::TlsFiles& tls,
                   api::Auditor* auditor);
 

@@ -32,7 +32,8 @@ class RunningServer {
   // to serve yet. A new member may have to wait for others or for DNS. Meanwhile, `interrupted` is polled, and start()
   // returns an error once it is true.
   absl::Status start(const std::function<bool()>& interrupted);
-  // Shuts down gracefully: pending calls have ReqTimeout to finish (OPS-17). Blocks until everything is closed.
+  // Shuts down gracefully: pending calls have the request timeout (5 s plus twice the election timeout) to finish
+  // (OPS-17). Blocks until everything is closed.
   void stop();
 
  private:

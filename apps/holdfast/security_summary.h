@@ -10,13 +10,15 @@
 
 namespace holdfast::app {
 
+// Whether authentication (`auth enable`) is on. `administrator_without_password` means that it is on, but that an
+// administrator has no password.
 enum class UsersAndRoles : uint8_t { unknown, off, on, administrator_without_password };
 
 struct SecuritySummary {
   std::string text;         // "protected: ...; open: ..."
   bool is_exposed = false;  // an unauthenticated remote client may be able to access the data
 };
-// Reads the files of the trusted CAs.
+// Builds the summary. Uses `files` to read the trusted CA files that `config` names.
 SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);
 
 }  // namespace holdfast::app

@@ -7,7 +7,8 @@
 
 namespace holdfast::app {
 
-// Returns the exit code: 0 if startup would succeed, even with warnings, and 1 otherwise.
+// `outcome` is the result of config::read_configuration(). Returns the exit code: 0 if startup would succeed, even with
+// warnings, and 1 otherwise.
 int check_start(const config::Outcome& outcome);
 
 }  // namespace holdfast::app

@@ -24,7 +24,9 @@ void log_console_address(const config::ServerConfig& config, const std::vector<P
 
 class WebConsole : public http::HttpHandler {
  public:
-  // `config` and `next` must outlive this object.
+  // `next` handles all requests that aren't for the console. Unless --enable-console is given, the console is served
+  // only if `listener` and the request's Host header are both loopback addresses. `config` and `next` must outlive this
+  // object.
   WebConsole(const config::ServerConfig& config, const net::ListenerOptions& listener, http::HttpHandler& next);
 
   void handle(http::HttpExchangeRef exchange) override;

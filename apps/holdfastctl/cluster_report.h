@@ -46,7 +46,8 @@ constexpr holdfast::client::Method<DecodeResponse> method_of(const DecodeRequest
 
 namespace holdfast::ctl {
 
-// Queries all members concurrently. Takes at most a few times --command-timeout.
+// Collects everything that `doctor` analyzes: each member's status, metrics and diagnostics, and hashes that compare
+// the members' data. Takes at most a few times --command-timeout.
 doctor::ClusterReport collect_report(CommandContext& session);
 // Like collect_report(), but skips the data comparison, which reads the entire database.
 doctor::ClusterReport inspect_members(CommandContext& session);

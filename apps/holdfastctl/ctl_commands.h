@@ -55,7 +55,7 @@ std::vector<std::string> list_leases(CommandContext& session);   // IDs
 std::vector<std::string> list_users(CommandContext& session);
 std::vector<std::string> list_roles(CommandContext& session);
 
-// Exits with code 128 and the error.
+// Reports invalid arguments: throws cli::Exit with code 128. `advice` tells the user what to do instead.
 [[noreturn]] void refuse_arguments(std::string error, std::string advice = "");
 
 }  // namespace holdfast::ctl

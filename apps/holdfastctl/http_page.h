@@ -10,8 +10,8 @@
 
 namespace holdfast::ctl {
 
-// `endpoint` is "host:port" or a URL. Connects with the TLS files of `options`. Returns any response, whatever its
-// status code. Blocks.
+// `endpoint` is "host:port" or a URL, and `target` is the page's path. Connects with the TLS files of `options`.
+// Returns any response, whatever its status code. Blocks.
 absl::StatusOr<http::HttpResponse> get_page(const std::string& endpoint, const std::string& target,
                                             const client::Options& options, env::Duration timeout);
 

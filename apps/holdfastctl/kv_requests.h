@@ -25,7 +25,7 @@ struct KeyArguments {
   std::string end;  // empty: the key alone; "\0": all keys from `key` on
 };
 
-// `arguments` must not be empty. Exits if the flags exclude each other or the second argument.
+// `arguments` must not be empty. Exits if both --prefix and --from-key are set, or if either is combined with END.
 KeyArguments key_range(const cli::Arguments& arguments, const RangeFlags& options);
 
 struct GetOptions {
@@ -51,6 +51,7 @@ pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& argu
 struct DeleteOptions {
   RangeFlags range;
   bool previous = false;
+  // --range: `del KEY END` deletes immediately, instead of printing a warning and waiting 2 s.
   bool range_confirmed = false;
 };
 std::vector<cli::Flag> delete_flags(DeleteOptions& options);

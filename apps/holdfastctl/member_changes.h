@@ -19,7 +19,9 @@ std::string change_text(uint64_t id, std::string_view did, const pb::ResponseHea
 // Returns the environment variables with which the new member `id` must start.
 std::string variables_for(const Members& members, uint64_t id, const std::string& name, const std::string& peer_urls);
 
-// `arguments` are the old member's name or ID, and the new one's name. Can be interrupted and repeated.
+// `arguments` are the old member's name or ID, and the new one's name. `peer_urls` are the new member's. Prints the
+// plan, and prompts for confirmation unless `is_confirmed` is set. If it is interrupted, running it again continues the
+// replacement.
 void replace_member(CommandContext& session, const cli::Arguments& arguments, const std::string& peer_urls,
                     bool is_confirmed);
 

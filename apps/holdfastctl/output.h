@@ -45,7 +45,7 @@ std::string fields_text(const Response& response, bool hex) {
 
 // Format "json": like Go's encoding/json (CTL-06, CTL-07). Numbers aren't quoted, bytes are in base64, enumerations are
 // numbers, and fields with their zero value are left out. The JSON gateway has other rules (rpc/json_mapping.h). `hex`
-// prints the IDs of members and clusters as strings in hexadecimal, in the responses about members alone.
+// prints the IDs of members and clusters as strings in hexadecimal, but only in responses about members.
 std::string json_text(const google::protobuf::Message& response, bool hex);
 
 // Responses for which etcdctl uses its own structures.
@@ -66,7 +66,8 @@ Format parse_format(std::string_view name);
 template <class Response>
 concept HasFields = requires(const Response& response) { fields_text(response, false); };
 
-// Must be called before a request is sent: a command must not change anything and then fail to show the response.
+// Exits if a Response can't be printed in `format`. Must be called before the request is sent: a command must not
+// change anything and then fail to show the response.
 template <class Response>
 void require_format(Format format) {
   if (format == Format::table || (format == Format::fields && !HasFields<Response>)) refuse_format(format);

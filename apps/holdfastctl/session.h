@@ -53,13 +53,16 @@ class CommandContext {
 
   // Name of the program, for messages that mention a command.
   const std::string& program() const { return program_; }
-  // The file descriptors that the process inherited; see Job.
+  // The file descriptors that the process inherited, besides the standard ones. For passing on to child processes.
   const std::set<int>& descriptors() const { return descriptors_; }
+  // Declares the global flags. Parsing them stores their values in this object.
   std::vector<cli::Flag> global_flags();
-  // Must be called once, when the global flags are in their final place.
+  // Stores pointers to the flags from global_flags(). Call it once, after adding them to the root command, when their
+  // addresses no longer change.
   void set_flags(cli::Flags flags) { flags_ = std::move(flags); }
   const cli::Flags& flags() const { return flags_; }
 
+  // Returns the values of the global flags. The first call also applies their environment variables.
   const GlobalOptions& options();
   // Replaces --command-timeout, and returns its former value.
   env::Duration exchange_command_timeout(env::Duration timeout) {
@@ -67,17 +70,19 @@ class CommandContext {
     options_.command_timeout = timeout;
     return former;
   }
+  // True if the user has set the global flag with this name.
   bool is_set(std::string_view flag);
   client::Options client_options();
+  // Returns the client for the cluster, which is created on first use.
   client::Client& client();
   // Makes client() begin with a random endpoint, so that many short processes don't all load the first member.
   void spread_load() { spread_load_ = true; }
-  // The limits of a short call: --command-timeout.
+  // Returns call options with --command-timeout as the timeout. With `endpoint`, the call goes only to that endpoint.
   client::CallOptions short_call() { return {.timeout = options().command_timeout}; }
   client::CallOptions short_call(const std::string& endpoint) {
     return {.timeout = options().command_timeout, .endpoint = endpoint};
   }
-  // Returns the endpoints as the user gave them, or the client URLs of all members.
+  // Returns the client URLs of all members if `whole_cluster` is set, and otherwise the endpoints that the user gave.
   std::vector<std::string> endpoints(bool whole_cluster);
 
   // Returns the global flags from the command line that another command needs to connect, besides --endpoints, with a
@@ -89,7 +94,8 @@ class CommandContext {
   client::ResponseTo<Request> call(const Request& request) {
     return value(client().call(request, short_call()));
   }
-  // Returns the response of a call, or exits with its error. In `form`, {} stands for the error.
+  // Returns the response of a call, or exits with its error. `form` is the format string of the message, in which {}
+  // stands for the error's text.
   template <class Response>
   Response value(absl::StatusOr<Response> response, int exit_code = cli::kExitError, std::string_view form = "{}") {
     if (!response.ok()) fail(response.status(), exit_code, form);

@@ -15,6 +15,7 @@
 
 namespace holdfast::ctl {
 
+// How a child process ended. `code` is its exit code, 128 plus the signal that killed it, or 1 if it couldn't start.
 struct Ended {
   int code = 0;
   std::string error;  // as Go prints it: "exit status 3", "signal: killed"; empty after success
@@ -23,27 +24,32 @@ struct Ended {
 // Returns this process's file descriptors besides the standard ones. Call it before the process opens any.
 std::set<int> inherited_descriptors();
 
+// A child process for run_program(). `command` is the program followed by its arguments.
 struct Job {
   std::vector<std::string> command;
   std::vector<std::string> environment;  // "NAME=value"; added to the environment of this process
   std::set<int> descriptors;             // that it inherits, besides standard output and error
-  std::function<bool()> may_run = {};    // polled several times a second; only one job at a time may have it
+  // Optional. Polled several times a second; returning false terminates the child. Only one running job at a time may
+  // set this field.
+  std::function<bool()> may_run = {};
 };
-// Runs a program and waits for it. It has no input. Once Job::may_run returns false, the child and all its descendants
-// get SIGTERM, and SIGKILL two seconds later.
+// Runs a program and waits for it. Its standard input is /dev/null. Once Job::may_run returns false, the child and all
+// its descendants get SIGTERM, and SIGKILL two seconds later.
 Ended run_program(const Job& job);
 
 // Lets a command finish its work when the user interrupts it (SIGINT, SIGTERM, or SIGHUP without nohup).
 class Interruption {
  public:
-  // Must be created before other threads, because they inherit the blocked signals. `act` is called once, on a
-  // dedicated thread. A second signal terminates the process, except while signals are ignored.
+  // Must be created before other threads, because they inherit the blocked signals. `act` is called at the first
+  // signal, on a dedicated thread. A second signal terminates the process, except while signals are ignored.
   explicit Interruption(std::function<void()> act);
   ~Interruption();
   Interruption(const Interruption&) = delete;
 
-  // For the time in which a child process runs. SIGHUP is passed on to it.
+  // Set this while a child process runs. Signals then neither call `act` nor terminate this process, and SIGHUP is
+  // forwarded to all descendant processes.
   void ignore_signals(bool ignore) { is_ignoring_ = ignore; }
+  // True once a signal has arrived that wasn't ignored.
   bool requested() const { return requested_; }
 
  private:
@@ -82,7 +88,8 @@ class Keyboard {
   bool is_active() const;
   // Returns a key, or 0 after the timeout. The arrows are h, j, k and l, and the end of the input is q.
   char next(std::chrono::nanoseconds timeout);
-  void restore() const;  // any thread
+  // Restores the terminal's original settings. May be called on any thread.
+  void restore() const;
 
  private:
   termios saved_{};

@@ -21,7 +21,8 @@ class CertificateDirectory {
   // New certificates are valid for `days`.
   CertificateDirectory(Console& console, std::string path, int64_t days);
 
-  using Members = std::map<std::string, std::vector<std::string>>;  // hosts by name
+  // Maps each member's name to the hosts that its certificates are valid for.
+  using Members = std::map<std::string, std::vector<std::string>>;
   // Creates the CAs if the directory is new, and issues the certificates that are missing.
   void create(const Members& members, const std::vector<std::string>& clients);
   // Issues new keys and certificates for these members and clients; for all if `names` is empty.

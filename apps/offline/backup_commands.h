@@ -13,7 +13,8 @@
 namespace holdfast::utl {
 
 // A temporary directory in `parent`, deleted with this object. While it exists, the first SIGINT, SIGTERM or SIGHUP
-// only cancels a restore.
+// doesn't terminate the process. Instead, work that uses BackupAccess::reader() fails with Cancelled, so that the
+// destructor can still delete the directory.
 class ScratchDirectory {
  public:
   ScratchDirectory(env::FileSystem& files, const std::string& parent);
@@ -26,22 +27,36 @@ class ScratchDirectory {
   std::string path_;
 };
 
+// Usage: add store_flags() and, if needed, target_flags() to a command. Parsing stores their values in this object.
+// Call the other methods after parsing.
 class BackupAccess {
  public:
+  // Declares the flags that select the backup: --backup-url, --backup-key-file and --history.
   std::vector<cli::Flag> store_flags();
+  // Declares the flags that select the restore point: --to-time and --to-revision.
   std::vector<cli::Flag> target_flags();
 
+  // Returns the restore point that these flags select; the latest if neither is given. Exits if both are given, or if a
+  // value is invalid.
   backup::RestoreTarget target() const;
+  // True if --to-time is a duration before now, such as "15m", instead of a timestamp.
   bool is_time_relative() const;
-  backup::BackupReader reader();  // shows its progress on standard error
+  // Returns a reader for the backup, which prints its progress to standard error. The first call loads the encryption
+  // key and opens the object store. This object must outlive the reader.
+  backup::BackupReader reader();
+  // Lists all timelines in the backup, regardless of --history.
   backup::Catalog read_catalog();
+  // Returns the workspace that backup::restore() needs to build the restored database inside `directory`.
   backup::RestoreWorkspace place(const ScratchDirectory& directory);
 
   Console console;
+  // The values of --backup-url and --history. A backup can hold several timelines, each a series of snapshots and Raft
+  // log entries of one cluster. `timeline` names one, such as "cdf818194e3a8c32-1"; empty if the user chose none.
   std::string url, timeline;
 
  private:
-  // An empty shell variable must not select the latest restore point.
+  // Marks a flag that wasn't given. Differs from the empty string, so that `--to-time=$UNSET` is an error instead of
+  // meaning "latest".
   static constexpr std::string_view kUnset = "none";
   std::string key_file_, time_{kUnset}, revision_{kUnset};
   os::SystemRandom random_;
@@ -49,13 +64,15 @@ class BackupAccess {
   std::unique_ptr<backup::ObjectStore> store_;
 };
 
+// Returns the value, or throws cli::Exit with the error.
 template <class T>
 T expect_value(absl::StatusOr<T> value) {
   expect(value.status());
   return *std::move(value);
 }
 
-// `format` is the variable of --write-out.
+// Creates `backup` with its subcommands `list`, `verify` and `restore`. `format` is the string that --write-out is
+// parsed into; it must outlive the command.
 cli::Command backup_command(const std::string& format);
 
 }  // namespace holdfast::utl

@@ -22,6 +22,7 @@ enum class Format : uint8_t { simple, fields, json, table };
 // Exits if there is no such format.
 Format output_format(std::string_view name);
 
+// One field of a command's result, with its label and its text for each output format.
 struct Value {
   std::string name;        // "hash revision", for the table
   std::string json_name;   // "hashRevision"
@@ -30,6 +31,7 @@ struct Value {
   std::string readable;    // for simple and the table
   bool is_text = false;    // quoted in JSON
 };
+// Returns a Value that is printed as a decimal number in all formats.
 Value number(std::string name, std::string json_name, std::string field_name, int64_t value);
 
 // The result ends with a newline.
@@ -41,6 +43,7 @@ void expect(const absl::Status& status);
 // Returns the only argument, or exits.
 const std::string& only_file(const std::vector<std::string>& arguments, std::string_view command);
 
+// A logger that prints only warnings and errors, to standard error.
 class Warnings : public Logger {
  public:
   void write(LogLevel level, std::string_view text, const std::vector<LogField>& fields, const char* file,
@@ -55,7 +58,8 @@ struct Console {
   Warnings log;
   os::ProcessExit process{log};
   env::NullMetrics metrics;
-  env::Duration lock_timeout = std::chrono::seconds(10);  // for a member to stop; 0: no limit (UTL-01)
+  // How long to wait for a running member to release its data directory; 0: no limit (UTL-01).
+  env::Duration lock_timeout = std::chrono::seconds(10);
   wal::WalEnvironment wal_environment() { return {files, clock, log, metrics}; }
 };
 

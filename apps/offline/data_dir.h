@@ -1,5 +1,6 @@
-// These functions open, defragment, convert and check the data directory of a Holdfast or etcd member. While a member
-// runs there, those that write wait for Console::lock_timeout and then return Unavailable.
+// These functions open, defragment, convert and check the data directory of a Holdfast or etcd member. If a member is
+// running in the directory, the functions that write wait up to Console::lock_timeout for it to stop, and otherwise
+// return Unavailable.
 #pragma once
 
 #include <memory>
@@ -19,9 +20,10 @@ struct DataDir {
   cluster::MemberConfig paths() const { return {.data_dir = path, .wal_dir = wal_dir}; }
 };
 
-// Opens a snapshot, or the database of etcd or Holdfast, for reading. member/snap/db also stands for the holdfast.lmdb
-// of early versions.
+// Opens a snapshot, or the database of etcd or Holdfast, for reading. If `path` names a file `db` that doesn't exist,
+// opens holdfast.lmdb in the same directory, the name that early Holdfast versions used.
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path);
+// Returns a function that opens a Holdfast (LMDB) database file for reading. `console` must outlive the function.
 cluster::OpenBackendFile backend_reader(Console& console);
 
 // Implements `defrag`: rewrites the database without its free pages, in the format that it has (UTL-02).
@@ -32,8 +34,8 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // membership in the form that etcd before 3.7 reads (MEM-10, RAFT-19). Holdfast's own file is kept as
 // holdfast.lmdb.kept-{consistent index}.
 //
-// The rename of the new file to `db` is the commit point. Before it, the directory belongs to Holdfast. After it, both
-// can start there; Holdfast would convert the directory again (datadir/takeover.h).
+// The rename of the new file to `db` is the commit point. Before it, the directory belongs to Holdfast. After it,
+// either etcd or Holdfast can start in it; Holdfast would convert the directory again (datadir/takeover.h).
 //
 // `target_version` ("3.6") is the storage version to write (UTL-08); empty: the stored one, which follows the
 // cluster's. The WAL needn't be checked for newer entries, because the snapshot contains them. In an etcd data

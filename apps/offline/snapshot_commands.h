@@ -74,13 +74,15 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options);
 cli::Command restore_command();
 // The flags for the new member's name, WAL directory and cluster.
 std::vector<cli::Flag> new_member_flags(RestoreOptions& options);
-// Checks these flags and that the directories are empty, and calls `write`. Removes its files if it fails or throws.
+// Validates the new member's settings in `options`, checks that its directories are empty, and calls `write` to fill
+// them. If `write` fails or throws, the files that it has created are removed.
 absl::Status create_data_directory(Console& console, const RestoreOptions& options,
                                    absl::FunctionRef<absl::Status(const cluster::MemberConfig&)> write);
 // Writes the engine's state as an etcd snapshot, with its hash.
 absl::Status write_snapshot(Console& console, backend::Engine& engine, const std::string& path);
 
-// Returns an error if a member couldn't load the file's records. A newer version of etcd is no error.
+// Returns an error if a member couldn't load the file's records. A file isn't rejected merely because a newer etcd
+// version wrote it.
 absl::Status check_records(backend::DatabaseFile& file);
 
 }  // namespace holdfast::utl

@@ -19,28 +19,34 @@ namespace holdfast::api {
 inline constexpr env::Instant kNoDeadline{std::numeric_limits<int64_t>::max()};
 
 struct CallContext {
-  env::Executor* reply_on = nullptr;    // the callback runs here; must outlive the call
-  env::Instant deadline = kNoDeadline;  // the client's; proposals also have ReqTimeout (PUT-07)
+  env::Executor* reply_on = nullptr;  // runs the completion callback; must outlive the request
+  // The client's deadline. Proposals also fail after the server's request timeout, 7 s by default (PUT-07).
+  env::Instant deadline = kNoDeadline;
   auth::Caller caller;
   // For proposals that only the current leader may make, such as the revocation of expired leases. If this member no
   // longer leads, the proposal fails with ErrNotLeader and isn't forwarded to the new leader.
   bool only_as_leader = false;
-  const limits::Requester* client = &limits::kOwnRequest;  // exists until the request completes
+  // Identifies the client and tells whether it has cancelled. Must exist until the request completes. The default
+  // stands for a request that the member makes itself.
+  const limits::Requester* client = &limits::kOwnRequest;
 };
 
-// Gets the serialized response with its header, or an error. Holds small callables without an allocation, and fits into
-// the callbacks of proposals.
+// The completion callback of a request. Receives the serialized response, including its header, or an error. Callables
+// of up to 32 bytes are stored without an allocation.
 using Done = UniqueFunction<void(absl::StatusOr<std::string>), 32>;
 
 // A serialized response that may be too large to keep in memory.
 struct EncodedResponse {
-  std::string bytes;               // if there are `pieces`: only for the server log; it may lack its pairs
-  std::unique_ptr<Pieces> pieces;  // the whole response if it is large, otherwise null
+  // The whole response if `pieces` is null. Otherwise it is only for the server log, and may lack the key-value pairs.
+  std::string bytes;
+  // Generates the whole response chunk by chunk if it is large; otherwise null.
+  std::unique_ptr<Pieces> pieces;
   size_t size() const { return pieces != nullptr ? pieces->size() : bytes.size(); }
 };
 using ResponseDone = UniqueFunction<void(absl::StatusOr<EncodedResponse>&&), 32>;
 
-// Whether a read sees all that was committed before it, or what this member has applied so far.
+// A `local` (serializable) read sees what this member has applied so far. A `linearizable` read sees everything that
+// was committed before it began.
 enum class Consistency : uint8_t { local, linearizable };
 
 }  // namespace holdfast::api

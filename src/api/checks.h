@@ -29,21 +29,24 @@ absl::Status check_range_stream_request(const RangeView& request);
 absl::Status check_put_request(const PutView& request);
 absl::Status check_delete_request(const etcdserverpb::DeleteRangeRequest& request);
 // Checks first the number of operations and their fields, then whether one branch puts a key twice or puts and deletes
-// it (`duplicate_key`, also for VD-47). The first check limits the cost of the second. `max_ops` is --max-txn-ops.
+// it (`duplicate_key`). A put with ignore_value or ignore_lease after an open-ended delete of its key also gets
+// `duplicate_key`, because it would crash etcd (VD-47). The first check limits the cost of the second. `max_ops` is
+// --max-txn-ops.
 absl::Status check_txn_request(const etcdserverpb::TxnRequest& request, int max_ops);
 
-// Returns the largest sum of `weight(key)` over the puts with ignore_value that the txn can execute. Each of them
-// copies a stored value.
+// Estimates how much stored data a txn copies: a put with ignore_value rewrites its key's current value, however small
+// the request is. Returns the sum of `weight(key)` over these puts, taking the heavier branch of each (nested) txn.
 uint64_t weigh_value_copies(const etcdserverpb::TxnRequest& request,
                             absl::FunctionRef<uint64_t(std::string_view key)> weight);
 
 // A range of keys that several compares and operations of a txn read. Its strings belong to the request.
 struct Overlap {
-  std::string_view key, end;  // "\0": no end
-  uint64_t surplus;           // how many more than the given number read it
-  uint64_t puts = 0;          // keys that the txn itself may add to it
+  std::string_view key, end;  // [key, end); an end of "\0" means no upper bound
+  uint64_t surplus;           // the number of compares and operations that read the range, minus `times`
+  uint64_t puts = 0;          // the number of the txn's own puts whose key is in the range
 };
-// Returns the disjoint ranges that more than `times` compares and operations read, counting all branches.
+// Finds the keys that a txn scans repeatedly. Returns the disjoint ranges that are covered by more than `times` of its
+// compares, ranges and deletes, in all branches together. Single-key operations don't count.
 std::vector<Overlap> find_overlaps(const etcdserverpb::TxnRequest& request, int64_t times);
 
 // Functions that check all permissions that one request needs, in etcd's order (etcd apply/apply_auth.go). The order
@@ -52,21 +55,23 @@ std::vector<Overlap> find_overlaps(const etcdserverpb::TxnRequest& request, int6
 // Returns a lease's first key at or after `from`; nothing if there is no such key or lease.
 using FirstLeaseKey = absl::FunctionRef<std::optional<std::string>(LeaseId, std::string_view from)>;
 
-// KV-22, KV-25.
+// A put or delete needs write permission, and with prev_kv also read permission. A put with a lease also needs write
+// permission for all keys attached to that lease (KV-22, KV-25).
 absl::Status check_put(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const PutView& put);
 absl::Status check_delete(const auth::Permissions& permissions, const auth::Caller& caller,
                           const etcdserverpb::DeleteRangeRequest& request);
-// Checks both branches (TXN-14).
+// Checks the compares and both branches, as the etcd release `rules` does (TXN-14).
 absl::Status check_txn(const auth::Permissions& permissions, const FirstLeaseKey& first_key, const auth::Caller& caller,
                        const etcdserverpb::TxnRequest& txn, Release rules = kOwnRelease);
-// The same, but ignores the other keys of the leases that its puts name. Apply checks those.
+// Like check_txn(), but for a put with a lease it doesn't check the keys already attached to that lease. Those are
+// checked when the entry is applied.
 inline absl::Status check_txn_keys(const auth::Permissions& permissions, const auth::Caller& caller,
                                    const etcdserverpb::TxnRequest& txn) {
   return check_txn(permissions, [](LeaseId, std::string_view) { return std::nullopt; }, caller, txn);
 }
-// Requires the permission for all keys of the lease (LEA-04). Always OK for an admin. Looks at one key in each of the
-// caller's ranges, however many the lease has.
+// Checks that the caller has `access` to all keys of the lease (LEA-04). Always OK for an admin. It is fast even for
+// large leases, because it looks up only one key for each range that the caller may access.
 absl::Status check_lease_keys(const auth::Permissions& permissions, const FirstLeaseKey& first_key,
                               const auth::Caller& caller, LeaseId lease, auth::Access access = auth::Access::write);
 

@@ -58,7 +58,8 @@ struct CommandRow {
   std::string_view name;  // the message's type without "Request"
   bool (etcdserverpb::InternalRaftRequest::*is_set)() const;
 };
-// In the order in which etcd checks them (uber_applier.go), in case an entry has more than one.
+// Returns all commands, in the order in which etcd checks them (uber_applier.go). If an entry contains more than one,
+// the first in this order is executed.
 std::span<const CommandRow> commands();
 
 // Returns the command's name for metrics and log messages: "Put", "LeaseGrant", ...

@@ -25,7 +25,8 @@ inline int64_t put_cost(std::string_view key, std::string_view value) {
   return kPutOverheadBytes + static_cast<int64_t>(key.size() + value.size());
 }
 int64_t cost(const etcdserverpb::PutRequest& request);
-// Returns the cost of the more expensive branch. A txn without puts costs 0 and is always accepted.
+// Returns the cost of the more expensive branch, as the etcd release `rules` computes it (older releases don't count
+// nested txns). A txn without puts costs 0 and is always accepted.
 int64_t cost(const etcdserverpb::TxnRequest& request, Release rules = kOwnRelease);
 
 // Immutable, so thread-safe.
@@ -35,7 +36,8 @@ class Quota {
   explicit Quota(int64_t configured_bytes) : limit_(configured_bytes == 0 ? kQuotaBytesDefault : configured_bytes) {}
   // Negative: no limit.
   int64_t limit_bytes() const { return limit_; }
-  // `backend_bytes` is the size of the backend without its free pages, or with them like in etcd (BKT-15).
+  // True if a write of `cost_bytes` keeps the database below the limit. The caller chooses whether the current size,
+  // `backend_bytes`, includes free pages (dbSize, as in etcd) or not (dbSizeInUse; BKT-15).
   bool has_capacity(int64_t backend_bytes, int64_t cost_bytes) const {
     return cost_bytes == 0 || limit_ < 0 || backend_bytes + cost_bytes < limit_;
   }

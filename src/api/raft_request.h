@@ -30,19 +30,20 @@ class ParsedRequest {
   // Parses an entry's payload, which must not be empty. The result points into `data` until the next parse(). Returns
   // false if `data` isn't an InternalRaftRequest, or has neither an id nor a header; etcd panics then. The v2 requests
   // by which members before 3.6 set the cluster's version and their attributes are converted to the commands of later
-  // versions (MEM-10).
-  // `may_be_old` costs a further pass. It is needed if a release before 3.7 may have proposed the entry, because protobuf
-  // takes the unknown field 2^29 + 1 for field 1.
+  // versions (MEM-10). Set `may_be_old` if an etcd release before 3.7 may have proposed the entry. An extra pass then
+  // looks for the malformed unknown fields that those releases let through, which C++ protobuf can misread (field 2^29
+  // + 1 as field 1).
   bool parse(std::string_view data, bool may_be_old = true);
 
-  uint64_t id() const { return id_; }  // PUT-05
+  uint64_t id() const { return id_; }  // the request id that the proposing member assigned (PUT-05)
   const auth::Caller& caller() const { return caller_; }
   Command command() const { return command_; }
   const PutView& put() const { return put_; }  // only if command() is put
   // For all other commands.
   const etcdserverpb::InternalRaftRequest& message() const { return *message_; }
   std::string_view bytes() const { return bytes_; }
-  // With `may_be_old`: true if only releases before 3.7 can read the entry (VD-51).
+  // True if the entry is malformed in a way that only etcd releases before 3.7 tolerate (VD-51). Always false if
+  // parse() was called with `may_be_old` false.
   bool has_wire_fault() const { return has_wire_fault_; }
   // The entry's v2 request, if it is one. command() is then the one that later versions use instead.
   const std::optional<membership::V2Request>& v2_request() const { return v2_request_; }

@@ -47,7 +47,7 @@ struct RangeView {
   bool has_revision_filters() const {
     return min_mod_revision != 0 || max_mod_revision != 0 || min_create_revision != 0 || max_create_revision != 0;
   }
-  // True if the request wants the store's own order (KV-11).
+  // True if the request specifies no sort order, or ascending order by key (KV-11).
   bool has_default_order() const { return sort_order == 0 || (sort_target == 0 && sort_order == 1); }
 };
 
@@ -56,8 +56,8 @@ struct RangeView {
 std::optional<PutView> parse_put(std::string_view bytes);
 std::optional<RangeView> parse_range(std::string_view bytes);
 
-// True if `view.bytes` contains nothing but the view's fields: like is_canonical() in go_protobuf.h, but faster. This holds
-// for almost all requests.
+// True if `view.bytes` contains nothing but the view's fields, so that all etcd releases parse it identically. This
+// holds for almost all requests. A faster version of is_canonical() in go_protobuf.h.
 bool is_canonical(const PutView& view);
 
 // Return a view of `request`, which must outlive the view. `bytes` stays empty.

@@ -3,9 +3,9 @@
 // ResponseStream and DatabaseSnapshot deliver a streamed range and a snapshot in pieces.
 //
 // Methods must be called on context.reply_on. `done` runs there exactly once, perhaps inside the call. `bytes` is the
-// serialized request, and must live until the method returns. A view's bytes, and a Requester, must live
-// until `done` has run. Errors are those of base/errors.h, or CANCELLED or DEADLINE_EXCEEDED with gRPC's text if the
-// client gave up (GEN-12).
+// serialized request, and must live until the method returns. The bytes that a PutView or RangeView points into, and
+// `client` (which identifies the client and reports cancellation), must live until `done` has run. Errors are those of
+// base/errors.h, or CANCELLED or DEADLINE_EXCEEDED with gRPC's text if the client gave up (GEN-12).
 //
 // Thread-safe: several I/O threads may call a service at the same time.
 #pragma once
@@ -46,8 +46,8 @@ namespace holdfast::api {
 class ResponseStream {
  public:
   virtual ~ResponseStream() = default;
-  // Reads the next message. The stream must exist until `done` has run. Must not be called before that, nor after
-  // is_done() or an error.
+  // Reads the next message. The stream must exist until `done` has run. Don't call next() again until then, nor after
+  // an error or once is_done() is true.
   virtual void next(Done done) = 0;
   // True if the last message has been read.
   virtual bool is_done() const = 0;
@@ -88,11 +88,12 @@ class Lease {
   virtual void list(const CallContext& context, const limits::Requester& client, Done done) = 0;
 };
 
-// Watchers run in watch::WatchHub; this is what they need besides the events.
+// The permission check and the response header for watches. The watchers themselves run in watch::WatchHub.
 class Watch {
  public:
   virtual ~Watch() = default;
-  // Must be called when a watcher is created, with the range as the client sent it (WAT-06, TRP-22).
+  // Returns an error unless `who` may watch the range. Call it when a watcher is created, with the range as the client
+  // sent it (WAT-06, TRP-22).
   virtual absl::Status may_watch(const auth::Caller& who, std::string_view key, std::string_view end) const = 0;
   // Appends the header of a response as its field 1.
   virtual void append_header(std::string& out, Revision revision) const = 0;
@@ -121,14 +122,17 @@ class DatabaseSnapshot {
   // Returns the SHA-256 of everything read. Must be called once, after the last piece.
   virtual std::string digest() = 0;
 
-  // An open snapshot keeps the database from reusing its pages.
+  // Whether the download should be aborted. An open snapshot keeps the database from reusing its pages, so the caller
+  // must poll pressure() while it sends.
   enum class Pressure : uint8_t {
     none,
-    short_of_space,  // it must be closed if its client hardly reads
-    taken_back,      // it must be closed, because another host needs its place (Limits::open_snapshots)
+    // The disk or the quota is full, or the database has grown by over 1 GiB: abort if the client has stalled.
+    short_of_space,
+    // Abort now: --limit-open-snapshots was reached, and this snapshot's slot was given to another client host.
+    taken_back,
   };
   virtual Pressure pressure() const = 0;
-  // The time in which the client must make progress while space is short.
+  // How long the client may stall under Pressure::short_of_space before its download is aborted.
   virtual limits::Limit pause_seconds() const = 0;
 };
 

@@ -1,5 +1,6 @@
 // Stores the cluster's alarms (etcd v3alarm; MNT-01..03, BKT-05). Alarms are raised and cleared through the Raft log
-// and stored in the bucket `alarm`, so they are the same on every member.
+// and stored in the bucket `alarm`, so they are the same on every member. Only the apply owner (the executor that
+// applies committed entries) changes them.
 #pragma once
 
 #include <atomic>

@@ -9,20 +9,27 @@
 
 namespace holdfast::apply {
 
+// The command of one committed Raft log entry, as passed to the function that applies it.
 struct Invocation {
   const api::ParsedRequest& request;
-  bool has_waiter = false;   // a client of this member waits for the result
-  bool should_apply = true;  // false: the entry isn't new, and the backend contains its changes
+  bool has_waiter = false;  // a client of this member waits for the result
+  // False if the entry is being replayed: the backend already contains its changes.
+  bool should_apply = true;
 };
 
+// One row of the table: how to apply a command.
 struct Handler {
   api::Command command;
   // Applies the command. Puts an error or the response into `result`; the response is needed only if there is a waiter.
   void (*apply)(State& state, const Invocation& call, Result& result);
-  bool only_responds = false;       // changes nothing, so it is skipped if there is no waiter (PUT-17)
-  bool repeats = false;             // also called for entries that aren't new, to change the state in memory (PUT-16)
-  bool refused_if_corrupt = false;  // by the CORRUPT alarm (MNT-03)
-  bool refused_if_full = false;     // by the NOSPACE alarm
+  // The command changes nothing, so it is skipped unless Invocation::has_waiter is set (PUT-17).
+  bool only_responds = false;
+  // `apply` is called even if Invocation::should_apply is false, to update the state in memory (PUT-16).
+  bool repeats = false;
+  // The command fails during the CORRUPT alarm (MNT-03).
+  bool refused_if_corrupt = false;
+  // The command fails during the NOSPACE alarm.
+  bool refused_if_full = false;
 };
 const Handler& handler_of(api::Command command);
 
@@ -67,8 +74,8 @@ struct ConfChangeOutcome {
   enum class Effect : uint8_t { none, added, promoted, removed, updated };
   // The response for the proposer: OK, or why the change was rejected (CLU-05).
   absl::Status status;
-  // If true, raft must apply `for_raft`. For a rejected change this has node_id 0 and changes nothing (MEM-06). False
-  // for changes that the backend already contains (MEM-07).
+  // If true, raft must apply `for_raft`. For a rejected change, `for_raft` has node_id 0 and changes nothing (MEM-06).
+  // False for changes that the backend already contains (MEM-07).
   bool notify_raft = false;
   raft::ConfChange for_raft;
   // What the peer transport must do. Also set for changes that were applied before a restart.
@@ -78,6 +85,7 @@ struct ConfChangeOutcome {
   bool removed_self = false;           // this member was removed (MEM-15)
 };
 
+// Applies a committed membership change. `should_apply` is false if the backend already contains the change.
 ConfChangeOutcome apply_conf_change(State& state, const raft::ConfChange& change, bool should_apply);
 
 }  // namespace holdfast::apply

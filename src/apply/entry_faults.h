@@ -17,13 +17,14 @@ namespace holdfast::apply {
 // Returns why no member can apply this command, or "" if it is valid. The result is the same on all members.
 std::string_view find_fault(const api::ParsedRequest& request);
 
-// The same for an entry that hasn't been proposed yet. Also rejects commands that would crash a member of this version.
-// It doesn't apply this member's limits for a request's size and cost: the member that forwards it has applied its own,
-// and its client would get no response.
+// Returns why a forwarded entry must not be appended to the Raft log, or "" if it is valid. Stricter than the overload
+// above: it also rejects malformed conf changes, entries too large to replicate, and commands that would crash a member
+// of this version. It doesn't enforce this member's configured limits on size and cost: the forwarding member has
+// enforced its own, and the client of a dropped entry gets no response.
 std::string_view find_fault(const raft::Entry& proposed);
 
-// Removes such entries from a proposal that another member forwards
-// (MsgProp), and logs the first. Returns false if no entry is left.
+// Removes the entries that find_fault() rejects from a proposal that another member has forwarded (MsgProp), and logs
+// the first of them. Returns false if no entry is left.
 bool keep_valid_entries(raft::Message& proposal, Logger& log);
 
 }  // namespace holdfast::apply

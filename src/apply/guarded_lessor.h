@@ -1,6 +1,6 @@
-// GuardedLessor wraps the Lessor in a mutex, updates its metrics and reports finished revocations. The apply owner
-// changes leases and attaches keys (as mvcc's LeaseAttacher). Background jobs and RPCs renew and read leases on any
-// thread. lease_of(), which every put calls, needs no lock (see lease/lessor.h).
+// GuardedLessor wraps the Lessor in a mutex, updates its metrics and reports finished revocations. The apply owner (the
+// executor that applies committed entries) changes leases and attaches keys (as mvcc's LeaseAttacher). Background jobs
+// and RPCs renew and read leases on any thread. lease_of(), which every put calls, needs no lock (see lease/lessor.h).
 #pragma once
 
 #include <map>
@@ -45,7 +45,8 @@ class GuardedLessor : public mvcc::LeaseAttacher {
 
   // Returns the keys attached to the lease, sorted; none if there is no such lease. Any thread.
   std::vector<std::string> keys_of(LeaseId id) const;
-  // Returns an api::FirstLeaseKey for permission checks. Any thread.
+  // Returns a function (an api::FirstLeaseKey) that finds a lease's first key at or after `from`. Permission checks use
+  // it to walk through a lease's keys. Any thread.
   auto key_finder() const {
     return [this](LeaseId id, std::string_view from) {
       return with([&](const lease::Lessor& lessor) { return lessor.first_key(id, from); });
@@ -57,8 +58,11 @@ class GuardedLessor : public mvcc::LeaseAttacher {
 
   // --- apply owner only ---
 
+  // Makes this lessor the primary: the leader's lessor, which expires leases. Every lease's timer restarts, with
+  // `extend` added.
   void promote(env::Duration extend, env::Instant now);
-  // Also ends all waits for revocations. Call it when the member stops, too.
+  // Makes this lessor non-primary, and completes each wait_for_revocation() with `not_primary`. Call it when the member
+  // loses leadership or stops.
   void demote();
 
   absl::StatusOr<lease::LeaseRecord> grant(LeaseId id, int64_t ttl, env::Instant now);

@@ -34,7 +34,7 @@ absl::Status check_put_target(mvcc::TxnRead& txn, const LeaseLookup& leases, con
 // Stores the pair. check_put_target() must have succeeded. If a delete in the same txn has removed the key since then
 // (TRP-11), an ignored value or lease becomes empty. Returns the revision of the put.
 Revision execute_put(mvcc::WriteTxn& txn, const api::PutView& put);
-// The same, and fills the response.
+// Stores the pair like the overload above, and also fills `response`.
 void execute_put(mvcc::WriteTxn& txn, const api::PutView& put, etcdserverpb::PutResponse& response,
                  ResponseBudget& response_budget);
 
@@ -46,8 +46,8 @@ void execute_delete_range(mvcc::WriteTxn& txn, const etcdserverpb::DeleteRangeRe
 // before the txn; this selects a branch of the txn and of all nested ones (the path). Then all operations on the path
 // are checked. Then they are executed, which can't fail any more.
 
-// True if all operations are ranges, or serializable ranges (TXN-13). A nested txn counts as a write. A txn without
-// operations is both.
+// A txn is read-only if all its operations are ranges, and serializable if all are serializable ranges (TXN-13). A
+// nested txn counts as a write. A txn without operations is both.
 bool is_txn_read_only(const etcdserverpb::TxnRequest& txn);
 bool is_txn_serializable(const etcdserverpb::TxnRequest& txn);
 
@@ -55,15 +55,16 @@ bool is_txn_serializable(const etcdserverpb::TxnRequest& txn);
 using TxnPath = std::vector<bool>;
 TxnPath compare_to_path(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request);
 
-// Reads the stored values that decide what the txn would change now. Any thread. Errors: corrupt_read_error(), those of
-// `stop`.
+// A dry run that detects corruption before a txn is proposed. Reads the stored values that applying it now would need:
+// those that it compares, or keeps with ignore_value or ignore_lease. Any thread. Errors: corrupt_read_error(), and
+// stop.status() if `stop` ends the read.
 absl::Status read_needed_values(mvcc::TxnRead& txn, const etcdserverpb::TxnRequest& request, limits::StopToken& stop);
 
 // Checks all operations on the path (TXN-10). Errors: future_rev, compacted, lease_not_found, key_not_found.
 absl::Status check_txn_path(mvcc::TxnRead& txn, const LeaseLookup& leases, const etcdserverpb::TxnRequest& request,
                             const TxnPath& path);
 
-// Executes a read-only txn (TXN-13). Any thread. `stop` is as in mvcc::RangeOptions. Errors: those of
+// Executes a read-only txn (TXN-13). Any thread. `stop` can cancel the read, and may be null. Errors: those of
 // check_txn_path(), those of `stop`, response_too_large() if the ranges return more than `response_budget.bytes`.
 absl::StatusOr<std::unique_ptr<etcdserverpb::TxnResponse>> read_txn(mvcc::TxnRead& txn,
                                                                     const etcdserverpb::TxnRequest& request,

@@ -24,27 +24,32 @@ namespace holdfast::apply {
 
 // The remaining capacity of one response. All operations of a txn share it.
 struct ResponseBudget {
-  DeferredPairsList* left_out = nullptr;  // gets the pairs that aren't copied; null: all are copied
-  size_t bytes = kMessageBytesMax;        // by which the response may still grow
-  size_t copied = 0;                      // memory of the pairs that were copied
-  absl::Status corruption = {};           // previous pairs were corrupt: the write is executed, but has no response
+  // Once a response is large, further key-value pairs stay in the store until they are sent, and this list gets
+  // references to them. If null, all pairs are copied into the response.
+  DeferredPairsList* left_out = nullptr;
+  // The number of bytes by which the response may still grow.
+  size_t bytes = kMessageBytesMax;
+  // The memory of the pairs that may_copy() has counted.
+  size_t copied = 0;
+  // Set if the pairs requested with prev_kv are corrupt. The write is still executed, but its client gets an error.
+  absl::Status corruption = {};
 
   // Counts the pair and returns true if it should be copied into the response.
   bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);
 };
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
-// passed check_range_request(). `stop` is as in mvcc::RangeOptions (KV-15). `response_budget` may be null. Errors:
-// compacted, future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
+// passed check_range_request(). `stop` can cancel the read, and may be null (KV-15). `response_budget` may be null.
+// Errors: compacted, future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            etcdserverpb::RangeResponse& response, ResponseBudget* response_budget = nullptr);
 
-// Returns the limit for the store: one more than requested, to find out whether there are more keys. There is no limit
-// if the request has an order or filters of its own (KV-04, KV-11).
+// Returns the limit for the store: one more than requested, to find out whether there are more keys. Returns 0 (no
+// limit) if the request has a non-default sort order or revision filters (KV-04, KV-11).
 int64_t fetch_limit(const api::RangeView& request);
 // Checks the revision filters (KV-12).
 bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair);
-// True if the request wants another order than the store's.
+// True if the request wants an order other than ascending by key, so that the pairs must be sorted after reading.
 bool is_sorted_afterwards(const api::RangeView& request);
 
 void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to);

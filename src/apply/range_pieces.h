@@ -21,20 +21,24 @@ namespace holdfast::apply {
 void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pair);
 
 struct SelectedPairs {
-  std::unique_ptr<Pieces> pairs;  // may outlive the transaction and the store; see mvcc::Pin
-  int64_t count = 0;              // as in a RangeResponse
+  // Produces the encoded pairs piece by piece. May outlive the transaction and the store (mvcc::Pin).
+  std::unique_ptr<Pieces> pairs;
+  // `count` and `more` are the RangeResponse fields of the same names.
+  int64_t count = 0;
   bool more = false;
 };
 
-// Selects what execute_range() would return, each pair as field `field` (below 16). `txn` must be able to read the
-// request's revision. `stop` is as in mvcc::RangeOptions. Errors: those of `stop`.
+// Selects what execute_range() would return, to be encoded as the repeated protobuf field number `field`, which must be
+// below 16. `txn` must be able to read the request's revision. `stop` can cancel the read, and may be null. Errors:
+// those of `stop`.
 //
 // A range in key order takes constant memory. A sorted one, or one that sees changes of its own transaction, takes
 // about 5 bytes for each pair, and 25 while it is sorted.
 absl::StatusOr<SelectedPairs> select_pairs(mvcc::TxnRead& txn, const api::RangeView& request, uint32_t field,
                                            limits::StopToken* stop);
 
-// Serializes `response` with the pairs that were left out of it or of the messages in it. Errors: response_too_large().
+// Serializes `response` and inserts `left_out`: the pairs from select_pairs() that belong in the response or its nested
+// messages, but weren't copied into them. Errors: response_too_large().
 absl::StatusOr<api::EncodedResponse> serialize_response(const google::protobuf::MessageLite& response,
                                                         DeferredPairsList left_out);
 

@@ -1,6 +1,6 @@
-// Result carries the outcome of an applied command to the request that proposed it. DeferredPairs refers to large pairs that
-// belong in the response but were left in the store. CompactionBarrier lets a request wait until a compaction has
-// finished its deletions.
+// Result carries the outcome of an applied command to the request that proposed it. DeferredPairs refers to large
+// key-value pairs that belong in the response but were left in the store. CompactionBarrier lets a request wait until a
+// compaction has finished its deletions.
 #pragma once
 
 #include <memory>
@@ -23,9 +23,12 @@ class CompactionBarrier {
   virtual void on_done(env::Executor& executor, Task done) = 0;
 };
 
-// Pairs that belong in a response, but were left in the store because they are large; see serialize_response().
+// Key-value pairs that belong in a response, but were left in the store because they are large. serialize_response()
+// (range_pieces.h) inserts them into the encoded response.
 struct DeferredPairs {
-  const google::protobuf::MessageLite* message;  // the response, or one of a txn's
+  // The message that the pairs belong in: the response itself, or one nested in a TxnResponse.
+  const google::protobuf::MessageLite* message;
+  // The protobuf field number of the pairs in `message`.
   uint32_t field;
   std::unique_ptr<Pieces> pairs;
 };
@@ -39,10 +42,12 @@ struct Result {
   // The revision, if `response` is null because it would contain nothing else. This is so for most puts.
   Revision revision{};
   std::shared_ptr<CompactionBarrier> compaction;  // shared by the store and the waiting request; may be null
-  DeferredPairsList left_out;                     // of `response`
+  // The pairs that belong in `response`, but weren't copied into it.
+  DeferredPairsList left_out;
 
-  // Returns the response, or only its header if it isn't of type T: a peer can propose another command with the ID of
-  // ours. Only if `status` is OK.
+  // Returns `response` as a T. If it is null or has another type, first replaces it with a T that has only a header
+  // with `revision`. The type can differ because a peer can propose another command with the same request ID. Requires
+  // that `status` is OK.
   template <class T>
   T& as() {
     if (dynamic_cast<T*>(response.get()) == nullptr) {

@@ -65,7 +65,8 @@ class StateObserver {
   virtual ~StateObserver() = default;
   // A write transaction ended. `changes` are the events for watchers, valid only during the call.
   virtual void on_changes(Revision revision, std::span<const mvcc::Change> changes) {}
-  // install() replaced the store. The new store is shared with its readers.
+  // StateMachine::install() replaced the store with that of a received snapshot. The new store is shared with its
+  // readers.
   virtual void on_store_installed(const std::shared_ptr<mvcc::Store>& store) {}
   virtual void on_cluster_changed(const std::shared_ptr<const membership::RaftCluster>& cluster) {}
   // The cluster's version was lowered. The observer should take a snapshot, so that the older version doesn't have to
@@ -100,14 +101,18 @@ struct State {
   State(const State&) = delete;
   State& operator=(const State&) = delete;
 
-  // Returns true if all members have the rule. Otherwise, apply must do what the oldest of them does.
+  // Returns true if the oldest etcd release in the cluster has the behaviour `rule` (api/etcd_rules.h). If not,
+  // commands must be applied as that release does, so that the members don't diverge.
   bool follows(api::Rule rule) const { return api::has(releases.oldest(), rule); }
-  // Returns true if the alarm refuses commands (MNT-03, VD-44).
+  // Returns true if an alarm of this type is active and must be enforced (MNT-03). In a cluster with etcd 3.5, an
+  // active alarm isn't always enforced (PeerReleases::last_alarm, VD-44).
   bool is_restricted_by(AlarmType type) const {
     return (type == AlarmType::corrupt ? alarms.has_corrupt() : alarms.has_nospace()) &&
            (releases.last_alarm.load().value_or(type) == type || follows(api::Rule::all_alarms_hold));
   }
-  // The permissions for commands that change something (VD-43).
+  // Returns the permissions to check for commands that change something. Normally that is the auth store. Old etcd
+  // releases skip these checks after an alarm is raised; while this member must match that, it returns AllowAll
+  // (VD-43).
   const auth::Permissions& permissions() const;
 
   // Ends a write transaction, and passes its changes to the observer.
@@ -115,7 +120,8 @@ struct State {
   // Write changed records to the backend.
   void write(const membership::RecordChanges& records);
   void write(const auth::RecordChanges& records);
-  // Publishes a copy of `cluster`. Must be called after each change.
+  // Makes a copy of `cluster` available to other threads through published_cluster(), and notifies the observer. Must
+  // be called after each change.
   void publish_cluster();
   std::shared_ptr<const membership::RaftCluster> published_cluster() const { return published_.load(); }  // any thread
 

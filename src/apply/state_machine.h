@@ -1,6 +1,6 @@
 // The replicated state machine: applies committed Raft log entries to the store, leases, alarms and members (etcd
-// etcdserver/apply; PUT-13..18, CLU-05, MNT-01..03). All functions must be called on the apply owner's executor, unless
-// their comment allows other threads. They never block.
+// etcdserver/apply; PUT-13..18, CLU-05, MNT-01..03). All functions must be called on the apply owner (the executor
+// Environment::owner), unless their comment allows other threads. They never block.
 //
 // Per entry, in log order:
 //   const bool should_apply = machine.begin_entry(index, term);
@@ -46,14 +46,14 @@ class StateMachine {
   void set_observer(StateObserver* observer) { state_.observer = observer; }  // null: none
 
   // Switches to the backend of a received snapshot (BKT-16). Call it between two entries. The old store is destroyed
-  // when its last reader is done, and then the old backend if it is shared. Unread responses keep it open
-  // for at most StoreOptions::compaction_delay_ms. The lessor isn't primary afterwards.
+  // when its last reader is done, and then the old backend if it is shared. Responses that clients are still reading
+  // keep the old store open for at most StoreOptions::compaction_delay_ms. The lessor isn't primary afterwards.
   absl::Status install(backend::Backend& backend);
 
   // --- entries ---
 
-  // Loads what the next entries will look up into the cache, for all of them at the same time. Affects only the speed.
-  // count <= kExpectedMax.
+  // expect() is an optional prefetch hint: it takes the next `count` entries to be applied, at most kExpectedMax, and
+  // loads what the store needs to look up their keys into the cache. It affects only the speed.
   static constexpr size_t kExpectedMax = mvcc::Store::kExpectedMax;
   void expect(const raft::Entry* entries, size_t count);
   // Must be called for each entry before it is applied. Returns true if the backend doesn't contain the entry yet

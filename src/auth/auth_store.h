@@ -56,6 +56,8 @@ struct Role {
 
 // Returns false for ranges that contain nothing. An empty key is no valid key.
 bool is_valid_range(std::string_view key, std::string_view range_end);
+// Whether AuthStore::grant_permission() accepts only ranges that pass is_valid_range(), or any range, as old etcd
+// releases do.
 enum class Ranges : uint8_t { valid, any };
 
 struct User {
@@ -195,8 +197,8 @@ class KeyRanges {
 
 inline constexpr std::string_view kRoot = "root";  // the name of the user and of the role
 
-// RolePermissions and UserPermissions are a role and a user with the keys that they may read and write, ready for fast checks
-// (etcd auth/range_perm_cache.go; AUT-17, AUT-20). Immutable; any thread.
+// RolePermissions and UserPermissions hold a role and a user, respectively, with the keys that they may read and write,
+// ready for fast checks (etcd auth/range_perm_cache.go; AUT-17, AUT-20). Immutable; any thread.
 class RolePermissions {
  public:
   explicit RolePermissions(Role role);
@@ -229,8 +231,8 @@ class UserPermissions {
   size_t memory_bytes() const;  // without the ranges
   bool has_root_role() const { return has_root_role_; }
   bool has_role(std::string_view role) const;
-  // The union of the roles' ranges. It is computed at the first call, because most changes concern users who send no
-  // request before the next one.
+  // The union of the roles' ranges. It is computed at the first call, because most users send no request between two
+  // changes of their roles.
   const KeyRanges& ranges(Access access) const;
   // Returns true if the roles permit a request for this range.
   bool permits(Access access, std::string_view key, std::string_view end) const;
@@ -272,11 +274,11 @@ class AuthStore : public Permissions {
   // or DataLoss if a record is corrupt.
   absl::StatusOr<RecordChanges> load(const AuthRecords& records);
 
-  // Each function returns the records to store, or etcd's error. Without records, nothing changed.
+  // Each function returns the records to store, or etcd's error. An empty list means that nothing changed.
   absl::StatusOr<RecordChanges> enable();  // AUT-01
   RecordChanges disable();                 // AUT-02
-  // `password_hash` is a bcrypt hash. Pass nothing if the request's hash is no valid base64, because etcd reports that
-  // error after others. Ignored for a user without password.
+  // `password_hash` is a bcrypt hash. Pass std::nullopt if the request's hash isn't valid base64; the function then
+  // reports that error, but only after its other checks, as etcd does. Ignored for a user without password.
   absl::StatusOr<RecordChanges> add_user(std::string_view name, std::optional<std::string> password_hash,
                                          bool no_password);  // AUT-10
   absl::StatusOr<RecordChanges> change_password(std::string_view name,

@@ -14,7 +14,7 @@
 namespace holdfast::auth {
 
 // Adds a permission to a list that is sorted by key. Permissions with equal keys get the order that Go's sort.Sort
-// (since Go 1.19) gives them after an append. It decides which of them a later grant replaces (AUT-15).
+// (since Go 1.19) gives them after an append. That order decides which of them a later grant replaces (AUT-15).
 void insert_like_go(std::vector<Permission>& permissions, Permission added);
 
 // IntervalTree checks permissions for requests whose range ends at or below its key (AUT-17). It is a red-black tree as
@@ -24,7 +24,9 @@ class IntervalTree {
   // Inserts the ranges in this order. They point into strings that the caller keeps alive.
   explicit IntervalTree(const std::vector<KeyRange>& ranges);
 
-  // Searches for a range that contains `key`, but not below a node whose range lies between `end` and `key`.
+  // Returns true if etcd's search would find a range that contains `key`, for a request with `end` <= `key`. That
+  // search skips the subtrees of each node whose range lies between `end` and `key`. So it can miss a range, depending
+  // on the shape of the tree.
   bool finds(std::string_view key, std::string_view end) const { return finds(root_, key, end); }
 
  private:

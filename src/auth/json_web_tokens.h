@@ -2,7 +2,7 @@
 // the claims username, revision (of the auth store) and exp. parse_jwt() parses a token without verifying it.
 //
 // The signature method comes from the settings alone: a token with another "alg" is rejected, and each method takes
-// only keys of its own type. Results of verify() are cached, because a client sends the same token with each request.
+// only keys of its own type. Verified tokens are cached, because a client sends the same token with each request.
 #pragma once
 
 #include <cstdint>
@@ -52,12 +52,13 @@ std::optional<ParsedJwt> parse_jwt(std::string_view token);
 // Thread-safe.
 class JsonWebTokens final : public TokenProvider {
  public:
-  // Errors: InvalidArgument with the reason, for an unknown method and for missing, wrong or different keys.
+  // Errors: InvalidArgument with the reason, for an unknown method and for keys that are missing, invalid or not a
+  // matching pair.
   static absl::StatusOr<std::unique_ptr<JsonWebTokens>> create(const JwtOptions& options, const env::Clock& clock);
   ~JsonWebTokens() override;
 
   absl::StatusOr<std::string> complete(std::string assigned, const Caller& caller) const override;
-  // The result has the revision of the token, not the current one.
+  // Verifies the token and returns its user. The Caller has the auth revision stored in the token, not `revision`.
   std::optional<Caller> identify(std::string_view token, uint64_t revision) override;
 
  private:

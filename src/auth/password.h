@@ -52,9 +52,12 @@ bool check_password(std::string_view password, std::string_view hash);
 class Passwords {
  public:
   struct Limits {
-    limits::Limit waiting = limits::Limits().login_memory;  // for each of the two queues
+    // Memory for queued jobs. Applies separately to the queues of check() and hash().
+    limits::Limit waiting = limits::Limits().login_memory;
+    // The bcrypt cost up to which is_too_costly() always accepts a hash.
     limits::Limit hashed_cost = limits::Limits().hashed_password_cost;
-    size_t remembered = 100'000;  // users, about 100 bytes each
+    // The number of users in the cache of successful checks, at about 100 bytes each.
+    size_t remembered = 100'000;
   };
   // What a waiting job holds besides the copies of its request: its call, stream and callbacks.
   static constexpr size_t kJobBytes = 4096;
@@ -68,7 +71,7 @@ class Passwords {
   Passwords& operator=(const Passwords&) = delete;
 
   // Hashes a new password. Errors: those of hash_password(), canceled if the client has gone before its turn, and
-  // too_many_requests if its memory is reclaimed.
+  // too_many_requests if the job is evicted because the queue exceeds Limits::waiting.
   using Hashed = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void hash(std::string password, const limits::Requester& client, env::Executor& reply_on, Hashed done);
 
@@ -79,8 +82,9 @@ class Passwords {
   void check(std::string_view user, std::string hash, std::string_view password, const limits::Requester& client,
              env::Executor& reply_on, Checked done);
 
-  // Returns true for a hash from a client whose cost is above both the limit and this object's. A check can't be
-  // interrupted, and takes seconds with cost 15, but days with 31.
+  // Returns true if a hash that a client supplied must be rejected, because its bcrypt cost exceeds both
+  // Limits::hashed_cost and the constructor's `bcrypt_cost`. A check can't be interrupted, and takes seconds with cost
+  // 15, but days with 31.
   bool is_too_costly(std::string_view hash) const;
 
  private:

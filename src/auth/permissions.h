@@ -34,20 +34,21 @@ class Permissions {
   virtual absl::Status may_put(const Caller& caller, std::string_view key) const = 0;
   virtual absl::Status may_delete(const Caller& caller, std::string_view key, std::string_view end) const = 0;
   // For a permitted `key`, returns a greater key such that all keys in between are permitted too; "" if all greater
-  // ones are. By default, that is the next possible key.
+  // ones are. This lets a caller that checks many sorted keys skip ahead. The default implementation returns the key
+  // directly after `key`.
   virtual std::string permitted_until(Access access, const Caller& caller, std::string_view key) const {
     return std::string(key) + '\0';
   }
 
   // Current revision of the auth store. Each change of a user, role or permission increases it.
   virtual uint64_t revision() const = 0;
-  // An estimate for all users and roles.
+  // Returns an estimate of the memory that all users and roles occupy.
   virtual size_t memory_bytes() const { return 0; }
 
   // Returns auth_old_revision if revision() is no longer `expected`. A read calls it when it has finished, because the
   // permissions may have changed meanwhile (KV-14).
   absl::Status check_revision(uint64_t expected) const;
-  // The same for the revision at which the caller was identified. OK for a caller without one.
+  // Returns auth_old_revision if the auth store has changed since `caller` was identified. OK for an empty Caller.
   absl::Status check_revision(const Caller& caller) const {
     return caller.revision == 0 ? absl::OkStatus() : check_revision(caller.revision);
   }

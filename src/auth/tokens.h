@@ -42,7 +42,8 @@ class TokenProvider {
   // the password was checked. May take a millisecond. Errors: auth_failed, verify_only_key.
   virtual absl::StatusOr<std::string> complete(std::string assigned, const Caller& caller) const = 0;
 
-  // Returns the index that this member must have applied before identify() can know the token. 0: none.
+  // Returns the Raft log index that this member must have applied before identify() can know the token, or 0 if there
+  // is nothing to wait for.
   virtual uint64_t entry_of(std::string_view token) const { return 0; }
   // Returns the user of a valid token. `revision` is the current auth revision.
   virtual std::optional<Caller> identify(std::string_view token, uint64_t revision) = 0;
@@ -51,7 +52,8 @@ class TokenProvider {
   virtual void remove_user(const std::string& user) {}
   virtual void clear() {}
 
-  // Return and read the tokens that are valid now, so that they survive a restart. They are secret. Empty: none.
+  // save() serializes the tokens that are valid now, and restore() loads them after a restart. The string contains
+  // secrets. It is empty if there is nothing to save.
   virtual std::string save() const { return {}; }
   virtual void restore(std::string_view saved) {}
 

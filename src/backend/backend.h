@@ -3,6 +3,10 @@
 // A client's request waits for the Raft log only, not for the backend. After a crash, the entries above the stored
 // consistent index are applied again from the Raft log (PUT-20, BKT-09, TRP-54; etcd server/storage/backend).
 //
+// Terms: the Engine (engine.h) is the database on disk. The *pending* batch collects new writes. *Sealing* closes it to
+// further writes and queues it for commit. An *entry boundary* is a moment between two Raft entries, when no entry is
+// partly applied. "Commit" means a database transaction here, not a Raft commit.
+//
 // Threads:
 //  - The owner (the apply executor) writes: put, erase, append, entry_boundary, commit_at_boundary, force_commit.
 //    Writes go to the pending batch. The batch is sealed only at an entry boundary, so each committed batch holds whole
@@ -39,8 +43,8 @@
 
 namespace holdfast::backend {
 
-// What counts towards the quota: the bytes in use, or all allocated ones, like in etcd. EngineSizes::padding_bytes
-// never do.
+// Which database size is compared with the quota: only the pages in use, or the free pages too, as in etcd. Both
+// exclude EngineSizes::padding_bytes, the space that etcd's file format wouldn't need for the same records.
 enum class QuotaSize : uint8_t { in_use, allocated };
 
 struct BackendOptions {
@@ -48,8 +52,10 @@ struct BackendOptions {
   size_t batch_limit = 10'000;                                    // --backend-batch-limit, operations
   QuotaSize quota_size = QuotaSize::in_use;
   Thresholds thresholds = {};
-  bool maintains_itself = false;  // it scrubs the database, and defragments it when that is due
-  // A smaller batch of keys and leases waits while it grows, for up to 100 intervals (docs/decisions/0105).
+  // Enables background verification of all records (scrubbing) and automatic defragmentation; see BackendMaintenance.
+  bool maintains_itself = false;
+  // A batch below this size that changes only keys and leases is committed later while writes keep arriving, by up to
+  // 100 x batch_interval. This saves fsyncs (docs/decisions/0105). 0 disables the delay.
   size_t small_batch_bytes = 0;
 };
 
@@ -59,10 +65,13 @@ struct BackendEnvironment {
   env::Process& process;
   env::Metrics& metrics;
   Logger& log;
-  env::Executor* background = nullptr;  // closes replaced files; null: the committer does
+  // Closes the old database file after a defragmentation, which can take seconds. If null, the committer closes it.
+  env::Executor* background = nullptr;
 };
 
-// Delays a commit. It must run `commit` exactly once, on any thread, and in the order of the calls.
+// Holds a sealed batch back until it may be written. The server uses this to wait for the WAL, so that the database on
+// disk is never ahead of the WAL. The barrier must run each `commit` exactly once, on any thread, and in the order in
+// which it received them.
 using CommitBarrier = std::function<void(Task commit)>;
 
 class BackendCore;
@@ -88,13 +97,15 @@ class ReadView {
   void forbid_blocking() { may_block_ = false; }
   // Makes scan_revisions() pass a corrupt value as an empty one. Call it before the first read.
   void skip_corrupt_values() { skips_corrupt_values_ = true; }
+  // True if a scan has passed an empty value in place of a corrupt one.
   bool has_skipped_values() const;
   // Reports corruption that only the caller can see, such as a missing record. Returns the new status().
   const absl::Status& report_corruption(std::string_view what);
 
   // Reads Bucket::key. Returns nullopt for a tombstone, for an unknown revision, and after a failure.
   std::optional<std::string_view> get(RevisionPair revision);
-  // Begins to load these records from the disk, all at once. Cheap if they are in memory already.
+  // Starts loading the records revision(0) to revision(count - 1) from the disk, so that get() needn't wait for each in
+  // turn. Cheap if they are in memory already.
   void prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision);
   // Visits the records of Bucket::key with from <= revision < to, ascending, tombstones included.
   void scan_revisions(RevisionPair from, RevisionPair to,
@@ -136,18 +147,18 @@ class CommittedView {
   ReaderSlot* slot_;
 };
 
-// Changes that don't belong to a log entry (physical compaction, index snapshot). They are committed as a transaction
-// of their own.
+// Changes that don't belong to a log entry (the deletions of a compaction, updates of mvcc/index_snapshot.h). They are
+// committed as a transaction of their own.
 struct SideBatch {
   struct Put {
     Bucket bucket;
     std::string key;
     std::string value;
   };
-  std::vector<RevisionKey> erased;         // of Bucket::key
-  std::vector<std::string> erased_chunks;  // of Bucket::index
+  std::vector<RevisionKey> erased;         // records to delete from Bucket::key
+  std::vector<std::string> erased_chunks;  // keys to delete from Bucket::index
   std::vector<Put> puts;                   // written after the erasures
-  std::vector<Put> repairs;                // see Engine::Writer::repair()
+  std::vector<Put> repairs;                // each is written only if the stored value fails its checksum
 };
 
 class Backend : public std::enable_shared_from_this<Backend> {
@@ -168,7 +179,7 @@ class Backend : public std::enable_shared_from_this<Backend> {
 
   // Sets the function that runs just before a batch is sealed. It adds consistent_index, term and confState with put().
   void set_commit_hook(std::function<void(Backend&)> hook);
-  // Sets the function that runs after a batch is sealed. The batch, and all that is queued after it, waits for it.
+  // Sets the barrier that each sealed batch must pass before it is committed. Work queued after the batch waits too.
   void set_commit_barrier(CommitBarrier barrier);
 
   // For any bucket but Bucket::key. Keys must not be empty.
@@ -189,14 +200,16 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Seals the batch now. Must be called at an entry boundary. `done` (may be empty) runs on the committer once all
   // writes so far are durable.
   void force_commit(Task done);
-  // Like force_commit(), but the writes then survive even the loss of the newer meta page (Engine::settle()).
+  // Like force_commit(), followed by an empty commit. LMDB keeps its last two commits, and opening the file falls back
+  // to the older one if the newer is corrupt. When `done` runs, both have the writes, unless the empty commit failed
+  // because of a full disk or corruption. `done` must not be empty.
   void force_commit_twice(Task done);
   // Number of operations in the pending batch.
   size_t pending_operations() const;
 
-  // Returns true while Thresholds::sealed_batches wait for the disk and the pending one is full. The owner should then
-  // stop applying entries and continue from when_uncongested(). If it continues anyway, nothing breaks: the pending
-  // batch just grows.
+  // Returns true while both the commit queue (Thresholds::sealed_batches) and the pending batch are full. The owner
+  // should then stop applying entries and continue from when_uncongested(). If it continues anyway, nothing breaks: the
+  // pending batch just grows.
   bool congested() const;
   // Runs `resume` on the owner's executor once congested() is false. Keeps one callback: a new one replaces the old.
   void when_uncongested(Task resume);
@@ -204,8 +217,8 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Commits everything, then runs `done` on the committer. No put(), erase() or append() is allowed after this call.
   // Views still work. Later side batches are dropped, and defragmentations fail with Unavailable: jobs on other threads
   // may still be running when a member stops.
-  // `last_changes` (may be empty) runs on the committer after the last batch. What it adds is committed if the disk
-  // allows it.
+  // `last_changes` (may be empty) runs on the committer after the last batch. It reads the final `state` and adds puts
+  // to `side`, which are committed unless the disk is full.
   using LastChanges = void (*)(Engine::Reader& state, SideBatch& side);
   void close(Task done, LastChanges last_changes = nullptr);
 
@@ -219,11 +232,14 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Queues a defragmentation (MNT-05, BKT-14). Reads and writes continue meanwhile. `done` runs on the committer.
   void defragment(std::function<void(absl::Status)> done);
 
-  // Replace the whole state, for example with a received snapshot; see Engine. resume_successor() returns the engine
-  // for the new state. replace_engine() puts `successor` in the engine's place, after the batches sealed so far. `done`
-  // runs on the committer, with Unavailable if this backend was closed before. Readers of this backend can continue,
-  // but its later writes are lost when the process ends.
+  // Step 1 of installing a received snapshot: returns a second engine with its own file (the "successor"), for the
+  // caller to import the snapshot into. `id` is the snapshot's Raft index. If an import with the same `id` was
+  // interrupted, the engine contains what that import had committed; otherwise it is empty.
   absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id);
+  // Step 2: after the batches sealed so far, atomically replaces this backend's database file with the successor's.
+  // `successor` must live until `done` runs on the committer; the status is Unavailable if this backend was closed.
+  // This Backend stays on the old file: its readers can continue, but its later writes are lost when the process exits.
+  // To use the new data, create a new Backend from `successor`.
   void replace_engine(Engine& successor, UniqueFunction<void(absl::Status)> done);
 
   // Returns the CRC-32C over the names, keys and values of all buckets, without meta's term, consistent_index and
@@ -233,18 +249,22 @@ class Backend : public std::enable_shared_from_this<Backend> {
   absl::StatusOr<uint32_t> hash() { return hash(committed_view()); }
   absl::StatusOr<uint32_t> hash(CommittedView view);
 
+  // The corruption that has been found in the database and not yet repaired.
   const CorruptionReport& corruption() const;
+  // Restarts the process because the member can't continue with this corruption. `next` selects what happens after the
+  // restart: the whole file is verified, or it is rejected so that another member's database replaces it.
   [[noreturn]] void stop_for_repair(const absl::Status& corruption, Engine::NextOpen next = Engine::NextOpen::verifies);
 
-  int64_t size() const;  // bytes, as of the last commit (BKT-15)
+  // Database sizes in bytes, as of the last commit. size() includes free pages; size_in_use() doesn't (BKT-15).
+  int64_t size() const;
   int64_t size_in_use() const;
-  int64_t quota_size() const;  // what BackendOptions::quota_size selects
+  int64_t quota_size() const;  // the size to compare with the quota; see QuotaSize
   // True if the disk has only a small reserve left, for deletes and compactions.
   bool disk_full() const;
   // True while even the reserve isn't enough and a commit is being retried.
   bool waits_for_space() const;
   uint64_t commits() const;  // since start
-  // Unmaps the pages that a large scan of Bucket::key has touched.
+  // Reduces resident memory after a large scan, by unmapping the file's pages. They stay in the page cache.
   void release_pages();
 
  private:

@@ -1,5 +1,8 @@
 // BackendCore holds the state that a Backend's owner, its committer and its readers share: the commit queue, the
 // batches in memory and the reader slots. A Batch holds writes that are committed together. Private to backend/.
+//
+// The owner is the executor that applies Raft entries and fills the pending batch. It *seals* the batch (closes it to
+// further writes) and queues it for the committer, the executor that writes to the disk.
 #pragma once
 
 #include <array>
@@ -107,18 +110,20 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   struct Work {
     std::shared_ptr<const Batch> batch;
     std::unique_ptr<SideBatch> side;
+    // If set, the job requests a defragmentation, and this function receives the outcome.
     std::function<void(absl::Status)> defragmented;
-    Engine* successor = nullptr;
+    Engine* successor = nullptr;  // if set, its file replaces the database file (Backend::replace_engine())
     UniqueFunction<void(absl::Status)> on_engine_replaced;
     std::vector<Task> done;
     enum class Close : uint8_t { no, yes } close = Close::no;
     Backend::LastChanges last_changes = nullptr;
-    bool held = false;  // by its barrier
+    bool held = false;  // true until the job's CommitBarrier lets it run
   };
+  // Queues `work`. If `barrier` is set, this job and all later ones wait until the barrier releases it.
   void submit(Work work, const CommitBarrier& barrier = {});
 
-  // Owner only. Puts `pending` in front of the set. This seals the batch that was in front before; the caller must
-  // submit that one.
+  // Owner only. Makes `pending` the newest batch of the BatchSet that readers search. The previous pending batch is
+  // sealed from then on, and the caller must submit() it.
   void add_batch(std::shared_ptr<const Batch> pending);
   bool queue_is_full() const { return sealed_waiting_.load(std::memory_order_acquire) >= sealed_max_; }
   // Runs `call` once the queue isn't full: immediately if that is so already, otherwise later on
@@ -129,10 +134,13 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   CommittedView committed_view();
   absl::StatusOr<uint32_t> hash(CommittedView view);
 
-  // Committer only.
+  // Committer only. Runs one step of BackendMaintenance and schedules the next.
   void run_maintenance();
+  // Committer only. Commits the puts that `last_changes` (may be null) produces, then an empty transaction
+  // (Engine::settle()). Ignores failures caused by a full disk or corruption.
   void settle(Backend::LastChanges last_changes);
 
+  // Reserves a slot for a view until leave_slot(). Blocks while all slots are taken.
   ReaderSlot* take_slot();
   void leave_slot(ReaderSlot* slot);
   Engine::Reader& reader_of(ReaderSlot* slot);
@@ -140,6 +148,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   Engine& engine() { return *engine_; }
   const BackendEnvironment& environment() const { return environment_; }
 
+  // The values that Backend's methods of the same names return.
   std::atomic<int64_t> size = 0;
   std::atomic<int64_t> size_in_use = 0;
   std::atomic<int64_t> quota_size = 0;

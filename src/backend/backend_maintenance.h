@@ -1,6 +1,9 @@
 // BackendMaintenance scrubs (verifies) and defragments a backend's database, in small steps between commits. It
-// defragments on request, when most of the file is free, or when the file lacks checksums (docs/decisions/0096, 0097).
-// Only the committer may use it. Private to backend/.
+// defragments on request, when at least half of the file has been free for some time, or when the disk is nearly full
+// and releasing the free pages would help (docs/decisions/0096, 0097). Scrubbing and automatic defragmentation need
+// BackendOptions::maintains_itself.
+//
+// Only the committer (the executor that writes to the database) may use it. Private to backend/.
 #pragma once
 
 #include <functional>
@@ -14,14 +17,14 @@ namespace holdfast::backend {
 
 class BackendMaintenance {
  public:
-  // `publish_sizes` is called when the file has changed.
+  // `publish_sizes` is called after a defragmentation, to refresh the database sizes that the backend reports.
   BackendMaintenance(Engine& engine, const BackendOptions& options, const BackendEnvironment& environment,
                      std::function<void()> publish_sizes);
 
-  // Requests that arrive during a defragmentation share the next one, because this one may have copied what they want
-  // to get rid of.
+  // Requests a defragmentation, which step() carries out; `done` receives the outcome. Requests that arrive while one
+  // is running share a second run, because the first may already have copied records that were deleted since.
   void defragment(std::function<void(absl::Status)> done);
-  // Does the next piece of work. Returns when the next one is due; nothing if there is none.
+  // Does the next piece of work. Returns the delay until step() should be called again, or nullopt if no work is left.
   std::optional<env::Duration> step();
   // Stops all work permanently. A running defragmentation completes with `outcome`.
   void stop(const absl::Status& outcome);

@@ -1,10 +1,10 @@
 // BboltFile reads and checks a file in bbolt, etcd's database format: a member's snapshot, etcd's data directory, a
-// file to restore from. The contents are not trusted: every size and position is checked before use, and a run of pages
-// longer than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
+// file to restore from. The contents are not trusted: every size and position is checked before use, and a run (a page
+// with its overflow pages) longer than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
 //
 // The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
 //
-// Errors: DataLoss for a corrupt file, with the file's name and mostly the page and its offset; FailedPrecondition for
+// Errors: DataLoss for a corrupt file, with the file's name and usually the page and its offset; FailedPrecondition for
 // a bucket that etcd doesn't have; otherwise the file system's errors.
 #pragma once
 

@@ -1,5 +1,5 @@
-// CorruptionReport tracks the corruption that readers and the scrubber find in a database, until it is repaired. The
-// free functions create and recognise corruption errors (docs/decisions/0096).
+// CorruptionReport tracks the corruption that readers and the scrubber (background verification) find in a database,
+// until it is repaired. The free functions create and recognise corruption errors (docs/decisions/0096).
 #pragma once
 
 #include <atomic>
@@ -23,7 +23,8 @@ bool is_corruption(const absl::Status& status);
 
 // The error for a request that needs a corrupt record. It is UNAVAILABLE, so that the client tries another member.
 absl::Status corrupt_read_error();
-// Replaces corrupt_read_error() with an error saying that the write was applied. Returns any other status unchanged.
+// For a request whose write was applied, but whose response needs a corrupt record: replaces corrupt_read_error() with
+// an error saying that the write was applied. Returns any other status unchanged.
 absl::Status after_write(absl::Status status);
 bool is_corrupt_read(const absl::Status& status);
 
@@ -44,8 +45,8 @@ class CorruptionReport {
   void add_to_structure(const absl::Status& corruption);
 
   bool empty() const { return empty_.load(std::memory_order_acquire); }
-  std::vector<std::string> records() const;  // their keys, ascending
-  absl::Status structure() const;            // OK if no corruption is known
+  std::vector<std::string> records() const;  // the keys of the corrupt records, ascending
+  absl::Status structure() const;            // the first error passed to add_to_structure(), or OK
 
  private:
   mutable Mutex mutex_;

@@ -2,7 +2,7 @@
 // (lmdb_file.h). It trusts nothing in the file and writes nothing, not even a lock file. import_database() copies the
 // buckets into an engine.
 //
-// Errors: DataLoss for a corrupt file, with the file's name and mostly the page; otherwise the file system's.
+// Errors: DataLoss for a corrupt file, with the file's name and usually the page; otherwise the file system's.
 #pragma once
 
 #include <cstdint>
@@ -33,9 +33,10 @@ class DatabaseFile {
   virtual std::unique_ptr<Cursor> cursor(Bucket bucket) = 0;
   // Returns a cursor that may skip records before `key`, without reading them. `key` must outlive it.
   virtual std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) { return cursor(bucket); }
-  // Punches holes for the pages that a cursor from cursor_near() had passed before its previous record.
+  // Frees disk space during an import by destroying the pages that `cursor` has finished reading (hole punching). The
+  // most recently finished page is kept. `cursor` must come from cursor_near(). Only for bbolt files.
   virtual absl::Status punch_passed_pages(Cursor& cursor) { return absl::OkStatus(); }
-  // Verifies what cursors don't read: Holdfast's own buckets, and the use of the pages.
+  // Verifies what cursors don't read: the buckets that etcd doesn't have, and that each page has exactly one use.
   virtual absl::Status check_pages() { return absl::OkStatus(); }
   // Returns an error if one of the file's two meta pages is unusable. The last commit may then be missing.
   virtual absl::Status corruption_in_other_state() const { return absl::OkStatus(); }
@@ -52,6 +53,7 @@ class DatabaseFile {
 
  protected:
   explicit DatabaseFile(std::string path) : path_(std::move(path)) {}
+  // For confirm(): false if a running member may have overwritten pages since the file was opened.
   virtual absl::StatusOr<bool> is_intact() = 0;
 
   const std::string path_;  // for messages
@@ -68,7 +70,7 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_database_file(env::FileSystem
 // import, which is then continued.
 //
 // With Source::consumed, the space of imported records is returned to the file system. The engine's commits must then
-// be durable, because the file is only good for continuing afterwards.
+// be durable, because those records are destroyed in `file`. Afterwards, `file` can only be used to resume this import.
 enum class Source : uint8_t { kept, consumed };
 absl::Status import_database(DatabaseFile& file, Engine& engine,
                              absl::FunctionRef<absl::Status()> after_commit = absl::OkStatus,

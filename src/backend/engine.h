@@ -37,7 +37,7 @@ enum class Bucket : uint8_t {
   auth_roles,
   // Only in Holdfast, and never hashed or sent:
   index,  // the snapshot of the key index (mvcc/index_snapshot.h)
-  local   // what this member has learned about the others (apply/peer_releases.h)
+  local   // what this member has learned about the other members' releases (apply/peer_releases.h)
 };
 inline constexpr size_t kBucketCount = 12;
 
@@ -115,7 +115,8 @@ struct EngineSizes {
   int64_t file_bytes = 0;    // size of the file (BKT-15 dbSize)
   int64_t in_use_bytes = 0;  // the same without free pages (dbSizeInUse)
   bool disk_full = false;    // only a small reserve is left, for deletes and compactions
-  // The part of in_use_bytes that even etcd's best layout of the same records wouldn't need.
+  // Storage overhead: in_use_bytes minus the size of the same records in a perfectly packed etcd (bbolt) file. It
+  // doesn't count towards the quota.
   int64_t padding_bytes = 0;
 };
 
@@ -172,8 +173,9 @@ class Engine {
     virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
     // Returns the number of records that were written to the bucket and not erased.
     virtual uint64_t count(Bucket bucket);
-    // Both begin to load values, without waiting for them. The first returns true if the value is in memory already.
+    // Starts loading the key's value from the disk, without waiting. Returns true if it is in memory already.
     virtual bool prefetch(Bucket bucket, std::string_view key) { return true; }
+    // Starts loading the bucket's values from the disk, without waiting.
     virtual void prefetch(Bucket bucket) {}
 
     // Returns the first error since the last call or since begin(): is_corruption() or is_would_block().
@@ -206,14 +208,16 @@ class Engine {
   // only.
   virtual absl::Status commit(absl::FunctionRef<void(Writer&)> fill) = 0;
 
-  // Sizes as of the last commit. Committer only.
+  // Returns the sizes as of the last commit. Also tops up the disk space that is preallocated so that deletes and
+  // compactions work on a full disk. Committer only.
   virtual EngineSizes sizes() = 0;
   // Returns sizes().in_use_bytes, without reserving disk space. Committer only.
   virtual int64_t used_bytes() { return sizes().in_use_bytes; }
   // After a commit has failed for lack of space: frees what the engine can spare. Returns false if that is nothing.
   // Committer only.
   virtual bool make_space() { return false; }
-  // Commits an empty transaction, so that the last commit survives the loss of one meta page. Committer only.
+  // Commits an empty transaction. The file has two meta pages, which point to the last two commits. Afterwards both
+  // lead to the current data, so nothing is lost if one of them is corrupted. Committer only.
   virtual absl::Status settle() { return absl::OkStatus(); }
 
   // Copies about `bytes` more of the records into a new, densely packed file, which finally replaces the old one.
@@ -221,12 +225,15 @@ class Engine {
   // still in use, and the next step begins anew. ResourceExhausted if the disk has no space for the copy. Committer
   // only.
   virtual absl::StatusOr<bool> defragment_step(size_t bytes) { return true; }
-  // Punches holes into the file where some pages are free. Returns true after the last of them. It is meant for a disk
-  // without space for a copy: a commit that reuses such a page needs disk space again. Committer only.
+  // Returns the next group of free pages to the file system by punching holes. Returns true at the end of the file. Use
+  // it only if the disk has no space for a defragmented copy, because a commit that reuses such a page needs disk space
+  // again. Committer only.
   virtual absl::StatusOr<bool> punch_step() { return true; }
-  // The old file stays open after a defragmentation, and idle readers keep it in use. take_replaced_file() returns one
-  // that isn't used any more, or null. Destroying that can take seconds, on any thread. Committer only.
+  // True while an old file that a defragmentation has replaced is still open. Even an idle Reader keeps it in use.
+  // Committer only.
   virtual bool has_replaced_files() const { return false; }
+  // Returns a replaced file that no Reader uses any more, or null. Dropping the pointer closes the file, which can take
+  // seconds and may be done on any thread. Committer only.
   virtual std::shared_ptr<void> take_replaced_file() { return nullptr; }
   // Runs a defragmentation to completion.
   absl::Status defragment();
@@ -236,7 +243,8 @@ class Engine {
   // Verifies about `bytes` more of the records, and records what is wrong in corruption(). Returns true at the end of a
   // pass over all of them. Committer only.
   virtual bool scrub_step(size_t bytes) { return true; }
-  // Call it about once a second. Committer only.
+  // Periodic upkeep, such as checking the meta pages and recording on disk that corruption was found. Call it about
+  // once a second. Committer only.
   virtual void tick() {}
   CorruptionReport& corruption() { return corruption_; }
   // Restarts the process after fatal corruption. The next open either verifies the whole file or rejects it
@@ -247,12 +255,14 @@ class Engine {
   // Unmaps the file's pages from this process, after a large scan. Thread-safe.
   virtual void release_pages() = 0;
 
-  // Creates an empty engine for a new state that will replace this engine's (a snapshot, an imported file). Commits of
-  // the successor are atomic but not durable: after a crash nothing of it is left. Only one successor may exist at a
-  // time; the files of an earlier one are removed. Any thread. This engine must outlive the successor, unless
-  // take_place_of() succeeded.
+  // Creates a *successor*: an empty engine for a new state that will replace this engine's (a snapshot, an imported
+  // file). Commits of the successor are atomic but not durable: after a crash nothing of it is left. Only one successor
+  // may exist at a time; the files of an earlier one are removed. Any thread. This engine must outlive the successor,
+  // unless take_place_of() succeeded.
   virtual absl::StatusOr<std::unique_ptr<Engine>> make_successor() = 0;
-  // Like make_successor(), but its commits are durable, and a later call with the same `id` continues after them.
+  // Like make_successor(), but the successor's commits are durable, so an interrupted import can be resumed: a later
+  // call with the same `id` returns an engine with the data committed so far (or an empty one, if that is corrupt).
+  // `id` is the Raft index of the snapshot being imported. Unfinished imports with other IDs are deleted.
   virtual absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id) { return make_successor(); }
   // For a successor: makes all its commits durable, so that take_place_of() is fast. Only the successor's committer.
   virtual absl::Status sync() = 0;

@@ -39,7 +39,8 @@ struct LmdbOptions {
 };
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
-// `files`. If the newest state is corrupt in its meta page or its small buckets, the file returns to the commit before.
+// `files`. If the newest state is corrupt in its meta page or its small buckets, the file is rolled back to the
+// previous commit.
 // Errors: Unavailable (another process has the file open), FailedPrecondition (not a Holdfast backend file, for example
 // etcd's bbolt file), is_corruption(), ResourceExhausted (disk full), PermissionDenied, NotFound, Unknown. A failed
 // open doesn't change an existing file.
@@ -51,9 +52,10 @@ bool is_in_use(env::FileSystem& files, const std::string& path);
 std::string suspect_path(const std::string& path);
 // Removes the files .suspect and .refused.
 absl::Status forget_corruption(env::FileSystem& files, const std::string& path);
-// Removes the unfinished imports next to `path`. Ignores errors.
+// Removes the .import-ID files of `path`, apart from those whose ID is `except`. Ignores errors.
 void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except = {});
-// Removes the other files next to `path`, which must not be open. Ignores errors.
+// Removes all files listed at the top of this header except .import-ID. The database at `path` stays, and must not be
+// open. Ignores errors.
 void remove_helper_files(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

@@ -29,6 +29,7 @@ class LmdbWriter;
 // LMDB appends this to the path of a database to name its lock file.
 inline constexpr std::string_view kLockSuffix = "-lock";
 
+// Converts an LMDB return code to a status. `operation` and `path` go into the message.
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path);
 
 inline MDB_val to_val(std::string_view bytes) { return {bytes.size(), const_cast<char*>(bytes.data())}; }
@@ -47,8 +48,8 @@ class LmdbEnv {
   // --- any thread ---
   MDB_env* env() const { return env_; }
   lmdb::Residency& residency() { return residency_; }
-  // Copies the last committed state, unless `state` has it. Call it after beginning a read transaction, which then
-  // keeps the state's pages: LMDB reuses no page that the reader's own transaction has freed.
+  // Sets `state` to the last committed state, unless it is current already. Begin an LMDB read transaction first: while
+  // that is open, LMDB doesn't reuse the pages that `state` refers to.
   void update(lmdb::FileState& state) const {
     if (state.meta.transaction == transaction_.load(std::memory_order_acquire) && state.pages.map == map_) return;
     const MutexLock lock(mutex_);
@@ -62,27 +63,32 @@ class LmdbEnv {
   // The same state, read through the file instead of the map.
   lmdb::FileState state_in_file() const;
   MDB_dbi dbi(size_t tree) const { return dbis_[tree]; }
-  // `on_change` may be empty. It gets each changed record, with the difference to its tree's digest.
+  // Called for each changed record. `change` is the amount by which the tree's Digest (its checksum) changes.
   using OnChange = std::function<void(size_t tree, std::string_view key, const lmdb::Digest& change)>;
+  // Runs `fill` in a write transaction, commits it, and publishes the new state to readers. `on_change` may be empty.
   absl::Status commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change = {});
+  // Commits an empty transaction, so that both meta pages lead to the current data. Does nothing if there was no commit
+  // since the last settle().
   absl::Status settle();
   absl::Status sync();
-  // Enables fsync for a file that was opened without it, and updates the path used in messages.
+  // For a temporary file that is about to be renamed to options.path: adopts `options`, including the fsync setting.
   absl::Status become(const LmdbOptions& options);
-  // Rewrites the meta pages and the main page if they have been corrupted since the last commit. Returns an error if
-  // the free list has.
+  // Rewrites the meta pages and the main page (which lists the trees) from copies in memory, if they have been
+  // corrupted since the last commit. A corrupt free list can't be restored, and is returned as an error.
   absl::Status restore_roots();
 
   // --- space ---
-  // Also keeps disk space reserved after the last page, so that deletes and compactions can be committed on a full
-  // disk.
+  // Returns the sizes as of the last commit. Also keeps disk space reserved after the last page, so that deletes and
+  // compactions can be committed on a full disk.
   EngineSizes sizes();
   // Size in bytes of all pages up to the last one that LMDB has allocated.
   uint64_t counted_bytes() const { return (state().meta.last_page + 1) * state().meta.page_bytes; }
   // Punches holes for the free pages in [first, end) that no reader and no meta page can see. Checks the
   // whole free list if `first` is the beginning of the file.
   absl::Status punch_free_pages(uint64_t first, uint64_t end);
-  // See Engine::make_space().
+  // Call it after a commit has failed because the disk is full. If the file has holes, which need disk space to be
+  // reused, returns free pages or a part of the preallocated reserve to the file system. Returns true if that freed
+  // space, so that the commit is worth retrying.
   bool make_space();
 
  private:

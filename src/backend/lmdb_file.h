@@ -12,9 +12,10 @@
 
 namespace holdfast::backend {
 
-// Opens the last committed state of a Holdfast database. An empty file is an empty database. If a member runs on the
-// file, it keeps that state's pages until the result is destroyed (page_pin.h); DatabaseFile::confirm() says whether it
-// did. FailedPrecondition for another program's file.
+// Opens the last committed state of a Holdfast database. An empty file is an empty database. If a running member has
+// the file open, the member tries not to overwrite that state until the DatabaseFile is destroyed (page_pin.h). Call
+// DatabaseFile::confirm() after the last read to learn whether the reads were valid. Returns FailedPrecondition for
+// another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
 // Like open_lmdb_file(), but only Bucket::meta must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);

@@ -12,8 +12,9 @@
 
 namespace holdfast::backend {
 
-// Merges the records of a bucket's tree with those whose keys are too long for it. If it begins at the first record, it
-// compares the bucket with its digest at the end. After an error, next() continues after the corruption.
+// Iterates over a bucket in key order, starting at `from`. It includes the keys that are too long for LMDB, which are
+// stored in a separate tree (lmdb::kLongKeysTree). If `from` is empty, it also detects missing records, by comparing
+// what it has read with the bucket's stored lmdb::Digest at the end. After an error, next() skips the corrupt part.
 class BucketCursor final : public RecordCursor {
  public:
   // `state` and `path` must outlive the cursor. Corruption is also recorded in `report`, unless that is null.
@@ -57,7 +58,7 @@ class BucketCursor final : public RecordCursor {
 
 class LmdbReader final : public Engine::Reader {
  public:
-  // The engine's file, which a defragmentation replaces. Thread-safe.
+  // Gives the reader the engine's current file, which changes with each defragmentation. Thread-safe.
   class Source {
    public:
     virtual bool is_current(const LmdbEnv* env) const = 0;

@@ -5,7 +5,7 @@
 // main tree, which names the others, also holds a summary: the number of the transaction, and a Digest of each tree.
 // The checksums reveal a changed record. The summary reveals lost records, and pages of an earlier state.
 //
-// Files written by early versions have neither checksums nor a summary until they are defragmented.
+// Files from before Holdfast 0.1.0 that have no checksums and no summary are rejected with FailedPrecondition.
 #pragma once
 
 #include <array>
@@ -20,9 +20,9 @@
 
 namespace holdfast::backend::lmdb {
 
-// The trees have the numbers of their buckets, and this one follows. LMDB accepts keys of up to 511 bytes, but the
-// names of etcd's users and roles may be longer. Such an entry is stored as <bucket byte><8-byte hash of the
-// key><4-byte number> -> <4-byte length><key><value>.
+// A `tree` number is the value of a Bucket, or kLongKeysTree for the tree that holds the long keys of all buckets. LMDB
+// accepts keys of up to 511 bytes, but the names of etcd's users and roles may be longer. Such an entry is stored as
+// <bucket byte><8-byte hash of the key><4-byte number> -> <4-byte length><key><value>.
 inline constexpr size_t kLongKeysTree = kBucketCount;
 inline constexpr size_t kTreeCount = kBucketCount + 1;
 inline constexpr size_t kKeyBytesMax = 511;
@@ -34,7 +34,7 @@ inline constexpr size_t kChecksumBytes = 4;
 uint32_t record_checksum(size_t tree, std::string_view key, std::string_view value);
 // Removes the checksum from the end of a stored value. Returns false if it is wrong.
 bool verify_record(size_t tree, std::string_view key, std::string_view& stored);
-// Returns the error for such a record.
+// Returns the error for a record whose checksum is wrong.
 absl::Status corrupt_record(size_t tree, std::string_view key, uint64_t page);
 // A corrupt value can be replaced in these trees, whose values never change.
 inline bool has_repairable_values(size_t tree) { return tree == kKeyTree || tree == kIndexTree; }
@@ -61,9 +61,10 @@ std::string encode_summary(uint64_t transaction, const Digests& digests);
 // LMDB writes the meta page of transaction n to page n % 2.
 struct MetaPage {
   static constexpr size_t kBytes = 152;  // with the page's header
-  // Returns nothing if the parts that never change aren't those of page `slot` of a Holdfast file.
+  // Parses meta page number `slot` (0 or 1). Returns nullopt if its constant fields aren't those of a Holdfast file.
   static std::optional<MetaPage> parse(const char* page, uint64_t slot);
-  // Returns the bytes of `page` as the meta page of the transaction before.
+  // Returns a copy of `page`, relabelled as the previous transaction's meta page. It is used to overwrite the other
+  // meta page when that is corrupt.
   static std::string as_previous(const char* page);
 
   uint64_t page_bytes = 0;
@@ -95,7 +96,7 @@ absl::Status visit_free_pages(const FileState& state,
 absl::Status check_page_count(const FileState& state);
 
 // Reads all pages and records, and checks that each page has exactly one use. Passes the keys of corrupt values in
-// Bucket::key to `on_corrupt_value`, and stops if that returns an error. Corrupt chunks of the index don't count.
+// Bucket::key to `on_corrupt_value`, and stops if that returns an error. Ignores corrupt values in Bucket::index.
 absl::Status check_everything(const FileState& state,
                               absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value);
 

@@ -20,7 +20,8 @@ struct SweepPosition {
   bool has_passed(size_t other_tree, std::string_view other_key) const {
     return other_tree < tree || (other_tree == tree && other_key <= key);
   }
-  // Visits the next records of `tree`, until they have `bytes` bytes. Returns true at its end.
+  // Visits the next records of `tree`, and subtracts their sizes from the budget `bytes` until it is 0. Returns true at
+  // the end of the tree. `stored` is a value followed by its checksum.
   absl::StatusOr<bool> advance(const lmdb::FileState& state, size_t& bytes,
                                absl::FunctionRef<absl::Status(lmdb::TreeCursor&, std::string_view stored)> visit);
 
@@ -35,10 +36,11 @@ class Scrub {
   void end_transaction(bool committed);
 
   struct Findings {
-    std::vector<std::string> records;  // corrupt values of Bucket::key
-    std::vector<std::string> chunks;   // and of Bucket::index
+    std::vector<std::string> records;  // keys of the corrupt values in Bucket::key
+    std::vector<std::string> chunks;   // keys of the corrupt values in Bucket::index
   };
-  // Returns true at the end of a pass. Corruption other than that in `findings` is an error, which also ends the pass.
+  // Verifies about `bytes` more of the records. Returns true at the end of a pass over the whole file. Corruption other
+  // than that in `findings` is an error, which also ends the pass.
   absl::StatusOr<bool> step(const lmdb::FileState& state, size_t bytes, Findings& findings);
 
  private:
@@ -49,13 +51,15 @@ class Scrub {
   lmdb::Digest pending_;
 };
 
-// A corrupt value is copied with its checksum, so that it stays recognisable. A file without checksums gets them.
+// The copy that a defragmentation writes. Call on_change() for each change to the source file while it is being copied.
+// A corrupt value is copied with its old checksum, so that it is still detected as corrupt.
 class PackedCopy {
  public:
   explicit PackedCopy(std::shared_ptr<LmdbEnv> target) : target_(std::move(target)) {}
 
   void on_change(size_t tree, std::string_view key, const lmdb::Digest& change);
-  // Returns true when the copy has exactly the records of `state`.
+  // Copies the records that have changed, and about `bytes` of further records. Returns true when the copy has exactly
+  // the records of `state`.
   absl::StatusOr<bool> step(const lmdb::FileState& state, size_t bytes);
   const std::shared_ptr<LmdbEnv>& target() const { return target_; }
 

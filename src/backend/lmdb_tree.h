@@ -37,7 +37,7 @@ T load(std::string_view bytes) {
   return v;
 }
 
-// One of the databases in the file.
+// The root and the counters of one B+tree in the file (MDB_db; LMDB calls a tree a database).
 struct Tree {
   static constexpr size_t kBytes = 48;
   static Tree parse(const char* bytes);
@@ -65,7 +65,7 @@ class Residency {
     }
     return true;
   }
-  // Call it every few seconds, because the kernel evicts pages without notice.
+  // Clears what is remembered. Call it every few seconds, because the kernel evicts pages without notice.
   void forget();
   // Begins to load a part of a memory map, without waiting for the disk.
   static void load_pages(std::string_view bytes);
@@ -93,8 +93,9 @@ struct Pages {
 
 absl::Status corrupt_page(uint64_t page, std::string_view what);
 
-// Finds a key in the memory map, and checks only what it touches. If `residency` isn't null, it touches no page that
-// would have to be loaded. The caller must verify the value, and can't trust `absent`.
+// find_record() looks a key up in the memory map, and validates only the bytes that it touches. So the caller must
+// verify the value's checksum, and `absent` may be the result of undetected corruption. If `residency` isn't null, it
+// returns `not_in_memory` instead of waiting for the disk.
 enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
                   std::string_view& value);
@@ -113,7 +114,7 @@ class TreeCursor {
 
   // Moves to the first record whose key is at least `key`.
   absl::StatusOr<bool> seek(std::string_view key);
-  // On a new cursor, they move to the first and to the last record.
+  // On a new cursor, next() moves to the first record and previous() to the last.
   absl::StatusOr<bool> next() { return step(1); }
   absl::StatusOr<bool> previous() { return step(-1); }
   // Checks the pages that LMDB may read or change when it writes `key`. Fast if they were checked by the last call.
@@ -123,12 +124,14 @@ class TreeCursor {
   uint64_t value_bytes() const { return value_bytes_; }
   // A mapped value is valid as long as the map; a value read from the file, until the cursor moves.
   absl::StatusOr<std::string_view> value();
-  // The value's place in the map, which may not be loaded. Empty if it lies outside.
+  // The value's place in the map, which may not be loaded. Empty if the record points outside the file.
   std::string_view value_in_map() const;
+  // True if the value is stored in overflow pages instead of the leaf.
   bool has_own_pages() const { return overflow_page_ != kNoPage; }
-  // After value(): its header counts more pages than it needs.
+  // True if the value's overflow header claims more pages than the value needs. Call value() first.
   bool has_spare_pages() const { return has_spare_pages_; }
-  // Returns what value_in_map() would be if one bit of the number of its first page were different.
+  // Helps to detect a flipped bit in the pointer to a value's overflow pages: returns what value_in_map() would be for
+  // each page number that differs from the stored one in one bit.
   std::vector<std::string_view> values_at_similar_pages() const;
   bool is_tree() const { return is_tree_; }  // the value is a Tree
   uint64_t page() const { return frames_.empty() ? tree_.root : frames_.back().page; }

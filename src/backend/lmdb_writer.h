@@ -24,11 +24,12 @@ class LmdbWriter final : public Engine::Writer {
   void erase(Bucket bucket, std::string_view key) override;
   void repair(Bucket bucket, std::string_view key, std::string_view value) override;
 
-  // For copies. Without `checksum`, it is computed.
+  // Like put() and erase(), but address an LMDB tree directly, as PackedCopy needs. `checksum` is stored unchanged if
+  // given, and computed otherwise.
   void put_in_tree(size_t tree, std::string_view key, std::string_view value, std::optional<uint32_t> checksum = {});
   void erase_in_tree(size_t tree, std::string_view key);
 
-  int error() const { return error_; }  // LMDB's
+  int error() const { return error_; }  // the return code of the LMDB call that failed, or 0
   const absl::Status& corruption() const { return corruption_; }
   const lmdb::Digests& digests() const { return digests_; }
 

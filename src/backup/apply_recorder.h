@@ -20,18 +20,21 @@ class ApplyRecorder final : private consensus::EntryListener {
   // entries await upload.
   ApplyRecorder(const consensus::BackupSource& source, size_t time_index_entries_max);
 
+  // The member's apply progress at one moment.
   struct Capture {
     Index index;  // of the last applied request, which is in the WAL; 0: unknown
     Term term;
     RestorePoint restore_point;
     std::vector<TimeIndexEntry> time_index;  // the last one is at `index`
-    bool keeps_up = false;                   // the member has a leader, and has applied `committed`
+    bool keeps_up = false;                   // the member has a leader, and has applied capture()'s `committed`
   };
   using SnapshotDone = UniqueFunction<void(absl::StatusOr<consensus::BackendSnapshots::Opened>)>;
-  // Any thread. Discards the time index up to `uploaded`. Unless `snapshot` is empty, it receives the captured state.
-  // Both callbacks may run on any thread, and not at all if the member stops.
+  // Passes the current apply progress to `done`. `uploaded` is the last log index in the backup; the time index up to
+  // it is discarded. `committed` is a recent commit index, for Capture::keeps_up. If `snapshot` is set, it gets a
+  // database snapshot of the same moment. Any thread. Both callbacks may run on any thread, and not at all if the
+  // member stops.
   void capture(Index uploaded, Index committed, UniqueFunction<void(Capture)> done, SnapshotDone snapshot);
-  // Any thread. Returns what Capture::index would be.
+  // Returns the log index of the last applied request, or 0 if it is unknown. Any thread.
   Index last_index() const { return last_index_.load(std::memory_order_relaxed); }
 
  private:

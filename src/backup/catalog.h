@@ -1,6 +1,7 @@
-// These functions list the timelines in a backup (see object_format.h), choose the timeline for a restore, and delete
-// expired objects. They read only names and headers, so they need no encryption key. They block on the object store,
-// and return its errors.
+// These functions list the timelines in a backup (a timeline is a gapless range of one cluster's Raft log, stored as
+// numbered log objects and snapshots; see object_format.h), choose the timeline for a restore, and delete expired
+// objects. They read only names and headers, so they need no encryption key. They block on the object store, and return
+// its errors.
 #pragma once
 
 #include <optional>
@@ -24,14 +25,16 @@ struct StoredTimeline {
   uint64_t last_sequence = 0;           // of any object
   std::vector<absl::Status> faults;     // of the headers that couldn't be read
 
-  // Returns the last log object after `sequence` that is missing.
+  // Returns the highest sequence number above `sequence` whose log object is missing; nothing if there is no gap.
   std::optional<uint64_t> last_gap_after(uint64_t sequence) const;
 };
 
-// True if `later` seems to have taken the place of `earlier`, judging by their times and revisions.
+// True if `later` began at or after the time and revision at which `earlier` ended, allowing for clock skew. The two
+// may overlap if the cluster changed its encryption key.
 bool continues(const StoredTimeline& later, const StoredTimeline& earlier);
 
-// Both are ascending. Other names in the store are ignored.
+// These list the timeline IDs, and the sequence numbers of a timeline's objects, in ascending order. Other names in the
+// store are ignored.
 absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store);
 absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind);
 
@@ -54,13 +57,15 @@ struct RestoreTarget {
   }
 };
 
-// Returns the timeline that contains `target`. `name` may be empty, unless several contain it. For the latest restore
-// point, it may be empty if the newest timeline continues all others in time and revision. Errors: NotFound for an
-// empty catalog, otherwise FailedPrecondition, listing the available restore points.
+// Returns the timeline from which to restore `target`. `name` selects a timeline by its TimelineId::text(). It may be
+// empty if the choice is unambiguous: only one timeline contains `target`, or the target is "latest" and the newest
+// timeline continues() all others. Errors: NotFound for an empty catalog, otherwise FailedPrecondition, listing the
+// available restore points.
 absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
                                                       const RestoreTarget& target);
 
-// Returns the name of a timeline that keeps choose_timeline() from taking `timeline` as the latest, or an empty string.
+// Returns the name of another timeline that `timeline` doesn't continue (see continues()), or an empty string. If there
+// is one, a restore of the latest state of `timeline` must select it by name.
 absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline);
 
 // Returns a revision above all that clients of these timelines may have seen.

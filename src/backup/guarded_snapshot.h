@@ -17,11 +17,12 @@ class GuardedSnapshot : public std::enable_shared_from_this<GuardedSnapshot> {
   // Must be owned by a shared_ptr. `source` and `files` must outlive it.
   GuardedSnapshot(const consensus::BackupSource& source, env::FileSystem& files,
                   const consensus::BackendSnapshots::Opened& opened);
-  // Starts the checks. Any thread.
+  // Starts checking the database's growth every 100 ms. Any thread.
   void watch();
 
-  uint64_t bytes() const { return bytes_; }
-  // As SnapshotBody::read(), on one thread. ResourceExhausted if the snapshot was aborted.
+  uint64_t bytes() const { return bytes_; }  // the snapshot's total size
+  // Reads the next bytes into `buffer` and returns their number; 0 at the end. Use it on one thread. ResourceExhausted
+  // if the snapshot was aborted.
   absl::StatusOr<size_t> read(std::span<char> buffer);
 
  private:

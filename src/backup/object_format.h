@@ -49,8 +49,8 @@ class EncryptionKey {
   static absl::StatusOr<EncryptionKey> load(env::FileSystem& files, const std::string& path);
   explicit EncryptionKey(std::string_view secret) : secret_(secret) {}
 
-  uint64_t id() const;  // 0 without encryption
-  // Returns 32 bytes, or none without encryption.
+  uint64_t id() const;  // a fingerprint of the key, stored in headers; 0 without encryption
+  // Returns a 32-byte subkey, the HMAC-SHA256 of `purpose`; an empty string without encryption.
   std::string derive(std::string_view purpose) const;
 
  private:
@@ -73,7 +73,7 @@ std::string name_of(const TimelineId& timeline, ObjectKind kind, uint64_t sequen
 // that of any other cluster.
 struct LogPosition {
   Index index;
-  uint64_t digest = 0;  // of that entry; keyed, so that nobody can guess a value from it
+  uint64_t digest = 0;  // hash of that entry and the encryption key, so that it reveals no stored value
   bool operator==(const LogPosition&) const = default;
 };
 inline bool is_request(const raft::Entry& entry) {
@@ -104,8 +104,9 @@ struct ObjectHeader {
   std::string name() const { return name_of(timeline, kind, sequence); }
   bool follows(const ObjectHeader& other) const { return began == other.began && previous == other.end; }
 };
-// Only reading a frame shows that the header is authentic.
+// Reads an object's header and checks its CRC. Needs no key, so it can't detect tampering; decrypting a frame does.
 absl::StatusOr<ObjectHeader> read_header(ObjectStore& store, const std::string& name);
+// Returns Unauthenticated unless the object was written with `key`.
 absl::Status check_key(const ObjectHeader& header, const EncryptionKey& key);
 // True if the object is corrupt or missing, as opposed to a failure of the store.
 inline bool is_lost(const absl::Status& status) { return absl::IsDataLoss(status) || absl::IsNotFound(status); }
@@ -114,7 +115,7 @@ class ObjectWriter {
  public:
   static absl::StatusOr<ObjectWriter> create(ObjectStore& store, const EncryptionKey& key, const ObjectHeader& header);
   absl::Status write_frame(std::string_view bytes);  // must not be empty; a large one is split
-  absl::Status finish();                             // see ObjectStore::Upload
+  absl::Status finish();                             // makes the object durable; AlreadyExists if its name is taken
   uint64_t stored_bytes() const { return stored_bytes_; }
 
  private:
@@ -142,10 +143,11 @@ class ObjectReader {
   uint64_t frames_ = 0, offset_ = 0;
 };
 
-// The inputs to apply other than the Raft log, while the cluster has older etcd members (apply::PeerReleases).
+// In a cluster with older etcd members, the result of applying an entry also depends on this state
+// (apply::PeerReleases). The backup records it, so that a restore gets the same results.
 struct ApplyRules {
-  api::Release release = api::kOwnRelease;
-  uint8_t last_alarm = 0;  // apply::AlarmType + 1; 0: unknown
+  api::Release release = api::kOwnRelease;  // the etcd release whose behaviour was matched
+  uint8_t last_alarm = 0;                   // apply::AlarmType + 1; 0: unknown
   bool operator==(const ApplyRules&) const = default;
 };
 
@@ -155,7 +157,7 @@ struct TimeIndexEntry {
   Index index;
   RestorePoint restore_point;
   ApplyRules rules;
-  bool is_late = false;  // the member has restarted since, so their real times are unknown
+  bool is_late = false;  // the entries predate the member's restart, so their original times are unknown
   bool operator==(const TimeIndexEntry&) const = default;
 };
 

@@ -44,7 +44,8 @@ class ObjectStore {
 // A store may list a partial upload left by a crash, as the object's name followed by this suffix and a number.
 inline constexpr std::string_view kPartialSuffix = ".partial-";
 
-// The store refuses to fill its disk, because that may also be the member's.
+// Returns a store that keeps its objects as files under `path`. Writes fail with ResourceExhausted when the disk is
+// nearly full, because the member may use the same disk.
 std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path);
 
 }  // namespace holdfast::backup

@@ -13,7 +13,8 @@
 
 namespace holdfast::backup {
 
-// Gets a line about the current step, many times a second. An error aborts the work, and is returned.
+// Called many times a second with a line that describes the current step. If it returns an error, restore() or verify()
+// stops and returns that error.
 using ShowProgress = std::function<absl::Status(const std::string&)>;
 
 struct BackupReader {
@@ -33,13 +34,16 @@ struct RestoreWorkspace {
 };
 
 struct Restored {
-  std::unique_ptr<recovery::OfflineMachine> machine;  // closed; holds RestoreWorkspace::database() open
-  RestorePoint restore_point;
-  uint64_t entries = 0;  // that were replayed
+  // The state machine that replayed the log. Its close() has been called, but it still holds
+  // RestoreWorkspace::database() open.
+  std::unique_ptr<recovery::OfflineMachine> machine;
+  RestorePoint restore_point;  // the time and revision that were restored
+  uint64_t entries = 0;        // that were replayed
 };
 
-// A revision is restored as it was right after the entry that made it. If a snapshot is corrupt, an older one is used.
-// The error for a missing or corrupt object names it, and the latest restore point before it.
+// Builds the database as of `target` in place.database(). For a target revision, the replay stops right after the entry
+// that created that revision. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
+// names it, and the latest restore point before it.
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
                                  const StoredTimeline& timeline, const RestoreTarget& target);
 
@@ -48,8 +52,8 @@ struct Verification {
   std::vector<absl::Status> faults;
   std::vector<std::pair<RestorePoint, RestorePoint>> ranges;  // that can be restored
 };
-// Reads each object from the first snapshot on, and checks that it follows the one before. It applies no entries. Only
-// errors of the store and of `progress` are returned.
+// Reads each object from the first snapshot on, and checks that it follows the one before. It applies no entries.
+// Missing and corrupt objects are listed in Verification::faults; the call fails only if the store or `progress` does.
 absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredTimeline& timeline);
 
 }  // namespace holdfast::backup

@@ -1,9 +1,10 @@
 // The Uploader copies a member's committed entries and snapshots to an object store (docs/decisions/0107).
 //
 // Each member runs an Uploader, and they coordinate only through the store. In each periodic round, an uploader reads
-// the head (the newest object) of its timeline; see object_format.h. It appends to the timeline if its member is the
-// leader, if it wrote that head, or if no other member has appended within a grace period. It first checks that its own
-// Raft log contains the head's last entry. If no timeline can be continued, it starts a new one.
+// the head (the newest object) of its timeline (a gapless range of the Raft log in the store; see object_format.h). It
+// appends to the timeline if its member is the leader, if it wrote that head, or if no other member has appended within
+// a grace period. It first checks that its own Raft log contains the head's last entry. If no timeline can be
+// continued, it starts a new one.
 #pragma once
 
 #include <atomic>
@@ -31,18 +32,19 @@ class Uploader {
   struct Parts {
     consensus::BackupSource source;
     cluster::Environment environment;
-    Lane log;
+    Lane log;   // for uploads of Raft log entries
     Lane bulk;  // for snapshots and deletions, which must not delay log uploads
   };
   struct Options {
-    env::Duration interval = std::chrono::seconds(10);
-    env::Duration retention{};  // 0: forever
+    env::Duration interval = std::chrono::seconds(10);  // between rounds
+    env::Duration retention{};                          // how far back a restore must be possible; 0: forever
     EncryptionKey key = {};
-    // Tests make these smaller. A log object is built in memory, and ends at this size.
+    // The remaining options exist so that tests can lower them.
+    // A log object is built in memory, and is cut off when it reaches this size.
     size_t object_bytes = 8 << 20;
-    // This much Raft log replays quickly, so it needs no snapshot even if the database is smaller.
+    // A new snapshot is due when the log uploaded since the last snapshot exceeds both this size and the database's.
     uint64_t snapshot_log_bytes = 64 << 20;
-    size_t time_index_entries_max = 100'000;  // 3 MB
+    size_t time_index_entries_max = 100'000;  // log timestamps that ApplyRecorder buffers: 3 MB
     // Listing a store costs time and money, so an intact timeline is listed only once in this many rounds.
     uint64_t audit_rounds = 60;
   };
@@ -56,13 +58,15 @@ class Uploader {
   void finish(Task done);
 
   struct State {
-    std::string timeline;           // empty: none yet
-    bool is_restorable = false;     // this member has seen a complete timeline, and not its loss
-    env::Duration age{};            // of the newest restore point, or else the time since startup
-    std::string error;              // of the last attempts; empty after success
-    std::string diverged_timeline;  // see find_diverged_timeline(); only the member that uploads knows it
+    std::string timeline;        // empty: none yet
+    bool is_restorable = false;  // as far as this member knows, the store has a snapshot and the log after it
+    env::Duration age{};         // of the newest restore point, or else the time since startup
+    std::string error;           // of the last attempts; empty after success
+    // Another timeline in the store that might be the latest, so that a restore must choose one by name. Empty if there
+    // is none, or if another member is uploading.
+    std::string diverged_timeline;
   };
-  // Also sets the gauges.
+  // Returns the backup's status, and updates the holdfast_backup_age_seconds and holdfast_backup_restorable metrics.
   State state();
 
  private:

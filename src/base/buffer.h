@@ -6,8 +6,8 @@
 
 namespace holdfast {
 
-// Frees the memory if it exceeds `kept_max` bytes. Neither clear() nor assigning an empty string does that, and the
-// memory budget counts only what buffers contain.
+// Empties `buffer`, and frees its memory if its capacity exceeds `kept_max` bytes. std::string::clear() would keep the
+// capacity, unnoticed by the server's memory budget, which counts only the contents of buffers.
 inline void clear_buffer(std::string& buffer, size_t kept_max = 4096) {
   if (buffer.capacity() > kept_max) std::string().swap(buffer);
   buffer.clear();

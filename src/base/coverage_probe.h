@@ -48,7 +48,7 @@ struct ProbeName {
 template <ProbeName name>
 inline CoverageProbe probe_named{name.text};
 
-// The name begins with that of the library. Each name must be used only once.
+// Marks the probe `name` as reached. Names have the form "library.event", and each may appear at only one call site.
 template <ProbeName name>
 void coverage_probe() {
   probe_named<name>.reach();

@@ -17,7 +17,7 @@ namespace holdfast {
 
 class ABSL_LOCKABLE Mutex {
  public:
-  // Prefer MutexLock.
+  // Locks without blocking. After success, pass the mutex to MutexLock(mutex, std::adopt_lock), which unlocks it.
   bool try_lock() ABSL_EXCLUSIVE_TRYLOCK_FUNCTION(true) { return mutex_.try_lock(); }
   // Tells the compiler that the caller holds the lock, where it can't see that itself.
   void assume_held() const ABSL_ASSERT_EXCLUSIVE_LOCK() {}

@@ -19,7 +19,8 @@ class Published {
     MutexLock lock(mutex_);
     return value_;
   }
-  // Readers keep the former value alive. Otherwise it is destroyed here, outside the lock.
+  // Replaces the value. The old value lives until its last reader drops it; if it has no readers, it is destroyed in
+  // this call, after the lock is released.
   void store(std::shared_ptr<T> value) {
     MutexLock lock(mutex_);
     value_.swap(value);

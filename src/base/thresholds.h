@@ -3,7 +3,9 @@
 // response. Servers use the defaults. Tests use small values, so that small data sets exercise the paths meant for
 // large ones (docs/decisions/0083).
 //
-// Each value must be at least 1.
+// Each value must be at least 1. Below, a "pair" is a key-value pair, a "record" is one stored revision of a key, a
+// "piece" is a chunk of a large response that is generated while the client reads it (base/pieces.h), and a "turn" is
+// one iteration of an I/O thread's event loop.
 #pragma once
 
 #include <cstddef>
@@ -20,22 +22,26 @@ struct Thresholds {
 
   // --- responses ---
 
-  // Pairs are copied into a response up to this size. Below it, reading them twice isn't worth the time.
+  // A response is built in memory up to this size. The rest is sent in pieces, which requires reading those pairs
+  // twice.
   size_t response_copied_bytes = 512 << 10;
   // The usual size of a piece of a larger response. One that ends with a large value is larger.
   size_t piece_bytes = 64 << 10;
-  // Records that a piece of a watch response looks at. With their previous pairs, they take about a millisecond.
+  // The most records that are read for one piece of a watch response: about a millisecond with prev_kv.
   size_t piece_records = 1000;
-  // A compaction waits this long for clients to read large responses, before it saves them to memory.
+  // A compaction waits this long for clients to finish reading large responses that need the old revisions. Then it
+  // copies the unread parts to memory, so that it can proceed.
   size_t compaction_grace_ms = 200;
-  // A sorted range keeps twice its limit and this many more pairs, so that it sorts rarely.
+  // A sorted range request with a limit collects 2 * limit + this many pairs before it sorts and drops the excess.
   size_t sort_surplus_pairs = 1000;
-  // Size of a RangeStream's chunk. etcd only limits the number of keys, so its chunks have gigabytes where large values
-  // follow small ones. With the default target, they don't grow beyond this size while values are equal.
+  // Limits the size of one RangeStream message. etcd limits only the number of keys, so its messages can reach
+  // gigabytes where large values follow small ones.
   size_t stream_chunk_bytes = 1536 << 10;
-  // The budget of a read on an I/O thread, about 1 ms (server::LongReads).
+  // The work that a read may do on an I/O thread, about 1 ms. A longer read restarts on a reader thread
+  // (server::LongReads).
   size_t short_read_steps = 1000;
-  // Its second budget, about 50 ms: a page of keys, and a count of 400,000.
+  // The work allowed in that second attempt, about 50 ms: enough to return a page of keys and count 400,000. A longer
+  // read restarts once more, without a limit.
   size_t medium_read_steps = 50'000;
   // When this many reads of a client wait for a reader thread, its next ones get no time on the I/O thread.
   size_t waiting_reads = 5;
@@ -47,35 +53,38 @@ struct Thresholds {
   size_t index_step_keys = 512;
   // An index with fewer keys isn't prefetched, because it is in the cache anyway.
   size_t index_prefetch_keys = 20'000;
-  // The index snapshot is extended after this many bytes of puts. Startup reads about as much of the database.
+  // The index snapshot (the stored list of records from which startup builds the key index) is extended after this many
+  // bytes of puts. Startup reads about as much of the database.
   size_t index_snapshot_bytes = 64 << 20;
-  // A scan opens a new view after this many records, because an open one prevents the reuse of free pages.
+  // A scan opens a new read view of the database after this many records, because an open one prevents the reuse of
+  // free pages.
   size_t view_records = 1024;
 
   // --- watches ---
 
-  // Size of one hub's queue: some 50,000 puts of a few hundred bytes, the changes of at least a second. Beyond that,
-  // reading them from the store is cheaper.
+  // Size of the queue of new events for one I/O thread's watch::WatchHub: some 50,000 puts of a few hundred bytes, the
+  // changes of at least a second. Beyond that, reading them from the store is cheaper.
   size_t watch_inbox_bytes = 16 << 20;
   // While this many bytes are queued for a stream's client, no response is started. It is enough for a few round trips
   // on a fast network, and 10,000 stuck clients need less memory than with etcd's limit of 128 responses for each
   // stream.
   size_t watch_outbox_bytes = 512 << 10;
-  // Bytes to send in one turn of the event loop, before the connections can write them out. This is less than an outbox
-  // may hold, so that a client that keeps up is never treated as slow.
+  // Bytes to send in one turn of the event loop, before the connections can write them out. This is less than
+  // watch_outbox_bytes, so that a client that keeps up is never treated as slow.
   size_t watch_turn_bytes = 256 << 10;
   // Matches of a watcher and an event in one turn; they take a few milliseconds at most.
   size_t watch_turn_matches = 16'384;
-  // Watchers that may leave a queue in one turn.
+  // The most lagging watchers that are resumed, or added to a catch-up scan of the store, in one turn.
   size_t watch_turn_moves = 2048;
   // Revisions in one response (etcd watchBatchMaxRevs; WAT-10).
   size_t watch_response_revisions = 1000;
-  // A larger response is sent in pieces. Without previous pairs, the limit is three times as high: they are copied
-  // several times on their way into a response, events only once.
+  // A watch response with prev_kv is sent in pieces above this size. Without prev_kv the threshold is three times as
+  // high, because building such a response copies less.
   size_t watch_response_bytes = 1 << 20;
-  // Lists of events whose response is cached. More different lists are rare in one batch.
+  // Watchers that match the same list of events share one encoded response. This many are cached per batch of events.
   size_t watch_cached_lists = 64;
-  // Records that a scan reads in one slice, before other tasks of the event loop can run: about a millisecond.
+  // Lagging watchers catch up through a scan of the store, which runs in slices so that other tasks can run in between.
+  // One slice reads this many records: about a millisecond.
   size_t watch_slice_records = 2000;
   // Size of the events that a slice collects. The events of one revision stay together. If they make the slice four
   // times as large, watchers with many events leave the scan and get them in pieces.
@@ -87,12 +96,13 @@ struct Thresholds {
 
   // A batch is full when its records have this size.
   size_t batch_bytes = 16 << 20;
-  // Sealed batches that may wait for the disk. It bounds the memory that a stuck disk costs. More than one, so that a
-  // single slow fsync doesn't stop apply.
+  // The most write batches that may be closed to further writes and waiting to be committed to disk. It bounds the
+  // memory that a stuck disk costs. More than one, so that a single slow fsync doesn't stop apply.
   size_t sealed_batches = 4;
   // Size of one commit while a snapshot is imported. The engine needs about twice as much memory for it.
   size_t import_commit_bytes = 2 << 20;
-  // What the scrubber reads in one step, between two commits. It takes 64 steps a second.
+  // Bytes that the scrubber (the background check for corruption) reads in one step, between two commits. It takes 64
+  // steps a second.
   size_t scrub_step_bytes = 256 << 10;
   // The shortest pause between two passes of the scrubber.
   size_t scrub_pause_ms = 15'000;
@@ -105,24 +115,25 @@ struct Thresholds {
 
   // --- WAL and apply ---
 
-  // A change of the commit index alone waits in a buffer of this size, as in etcd.
+  // Size of the buffer for WAL records that change only the commit index and so needn't be written at once, as in etcd.
   size_t wal_buffered_bytes = 128 << 10;
   // A snapshot is taken after this many bytes of entries, because startup reads the WAL since the last one into memory.
   size_t snapshot_log_bytes = 256 << 20;
-  // Memory for each of the entries that are kept for followers, on average. etcd limits only their number, but 5,000
-  // requests of the largest size are 7.5 GB, even if all are refused.
+  // The entries kept in memory for slow followers may occupy this size times --snapshot-catchup-entries (counted as at
+  // least 5,000). etcd limits only their number, but 5,000 requests of the largest size are 7.5 GB, even if all are
+  // refused.
   size_t catchup_entry_bytes = 32 << 10;
   // Bytes of entries read from the WAL that may be in flight to one follower.
   size_t catchup_window_bytes = 8 << 20;
   // Committed entries that may wait to be applied. Above that, consensus::ApplyLag may reject new requests.
   size_t apply_gap_entries = 5000;
-  // Results are sent in groups, because a task and a wake-up for each would cost more than they do. The limit keeps the
-  // first result from waiting for more than about 100 us of applying.
+  // The results of applied entries are passed to the waiting requests in batches of up to this many, to save thread
+  // wake-ups. The first result of a batch then waits for about 100 us at most.
   size_t response_batch_size = 128;
 
   // --- leases ---
 
-  // Expired leases that one check takes.
+  // The most expired leases that one periodic expiry check collects for revocation.
   size_t expired_leases = 500;
   // Revokes in progress. Without a limit, hundreds of thousands of expired leases would delay clients' writes. This
   // many keep up with the checks, 1,000 a second, if a commit takes 120 ms.

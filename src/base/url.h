@@ -37,7 +37,7 @@ struct Url {
 // Splits a URL without validating it. Also accepts "host", "host:port" and "unix:path".
 Url split_url(std::string_view text);
 
-// Parses a member's peer or client URL: http[s]://host:port or a Unix socket. Errors: InvalidArgument, with etcd's text.
+// Parses a member's peer or client URL: http[s]://host:port or a Unix socket. Errors: InvalidArgument (etcd's text).
 // It rejects every URL that Go can't parse, because an etcd member that applies such a URL exits, and can't restart.
 absl::StatusOr<Url> parse_member_url(std::string_view text);
 
@@ -54,8 +54,8 @@ bool is_ip_address(std::string_view text);
 // True for "localhost" in any case, and for the addresses in 127.0.0.0/8 and ::1, with or without brackets.
 bool is_loopback_host(std::string_view host);
 
-// Parses a comma-separated list of member URLs. Trims spaces, sorts by text and removes duplicates (FLG-09). Returns InvalidArgument
-// with etcd's text on error.
+// Parses a comma-separated list of member URLs. Trims spaces, sorts by text and removes duplicates (FLG-09).
+// Returns InvalidArgument with etcd's text on error.
 absl::StatusOr<std::vector<Url>> parse_urls(std::string_view list);
 std::string join_urls(const std::vector<Url>& urls);
 std::vector<std::string> url_texts(const std::vector<Url>& urls);

@@ -40,7 +40,7 @@ class Writer {
   // For int32, int64 and enum fields. A negative number takes ten bytes, as protobuf requires.
   void put_int64(uint32_t field, int64_t v) { put_uint64(field, static_cast<uint64_t>(v)); }
   void put_bool(uint32_t field, bool v) { put_uint64(field, v ? 1 : 0); }
-  // The caller must then append `size` bytes.
+  // Writes the tag and length of a bytes or message field. The caller must then append `size` bytes.
   void begin_bytes(uint32_t field, size_t size) { put_two(field, Type::bytes, size); }
   void put_bytes(uint32_t field, std::string_view v) {
     begin_bytes(field, v.size());
@@ -124,6 +124,7 @@ class Reader {
   bool ok_ = true;
 };
 
+// The slow path of consume_varint(). Call consume_varint() instead.
 bool consume_long_varint(std::string_view& input, uint64_t& v);
 // Reads a base-128 varint from the front of `input` and removes it; false if malformed or truncated.
 inline bool consume_varint(std::string_view& input, uint64_t& v) {

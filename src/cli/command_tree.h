@@ -77,6 +77,7 @@ struct Program {
 // Opens /dev/null in place of a closed standard input, output or error, as Go's runtime does. Otherwise the next file
 // would get that descriptor, and the program's messages with it. run() calls it.
 void open_standard_descriptors();
+// True if this standard descriptor was closed at startup, so that open_standard_descriptors() opened /dev/null for it.
 bool was_closed(int descriptor);
 
 // Prompts the user to type "yes" before a step that can't be undone. Throws Exit after any other input.

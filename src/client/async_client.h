@@ -1,7 +1,7 @@
 // AsyncClient is a non-blocking gRPC client for a cluster with several endpoints. It retries calls when that is safe,
 // and authenticates when a token is needed (CLI-03..06). Client is its blocking counterpart.
 //
-// A client belongs to its transport's executor: it must be created, used and destroyed there.
+// A client belongs to its transport's executor: it must be created, used and destroyed on that executor.
 #pragma once
 
 #include <cstddef>
@@ -39,10 +39,12 @@ class AsyncClient {
     const char* path;
     Retry retry = Retry::if_not_sent;
     std::string message;
-    // With `open`, the caller sends more messages, and retries the call itself once it has reached a server.
+    // `complete`: `message` is the whole request. `open`: the request is a stream, and the caller writes further
+    // messages. Once such a call has reached a server, retrying it is up to the caller.
     enum class Body : uint8_t { complete, open };
     Body body = Body::complete;
-    env::Duration connect_timeout{};  // as in Options
+    // A call without a timeout fails with UNAVAILABLE if no endpoint is reachable for this long. 0: it keeps waiting.
+    env::Duration connect_timeout{};
   };
   // Starts a call. `events` runs in later tasks. It is shared with the call until that has ended.
   std::shared_ptr<TransportCall> start(Request request, const CallOptions& options, std::shared_ptr<CallEvents> events);
@@ -79,7 +81,9 @@ class AsyncClient {
   // Replaces the endpoints by the client URLs of all started voting members (CLI-07).
   void sync(const CallOptions& options, UniqueFunction<void(const absl::Status&)> done);
 
-  // Whether `error` means that the token isn't valid and a new one may help. If so, the next call logs in again.
+  // Call this when a request that carried `token` has failed with `error`. Returns true if it is an authentication
+  // error that a retry may fix. If so, and `token` is still the current one, a client with a password logs in again
+  // before its next call.
   bool renew_token(const absl::Status& error, const std::string& token);
   const std::string& token() const { return token_; }
   // Makes the next call log in, if the client has a password.

@@ -44,7 +44,7 @@ class Registration {
   AsyncSession session_;
 };
 
-// Holds the current endpoints of a target.
+// Tracks the endpoints that are registered for a service. `target` is the service's name, the prefix of its keys.
 class Resolver {
  public:
   // `report` gets OK after the first read and after each change. After an error, the resolver keeps the last endpoints

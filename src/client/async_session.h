@@ -25,13 +25,13 @@ class AsyncSession {
   // Without close(), the lease remains until it expires.
   ~AsyncSession() { keeper_.remove(renewal_); }
 
-  // 0 while there is none.
+  // The ID of the current lease; 0 while the session has none.
   int64_t lease() const { return lease_; }
   // True if the lease can't have expired on the server yet.
   bool alive() const;
   // Calls on_loss, revokes the lease and gets another.
   void replace(const absl::Status& reason);
-  // Revokes the lease and gets no other. `done` runs in a later task, within two seconds.
+  // Revokes the lease and stops granting new ones. `done` runs in a later task, within two seconds.
   void close(Task done);
 
  private:

@@ -19,7 +19,8 @@ namespace holdfast::client {
 
 class Balancer {
  public:
-  // See Options::health_check_interval.
+  // Queries each endpoint's gRPC health service every `health_check_interval` (0: never). An unhealthy endpoint gets no
+  // new calls while another is healthy.
   Balancer(Transport& transport, std::vector<std::string> endpoints, env::Duration health_check_interval = {});
   ~Balancer();
   Balancer(const Balancer&) = delete;
@@ -29,6 +30,7 @@ class Balancer {
   // run.
   using Ready = UniqueFunction<void(Channel&)>;
   uint64_t wait(Ready ready);
+  // Cancels a wait(), so that its callback never runs.
   void forget(uint64_t ticket) { waiting_.erase(ticket); }
   // Gives the next call the same endpoint as the last one, if that is still connected.
   void repeat_endpoint() { next_ = (next_ == 0 ? endpoints_.size() : next_) - 1; }

@@ -20,15 +20,18 @@ namespace holdfast::client {
 // the key remains until its lease ends.
 inline constexpr env::Duration kWithdrawTimeout = std::chrono::seconds(10);
 
+// Returns "NAME/LEASE", with the lease ID in hexadecimal.
 std::string candidate_key(const std::string& name, int64_t lease);
-// These transactions change or delete a candidate's key, if it still has the create revision.
+// proclamation() builds a transaction that sets the value of a candidate's key, and resignation() one that deletes the
+// key. Both take effect only if the key's create revision is still `revision`.
 pb::TxnRequest proclamation(const std::string& key, int64_t revision, int64_t lease, const std::string& value);
 pb::TxnRequest resignation(const std::string& key, int64_t revision);
 
-// Waits until no key with this prefix was created before `revision` (CNC-03).
+// Calls `done` once all keys with `prefix` that were created before `revision` are deleted, or on an error (CNC-03).
 void wait_for_older_keys(Steps& steps, Watcher& watcher, const std::string& prefix, int64_t revision, Steps::Done done);
 
-// Puts the key "NAME/LEASE", and waits until it is the oldest one below the name. If that fails, it deletes the key.
+// One attempt to acquire a lock or win an election. Puts the key "NAME/LEASE", and wins when that is the oldest key
+// with the prefix "NAME/". Goal::try_lock fails instead of waiting. A failed attempt deletes its key.
 class Candidate {
  public:
   enum class Goal : uint8_t { lock, try_lock, lead };
@@ -38,7 +41,8 @@ class Candidate {
     int64_t lease = 0;
     std::string value;  // for `lead`
   };
-  // `done` runs in a later task, unless the candidate is destroyed before.
+  // Starts the attempt. `done` gets OK when the candidate has won, or an error. It runs in a later task, unless the
+  // candidate is destroyed first.
   Candidate(AsyncClient& client, Watcher& watcher, Request request, const CallOptions& options, Steps::Done done);
 
   // Stops waiting and deletes the key; then `done` gets the reason. A key whose transaction has no response yet remains
@@ -50,8 +54,10 @@ class Candidate {
   int64_t revision() const { return revision_; }
   // False once the key is known to be gone.
   bool may_have_key() const { return revision_ != 0 || !has_entered_; }
+  // The response header of the transaction that put the key. For a lock that had to wait, the header of the read that
+  // confirmed its ownership.
   const pb::ResponseHeader& header() const { return header_; }
-  // The result if the lease ends before the candidate has won.
+  // The error that `done` gets if the lease ends before the candidate has won.
   absl::Status lost_error() const;
 
  private:

@@ -1,6 +1,6 @@
 // Client::Core holds a Client's connections, watches and leases, which run on the client's I/O thread, and lets other
-// threads wait for their results. ClientTasks posts tasks to that executor until the client is destroyed. For the
-// library's own classes; it isn't installed.
+// threads wait for their results. ClientTasks posts tasks to that thread's executor until the client is destroyed. For
+// the library's own classes; it isn't installed.
 #pragma once
 
 #include <map>
@@ -42,8 +42,10 @@ class ClientTasks {
 // The keys with which the mutexes and elections of a client compete (recipes::Candidacy).
 struct Claims {
   Mutex mutex;
+  // Keys that a mutex or election is using. No other one of this client may use the same key.
   std::set<std::string> taken ABSL_GUARDED_BY(mutex);
-  std::set<std::string> in_doubt ABSL_GUARDED_BY(mutex);  // may exist, although their attempt or deletion has failed
+  // Keys that may still exist on the server, because an attempt to acquire or delete them has failed.
+  std::set<std::string> in_doubt ABSL_GUARDED_BY(mutex);
 };
 
 struct Client::Core {
@@ -52,11 +54,12 @@ struct Client::Core {
 
   // Runs `work` on the executor and waits for its end. The caller may be a callback on the executor.
   void run(Task work);
-  // Destroys an object that lives on the executor. For a callback, that happens later, because the object may have
-  // called it.
+  // Destroys `object` on the executor. If called from a callback on the executor, the destruction is deferred to a
+  // later task, because one of the object's methods may still be on the stack.
   void destroy(std::shared_ptr<void> object);
+  // Aborts the process if called on the executor, where waiting for a server would deadlock.
   void check_may_block() const;
-  // Runs `start` on the executor and waits until its argument is called.
+  // Runs `start(done)` on the executor, blocks until `done(status)` is called, and returns that status.
   absl::Status await(UniqueFunction<void(Steps::Done)> start);
 
   // Returns a function that runs `work(reader)` on the executor if the reader still exists.
@@ -69,13 +72,18 @@ struct Client::Core {
     };
   }
 
+  // encode() serializes a request with `key_prefix` added to its keys. decode() parses a response and strips the
+  // prefix.
   absl::StatusOr<std::string> encode(const google::protobuf::MessageLite& request) const;
   absl::Status decode(std::string_view bytes, google::protobuf::MessageLite& response) const;
+  // Starts a unary call from any thread, through the leasing cache if that is enabled. `done` runs on the executor.
   void start(const char* path, Retry retry, std::string message, const CallOptions& options, AsyncClient::Done done);
 
+  // Starts a server-streaming call of the gRPC method `path`.
   template <class Response>
   Stream<Response> open(const char* path, const google::protobuf::MessageLite& request, const CallOptions& options);
 
+  // Returns the Watcher that all watches with these options share, and creates it on first use. Executor only.
   Watcher& watcher(const CallOptions& options) {
     const std::tuple key(options.endpoint, options.require_leader, options.metadata);
     return watchers.try_emplace(key, *async, options).first->second;

@@ -24,12 +24,12 @@ std::string serialize_small(const google::protobuf::MessageLite& message);
 
 // Like ParseFromString(), but accepts transactions that are nested up to 500 deep instead of 50, as the server does.
 bool parse_message(std::string_view bytes, google::protobuf::MessageLite& message);
-// The same. Returns INTERNAL for malformed bytes.
+// Like parse_message(), but returns INTERNAL for malformed bytes.
 absl::Status parse_response(std::string_view bytes, google::protobuf::MessageLite& response);
 
 // Returns header.revision of an encoded response, or 0.
 int64_t revision_of(std::string_view response);
-// Returns the next revision. One from a response may have any value, so this doesn't overflow.
+// Returns revision + 1, capped at INT64_MAX, because a server's response may contain any value.
 inline int64_t revision_after(int64_t revision) { return revision < INT64_MAX ? revision + 1 : revision; }
 
 }  // namespace holdfast::client

@@ -14,8 +14,8 @@ std::string prefix_end(std::string prefix);
 // Whether a request for `first` and `range_end` covers the key.
 bool in_range(const std::string& key, const std::string& first, const std::string& range_end);
 
-// Messages without keys stay as they are. Returns an error for a request without a key, which the server would no
-// longer notice.
+// Prepends `prefix` to the keys in `request`. Message types without keys are unchanged. Returns etcd's error for an
+// empty key, because the server can't detect that mistake once the prefix is added.
 [[nodiscard]] absl::Status add_prefix(const std::string& prefix, google::protobuf::MessageLite& request);
 void remove_prefix(const std::string& prefix, google::protobuf::MessageLite& response);
 

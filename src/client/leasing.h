@@ -6,7 +6,7 @@
 // reads are only up to date if ALL writers use leasing with the same prefix. Cached keys are returned without a
 // permission check.
 //
-// Client does this if Options::leasing_prefix is set. Used on the transport's executor.
+// Client uses this class if Options::leasing_prefix is set. Used on the transport's executor.
 #pragma once
 
 #include <cstddef>
@@ -27,8 +27,11 @@
 namespace holdfast::client {
 
 struct LeasingOptions {
+  // The leasing prefix, under which the claims are stored.
   std::string prefix;
-  std::string key_prefix;                // the namespace that the requests have already; the claims are put there, too
+  // The client's namespace (Options::key_prefix). Keys in requests must already have it. It is also prepended to
+  // claims.
+  std::string key_prefix;
   int64_t ttl_seconds = 60;              // writers wait this long for a client that has crashed
   size_t max_bytes = 256 * 1024 * 1024;  // when the cache is full, further keys are read from the server
 };
@@ -40,8 +43,8 @@ class Leasing {
   // Calls in progress end with CANCELLED.
   ~Leasing();
 
-  // Replaces AsyncClient::unary() for all methods. Those that have nothing to do with the cache are passed on. The call
-  // is shared with the caller, who can cancel it.
+  // Use this instead of AsyncClient::unary(), for every gRPC method. Requests that don't involve the cache are
+  // forwarded unchanged. The call is shared with the caller, who can cancel it.
   std::shared_ptr<TransportCall> unary(AsyncClient::Request request, const CallOptions& options,
                                        AsyncClient::Done done);
   // Releases all claims, so that no writer has to wait for the TTL. `done` runs in a later task, within two seconds.

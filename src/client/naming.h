@@ -29,7 +29,7 @@ using ServiceEndpoints = std::map<std::string, ServiceEndpoint>;  // by key
 // Thread-safe, but only one thread may call next().
 class Naming {
  public:
-  // `client` must outlive it.
+  // `target` is the service's name, the prefix of its keys. `client` must outlive this object.
   Naming(Client& client, std::string target);
   ~Naming();
 
@@ -37,9 +37,10 @@ class Naming {
   [[nodiscard]] absl::Status add(const std::string& key, const ServiceEndpoint& endpoint, int64_t lease = 0,
                                  const CallOptions& options = {});
   [[nodiscard]] absl::Status remove(const std::string& key, const CallOptions& options = {});
-  // Keys with other values than endpoints are left out.
+  // Returns the service's registered endpoints. Skips keys whose value isn't an encoded endpoint.
   [[nodiscard]] absl::StatusOr<ServiceEndpoints> list(const CallOptions& options = {});
-  // Returns all endpoints. Later calls wait until they have changed. It can be called again after an error.
+  // Returns all endpoints: immediately on the first call, and after waiting for a change on later calls. It can be
+  // called again after an error.
   [[nodiscard]] absl::StatusOr<ServiceEndpoints> next(const CallOptions& options = {});
 
  private:

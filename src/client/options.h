@@ -62,15 +62,15 @@ struct Options {
   std::chrono::nanoseconds auto_sync_interval{};
 
   // Makes a Client serve repeated reads of single keys from memory (CNC-10). They stay linearizable only if ALL writers
-  // of these keys have the same prefix here, or in clientv3's leasing package. No other keys may have the prefix. Such
-  // a response has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
+  // of these keys have the same prefix here, or in clientv3's leasing package. No other keys may have the prefix. A
+  // cached response has the header of the first read: for a revision to watch from, use uncached_get() of txn.h.
   std::string leasing_prefix;
   int64_t leasing_ttl_seconds = 60;  // writers wait this long for a client that has crashed
 };
 
 struct CallOptions {
-  // The call ends with DEADLINE_EXCEEDED after this time, whatever it is waiting for. None: see
-  // Options::connect_timeout.
+  // The call ends with DEADLINE_EXCEEDED after this time, whatever it is waiting for. If unset, the call has no
+  // deadline, but still fails if no endpoint is reachable for Options::connect_timeout.
   std::optional<std::chrono::nanoseconds> timeout;
   // Sends the call to this endpoint alone. It needn't be one of the client's.
   std::string endpoint;

@@ -21,14 +21,16 @@ namespace holdfast::client {
 template <class Response>
 class ResponseQueue final : public MessageSource {
  public:
-  // The reader runs these. `resume` is called when the queue has been full and is half empty again.
+  // Callbacks to the producer, which run on the thread that calls cancel() or next(). `cancel` must cancel the call.
+  // `resume` is called when a full queue (more than `most_bytes`) has drained to half of that limit.
   struct Hooks {
     UniqueFunction<void()> cancel;
     UniqueFunction<void()> resume;
   };
   ResponseQueue(size_t most_bytes, Hooks hooks) : most_bytes_(most_bytes), hooks_(std::move(hooks)) {}
 
-  // Returns false if the queue has just become full. The producer must then stop, apart from what is on its way.
+  // Appends `response`, even to a full queue. Returns false if this response made the queue full. The producer must
+  // then pause until Hooks::resume, but may still push responses that are already in flight.
   bool push(Response response) {
     const size_t size = response.ByteSizeLong();
     MutexLock lock(mutex_);
@@ -39,7 +41,7 @@ class ResponseQueue final : public MessageSource {
     wake_reader(lock);
     return has_capacity;
   }
-  // Drops the oldest response if there are `most` already.
+  // Appends `response` without backpressure: if the queue already holds `most` responses, the oldest is dropped.
   void push_latest(Response response, size_t most) {
     MutexLock lock(mutex_);
     if (ended_) return;
@@ -47,7 +49,8 @@ class ResponseQueue final : public MessageSource {
     responses_.emplace_back(std::move(response), 0);
     wake_reader(lock);
   }
-  // The reader still gets the responses that are in the queue. Later calls have no effect.
+  // Ends the stream with `status`. The reader still gets the responses that are in the queue. Later calls have no
+  // effect.
   void end(absl::Status status) {
     MutexLock lock(mutex_);
     if (std::exchange(ended_, true)) return;

@@ -76,7 +76,7 @@ class PrefixFollower {
   PrefixFollower(AsyncClient& client, std::string prefix, Callbacks callbacks);
 
   void request_progress() { watcher_.request_progress(); }
-  // Begins again after a pause.
+  // Stops watching, passes `reason` to on_error, and reads all keys again after an exponential backoff.
   void restart(const absl::Status& reason);
 
  private:

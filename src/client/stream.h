@@ -50,8 +50,8 @@ class [[nodiscard]] Stream {
   }
   // Whether the last next() has timed out. The stream continues then, and loses nothing.
   [[nodiscard]] bool timed_out() const { return source_->timed_out(); }
-  // Returns false if next() has a message or the end already. Otherwise `ready` runs on the client's thread, once, when
-  // that is so. It mustn't block.
+  // Returns false, and never calls `ready`, if next() wouldn't block now. Otherwise returns true, and calls `ready`
+  // once on the client's thread when a message arrives or the stream ends. `ready` must not block.
   [[nodiscard]] bool call_when_ready(std::function<void()> ready) { return source_->call_when_ready(std::move(ready)); }
   // Why next() has returned false: OK if the server has sent everything, CANCELLED after cancel(), DEADLINE_EXCEEDED if
   // it has timed out.

@@ -54,8 +54,8 @@ class Channel {
   // Connects, or waits for the attempt that is under way. `done` isn't called after the channel's destruction.
   virtual void connect(UniqueFunction<void(const absl::Status&)> done) = 0;
   virtual bool connected() const = 0;
-  // Must be called while connected(). The events come in later tasks, and are shared with the caller until the call
-  // ends.
+  // Starts a call. Must be called while connected(). The methods of `events` run in later tasks on the executor, and
+  // the channel keeps `events` alive until the call ends.
   virtual std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) = 0;
 };
 

@@ -97,7 +97,8 @@ class Txn {
 [[nodiscard]] pb::WatchCreateRequest watch_prefix(const std::string& prefix, int64_t start_revision = 0);
 // Returns a request for the key with the lowest create revision among all with the prefix.
 [[nodiscard]] pb::RangeRequest first_created(const std::string& prefix);
-// Returns a request for one key that leasing doesn't serve from memory, so that the response has the current revision.
+// Returns a request for one key that bypasses the client's cache (Options::leasing_prefix), so that the response has
+// the current revision.
 [[nodiscard]] pb::RangeRequest uncached_get(const std::string& key);
 
 // Returns key and range end of everything that the operation may change.

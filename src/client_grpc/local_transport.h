@@ -15,7 +15,8 @@ class LocalTransport final : public Transport {
  public:
   // The client runs on `thread`, which must be one of the server's. Both must outlive the transport.
   LocalTransport(const grpc::GrpcServer& server, net::IoThread& thread);
-  // The calls have the thread, the token and the certificate of another call.
+  // For a handler that makes calls on behalf of its client: they run on the I/O thread of `on_behalf_of`, with that
+  // call's auth token and client certificate.
   LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of);
 
   env::Executor& executor() override { return thread_; }

@@ -23,7 +23,7 @@ bool lists_any(const membership::InitialCluster& list, const std::vector<std::st
 
 class DesiredMembers {
  public:
-  // Both must outlive the object.
+  // `config` and `log` must outlive the object.
   DesiredMembers(const MemberConfig& config, Logger& log);
 
   // Reads the file, and may block. A list takes effect once two consecutive calls have read it, because another process
@@ -31,7 +31,7 @@ class DesiredMembers {
   void reload();
 
   membership::InitialCluster list() const;  // empty until the file has been read
-  absl::Status file_error() const;          // of the last reload()
+  absl::Status file_error() const;          // why the last reload() couldn't read or parse the file; otherwise OK
 
  private:
   const MemberConfig& config_;

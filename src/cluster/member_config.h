@@ -27,7 +27,8 @@ namespace holdfast::cluster {
 
 enum class ClusterState : uint8_t { fresh, existing, automatic };  // --initial-cluster-state new | existing | auto
 
-// See AutoCompactor.
+// --auto-compaction-mode and --auto-compaction-retention: jobs::AutoCompactor keeps the history of the last `period`,
+// or the last `revisions` revisions, depending on `mode`.
 struct AutoCompaction {
   enum class Mode : uint8_t { off, periodic, revision };
   Mode mode = Mode::off;
@@ -35,7 +36,7 @@ struct AutoCompaction {
   int64_t revisions = 0;
 };
 
-// See CorruptionMonitor.
+// When jobs::CorruptionMonitor compares the members' hashes. "Gate" means a feature gate (--feature-gates).
 struct CorruptionChecks {
   bool initial = false;                                         // gate InitialCorruptCheck
   env::Duration interval{};                                     // --corrupt-check-time; 0: off
@@ -56,11 +57,11 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
-  // The same for --prefix-quotas-file, and that file's validated contents at startup.
+  // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
-  std::string first_prefix_rules;
+  std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup
   std::string restore_from_backup;  // --restore-from-backup
-  uint64_t leader_priority = 1;
+  uint64_t leader_priority = 1;     // --leader-priority: higher values are preferred as leader; 0 avoids leading
   std::vector<std::string> advertise_peer_urls;
   std::vector<std::string> advertise_client_urls;
   bool strict_reconfig_check = true;
@@ -92,16 +93,20 @@ struct MemberConfig {
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
   bool quota_like_etcd = false;     // count free pages; never clear the NOSPACE alarm
   limits::Limits limits;
-  limits::MemoryBudget* client_memory = nullptr;  // see mvcc::StoreOptions::response_memory
-  api::Auditor* auditor = nullptr;                // must outlive the member; null: none
-  env::Duration space_check_interval{};           // of jobs::SpaceMonitor; 0: never
-  bool maintains_database = false;                // scrub, defragment and repair it automatically
+  // The memory budget for large responses in progress whose data must be saved before a compaction deletes it
+  // (mvcc::StoreOptions::response_memory). Null: none are saved.
+  limits::MemoryBudget* client_memory = nullptr;
+  api::Auditor* auditor = nullptr;       // must outlive the member; null: none
+  env::Duration space_check_interval{};  // how often jobs::SpaceMonitor checks free space; 0: never
+  bool maintains_database = false;       // scrub, defragment and repair the database automatically
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
-  size_t backend_small_batch_bytes = 0;  // see backend::BackendOptions
+  // A batch below this size that changes only keys and leases is committed later while writes keep arriving, by up to
+  // 100 x backend_batch_interval. 0 disables this.
+  size_t backend_small_batch_bytes = 0;
   size_t backend_batch_limit = 10'000;
   // Defragment at startup if that frees at least this many bytes; 0: never.
   uint64_t bootstrap_defragment_threshold_bytes = 0;
-  bool paces_compaction = false;  // see mvcc::StoreOptions
+  bool paces_compaction = false;  // compaction steps grow beyond compaction_batch_limit with the write rate
   int compaction_batch_limit = 1000;
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);
   AutoCompaction auto_compaction;
@@ -120,7 +125,7 @@ struct MemberConfig {
   bool fast_lease_keep_alive = true;      // gate FastLeaseKeepAlive (LEA-07)
   Thresholds thresholds;
 
-  // etcd's ReqTimeout (PUT-07).
+  // How long the server lets a request wait for consensus (etcd's ReqTimeout; PUT-07).
   env::Duration request_timeout() const { return std::chrono::seconds(5) + 2 * election_ticks * heartbeat_interval; }
   env::Duration election_timeout() const { return election_ticks * heartbeat_interval; }
   bool is_auto() const { return initial_cluster_state == ClusterState::automatic; }

@@ -39,15 +39,15 @@ struct MemberStatus {
   bool operator==(const MemberStatus&) const = default;
 
   State state = State::running;
-  MemberId id = {};  // while it waits: the ID that it has chosen, and never used
+  MemberId id = {};  // while is_waiting(): the new, unused ID under which it will join
   std::string name = {};
 
   // Only with --initial-cluster-state=auto.
   bool is_auto = false;
-  std::string token = {};  // token_digest()
-  membership::InitialCluster wanted = {};
-  std::string restores = {};   // --restore-from-backup, while it waits
-  std::string waits_for = {};  // why it doesn't run, or why the cluster differs from `wanted`
+  std::string token = {};                  // token_digest() of --initial-cluster-token
+  membership::InitialCluster wanted = {};  // the desired members, from --members-file or --initial-cluster
+  std::string restores = {};               // --restore-from-backup, while it waits
+  std::string waits_for = {};              // why it doesn't run, or why the cluster differs from `wanted`
 
   // Only while it runs.
   ClusterId cluster = {};
@@ -56,14 +56,15 @@ struct MemberStatus {
   Index applied = {};
   std::vector<membership::MemberRecord> members = {};
   std::set<MemberId> removed = {};
-  std::set<MemberId> connected = {};
-  std::string server_version = {};   // of the etcd API, regardless of --max-cluster-version
-  std::string cluster_version = {};  // empty: not decided
+  std::set<MemberId> connected = {};  // the peers to which it has an active connection
+  std::string server_version = {};    // of the etcd API, regardless of --max-cluster-version
+  std::string cluster_version = {};   // empty: not decided
   bool is_downgrading = false;
-  // 0 while it is stopping, isn't a desired member, or can't rely on its disk.
+  // --leader-priority; higher values are preferred as leader. Reported as 0 while the member isn't in `wanted`, or any
+  // of the five conditions below is true.
   uint64_t leader_priority = kDefaultLeaderPriority;
-  bool lacks_entries = false;   // see consensus::GuardedNode
-  bool has_slow_disk = false;   // see jobs::StallMonitor
+  bool lacks_entries = false;   // its log has lost acknowledged entries, so it doesn't vote
+  bool has_slow_disk = false;   // jobs::StallMonitor has recently found its disk slow
   bool has_full_disk = false;   // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;  // in its database, not repaired yet
   bool is_stopping = false;

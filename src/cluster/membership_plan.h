@@ -21,33 +21,35 @@ namespace holdfast::cluster {
 struct Participant {
   std::string name;
   std::vector<std::string> urls;
-  bool is_wanted = false;
-  MemberId member = {};  // the cluster's member at these URLs; 0: none
+  bool is_wanted = false;  // it is in the list of desired members
+  MemberId member = {};    // the cluster's member at these URLs; 0: none
   absl::StatusOr<MemberStatus> status = absl::UnknownError("it wasn't asked");
 };
-// Matches the list with the members by their peer URLs.
+// Returns a Participant for each desired member in `wanted`, followed by one for each other cluster member. A desired
+// member and a cluster member are the same participant if they share a peer URL.
 std::vector<Participant> list_participants(const membership::InitialCluster& wanted,
                                            const std::vector<membership::MemberRecord>& members);
 
 struct PlanInput {
-  MemberStatus self;                      // from before the others were queried
-  std::vector<Participant> participants;  // with their responses
-  bool removes_unwanted = false;          // the list comes from --members-file
+  MemberStatus self;                      // this member's status, from before the others were queried
+  std::vector<Participant> participants;  // from list_participants(), with `status` filled in
+  bool removes_unwanted = false;          // may remove unlisted members and update URLs (--members-file)
   int max_learners = 1;
   std::vector<std::string> advertised = {};  // this member's peer URLs
-  std::set<MemberId> caught_up = {};         // learners
+  std::set<MemberId> caught_up = {};         // learners that have caught up enough to be promoted
   std::set<MemberId> abandoned = {};         // learners that have been unresponsive for a long time
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
   std::optional<std::set<MemberId>> probe_acks = {};
-  std::set<MemberId> failed_successors = {};  // see SuccessorCandidate::has_failed
+  std::set<MemberId> failed_successors = {};  // members to which the last leadership transfer failed
 };
 
 struct MembershipStep {
-  // `probe` updates a member without changing it. The acknowledgements show which disks of an idle cluster still work.
+  // `update` changes a member's peer URLs. `probe` is an update that changes nothing, proposed before an unlisted voter
+  // is removed: its acknowledgements show which members can still write to their disks, even in an idle cluster.
   enum class Action : uint8_t { none, add_learner, promote, remove, transfer_leadership, update, probe };
   Action action = Action::none;
-  membership::MemberRecord member = {};
-  // For none: what is missing, or empty if the cluster matches the desired list.
+  membership::MemberRecord member = {};  // the member to change; for transfer_leadership, the new leader
+  // Why the step is taken. For Action::none: what blocks progress, or empty if the cluster matches the desired list.
   std::string reason = {};
 };
 MembershipStep plan_next_step(PlanInput input);

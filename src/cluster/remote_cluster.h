@@ -55,8 +55,8 @@ class RemoteCluster {
   };
   virtual void get_versions(const Request& request, Done<Versions> done) = 0;
 
-  // GET /holdfast/status. UNIMPLEMENTED if the member runs etcd. A running member sends its `own_urls`, so that a
-  // waiting member learns of the cluster.
+  // GET /holdfast/status. UNIMPLEMENTED if the member runs etcd. A caller that is a running member passes its peer URLs
+  // as `own_urls`, so that a receiver that is still waiting for a cluster learns where to find it.
   virtual void get_status(const Request& request, const std::vector<std::string>& own_urls,
                           Done<MemberStatus> done) = 0;
 
@@ -86,6 +86,7 @@ template <class T>
 struct MemberSurvey {
   env::Executor& executor;
   env::Duration timeout;  // for each URL
+  // Sends the request to one URL, typically by calling a method of RemoteCluster.
   std::function<void(const RemoteCluster::Request&, RemoteCluster::Done<T>)> question;
   // Called for each URL that fails. The same member may still respond at another URL. May be empty.
   std::function<void(MemberId, const std::string& url, const absl::Status&)> failed;
@@ -139,13 +140,13 @@ struct StatusSurvey {
   env::Executor& executor;
   RemoteCluster* remote;                   // null: every request fails
   env::Duration timeout;                   // for each URL
-  std::vector<std::string> own_urls = {};  // see RemoteCluster::get_status()
+  std::vector<std::string> own_urls = {};  // the caller's peer URLs, which tell a waiting machine of the cluster
 
   // Takes the peer URLs of each machine, and returns the responses in the same order. Any thread. `done` runs on the
   // executor, never inside the call.
   using Responses = std::vector<absl::StatusOr<MemberStatus>>;
   void query(std::vector<std::vector<std::string>> machines, UniqueFunction<void(Responses)> done) const;
-  // The same for members of the cluster.
+  // Like query(), but takes cluster members and returns the responses by member ID.
   void query_members(std::vector<membership::MemberRecord> members, UniqueFunction<void(MemberStatuses)> done) const;
 };
 
@@ -158,7 +159,7 @@ absl::Status check_none_too_old(const MemberVersions& versions);
 // VersionSurvey asks the other members which server version and cluster version they run (etcd getMembersVersions).
 struct VersionSurvey {
   env::Executor& executor;
-  RemoteCluster* remote;  // null: no member responds
+  RemoteCluster* remote;  // if null, nothing is sent and the result is nullopt for every member
   Logger& log;
   env::Duration timeout;               // for each URL
   LogLevel failures = LogLevel::warn;  // level at which members that don't respond are logged

@@ -17,9 +17,13 @@ namespace holdfast::cluster {
 struct RepairRequest {
   static constexpr size_t kKeysMax = 64;
   enum class Kind : uint8_t {
-    records,  // of Bucket::key, with these `keys`
-    open,  // a snapshot that has at least the entries up to `index`; reuses the member's previous one if still unread
-    piece  // of the open snapshot at `index`, from `offset` on. Only the last piece can be requested again
+    records,  // fetch the records of Bucket::key that are listed in `keys`
+    // Open a snapshot of the database that includes at least the entries up to `index`. The requester's previous
+    // snapshot is reused if it is recent enough and still unread.
+    open,
+    // Read the open snapshot, identified by its `index`, from `offset` on. Pieces must be read in order, and only the
+    // most recent one can be requested again.
+    piece
   };
   ClusterId cluster;
   MemberId member;  // the requesting member
@@ -30,11 +34,12 @@ struct RepairRequest {
 };
 
 struct RepairResponse {
-  // Keys and values. Records that are compacted or corrupt, or exceed the total size limit, are omitted.
+  // For Kind::records: keys and values. Records that are compacted or corrupt, or exceed the total size limit, are
+  // omitted.
   std::vector<std::pair<std::string, std::string>> records = {};
-  std::string snapshot = {};  // an encoded raft::Snapshot
-  uint64_t bytes = 0;         // of its bbolt file
-  std::string piece = {};
+  std::string snapshot = {};  // for Kind::open: an encoded raft::Snapshot
+  uint64_t bytes = 0;         // for Kind::open: the size of the snapshot's bbolt file
+  std::string piece = {};     // for Kind::piece: the requested part of the bbolt file
 };
 
 std::string encode(const RepairRequest& request);

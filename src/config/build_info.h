@@ -21,8 +21,8 @@ std::string_view compiler();  // "g++ 12.2.0"
 // Returns the line that an unoptimized binary appends to its version output, including the newline. Empty otherwise.
 std::string_view build_notice();
 
-// Returns the output of a tool's `version` command. A tool that was invoked as etcdctl or etcdutl reports etcd's version,
-// because scripts parse it.
+// Returns the output of a tool's `version` command. A tool that was invoked as etcdctl or etcdutl reports etcd's
+// version, because scripts parse the output.
 std::string tool_version_text(std::string_view program);
 
 // Logs a warning if this is an unoptimized development build, such as the one of `make demo`.

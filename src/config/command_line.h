@@ -38,6 +38,8 @@ struct Notice {
 // Returns the warning that a setting of an older etcd was given, with what to write instead.
 Notice deprecation_notice(std::string_view setting, const std::string& hint);
 
+// The result of read_configuration(): what to print and log, and whether to start the server (Next::run) or to exit
+// (Next::leave).
 struct Outcome {
   enum class Next : uint8_t { run, leave };
   Next next = Next::run;

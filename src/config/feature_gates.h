@@ -44,7 +44,8 @@ class FeatureGates {
   FeatureGates();  // the defaults
 
   bool enabled(Feature feature) const { return enabled_[static_cast<size_t>(feature)]; }
-  // Applies a flag's value. Later calls add to earlier ones. Leaves the gates unchanged on error. Errors: FG-10.
+  // Applies a flag's value. Later calls add to earlier ones. Leaves the gates unchanged on error. The error texts are
+  // etcd's (FG-10).
   absl::Status set(std::string_view text);
   // Returns the explicitly set gates as "A=true,B=false", sorted and with groups, as etcd prints them.
   std::string text() const;

@@ -16,11 +16,13 @@
 
 namespace holdfast::config {
 
+// Whether Holdfast implements a flag (`built`) or only accepts it for compatibility with etcd.
 enum class Support : uint8_t {
   built,
   no_effect  // accepted and ignored
 };
 
+// The section of --help that lists a flag. heading() returns its title.
 enum class Group : uint8_t { member, clustering, security, auth, profiling, logging, tracing, features, unsafe };
 std::string_view heading(Group group);
 
@@ -42,6 +44,7 @@ struct Choice {
   bool several = false;    // accepts several words, separated by commas
 };
 
+// An accessor for the ServerConfig field that a flag sets. Its type determines how the flag's value is parsed.
 using Field = std::variant<bool& (*)(ServerConfig&), uint32_t& (*)(ServerConfig&), uint64_t& (*)(ServerConfig&),
                            int64_t& (*)(ServerConfig&), std::string& (*)(ServerConfig&),
                            env::Duration& (*)(ServerConfig&), std::vector<Url>& (*)(ServerConfig&),
@@ -73,7 +76,9 @@ struct RemovedFlag {
     switched,  // a bool that sets the replacement to `value`
     ignored,
     ignored_bool,
-    refused  // unless it is empty or has `value`; to ignore it would start a member of another cluster
+    // An error, unless the given text is empty or equals `value`. Used for v2 discovery and the v2 proxy: ignoring them
+    // would start a member of another cluster.
+    refused
   };
   std::string_view name;
   Effect effect;
@@ -87,8 +92,8 @@ bool is_bool(const RemovedFlag& flag);
 
 // Where a setting was given.
 enum class Source : uint8_t { command_line, environment, file };
-// Applies the setting with the value `text`. Its replacement wins if that is given too. Errors: those of
-// set_from_text(), or the reason why the setting is refused.
+// Applies the removed flag with the value `text` to `config`. If the user has also set the replacement flag, the
+// replacement takes precedence. Errors: those of set_from_text(), or the reason why the setting is refused.
 absl::Status apply_removed_flag(const RemovedFlag& flag, std::string_view text, ServerConfig& config);
 // Tells the user what to write instead of the flag with the value `given`: "use --log-level=debug" on the command line,
 // "use ETCD_LOG_LEVEL=debug" in the environment.

@@ -1,4 +1,5 @@
-// Builds the startup log line that lists the server's version and settings. It uses etcd's field names, because operators and etcd's tests search for them.
+// Builds the startup log line that lists the server's version and settings. It uses etcd's field names, because
+// operators and etcd's tests search for them.
 #pragma once
 
 #include <string>

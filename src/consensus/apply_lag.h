@@ -13,6 +13,8 @@ namespace holdfast::consensus {
 
 class ApplyLag {
  public:
+  // Returns true if more than `entries_max` committed entries wait to be applied, and either one of them has waited for
+  // kLagGracePeriod, or their number exceeds kHugeFactor x `entries_max`. Waiting is measured across calls.
   bool is_overload(Index committed, Index applied, uint64_t entries_max, env::Instant now) {
     if (committed <= applied + entries_max) return false;
     MutexLock lock(mutex_);

@@ -46,16 +46,17 @@ class ApplyOwner : public ApplySink {
   // It must propose the alarm and then run `respond`, even if the proposal fails.
   void on_no_space(std::function<void(Task respond)> raise) { raise_no_space_ = std::move(raise); }
   void add_listener(ApplyListener& listener) { listeners_.push_back(&listener); }
+  // Like add_listener(), but the listener also sees each request before it is applied. There can be only one.
   void set_entry_listener(EntryListener& listener) {
     entry_listener_ = &listener;
     add_listener(listener);
   }
   // On the executor. True from the start of a snapshot's installation until the listeners have been notified.
   bool is_installing() const { return is_installing_; }
-  // Thread-safe.
+  // Thread-safe. Queues the committed entries in `request`, a MsgStorageApply.
   void apply(raft::Message request) override;
-  // Thread-safe. Snapshots, which are shared with raft's messages, and apply() requests are processed in the order of
-  // the calls.
+  // Thread-safe. Queues a received snapshot (shared with raft's message) for installation. Calls of install() and
+  // apply() are processed in order.
   void install(std::shared_ptr<const raft::Snapshot> snapshot) override;
   // Thread-safe. Notifies the listeners that other members have rejected this one, because it was removed.
   void removed_by_peers();

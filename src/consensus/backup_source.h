@@ -14,7 +14,7 @@
 namespace holdfast::consensus {
 
 struct BackupSource {
-  env::Executor& executor;  // that of `apply` and `machine`
+  env::Executor& executor;  // the apply executor, on which `apply` and `machine` run
   env::Executor& timers;
   ApplyOwner& apply;
   apply::StateMachine& machine;
@@ -23,10 +23,14 @@ struct BackupSource {
   const MemberInfo& member;
   LinearizableReader& reader;
   Proposer& proposer;
-  std::atomic<Index>& needed_index;  // the WAL segments are kept from this index on, as for an absent follower; 0: none
+  // The backup stores here the oldest log index that it still needs; 0: none. The WAL purge treats that index like the
+  // position of a disconnected follower when it decides which segments to keep.
+  std::atomic<Index>& needed_index;
   std::string wal_dir, snap_dir;
-  int64_t file_bytes_max;     // the quota, if the database's free pages count towards it; otherwise negative
-  Index last_index_at_start;  // of the Raft log
+  // The backend quota, if the database's free pages count towards it (MemberConfig::quota_like_etcd); otherwise
+  // negative.
+  int64_t file_bytes_max;
+  Index last_index_at_start;  // the last index in the WAL when the member was opened
 };
 
 }  // namespace holdfast::consensus

@@ -1,5 +1,6 @@
-// Runs the consensus path, which turns proposals into applied log entries. Creates, starts and stops its parts: the
-// raft owner, the log writer, the apply owner, and the helpers for linearizable reads, snapshots and proposal timeouts.
+// Consensus creates, starts and stops the components that turn proposals into applied log entries. RaftOwner runs the
+// raft node, LogWriter writes the WAL, and ApplyOwner applies committed entries, each on its own executor
+// (executors.h). Smaller components handle linearizable reads, snapshots and proposal timeouts.
 //
 // ElectionAfterLeaderExit starts an election early when the leader's process has exited.
 #pragma once
@@ -51,6 +52,7 @@ class ElectionAfterLeaderExit {
   Term skipped_in_;
 };
 
+// Owns a member's consensus components. Call open(), start() and stop(), in that order.
 class Consensus {
  public:
   Consensus(MemberDependencies& dependencies, MemberShared& shared, ReplicatedState& state)
@@ -62,20 +64,22 @@ class Consensus {
   // Must be called before start(). Removes the leftovers of a crash, and restores raft from the WAL and the applied
   // state.
   absl::Status open();
-  // Thread-safe.
+  // Starts raft's ticks and the checks for timed-out requests. Thread-safe.
   void start();
-  // Must be called once, on the timers executor. Stops the parts in the order in which a proposal passes them.
-  // Everything applied is committed to the backend. Then `stopped` runs on an executor of the backend.
+  // Must be called once, on the timers executor. Fails pending requests, then stops RaftOwner, LogWriter and
+  // ApplyOwner, in that order. Everything applied is committed to the backend. Then `stopped` runs on an executor of
+  // the backend.
   void stop(Task stopped);
   LogWriter& log_writer() { return *writer_; }
 
+  // open() creates these components; they are null until then.
   std::unique_ptr<RaftOwner> raft;
-  std::unique_ptr<ReadIndex> reads;
+  std::unique_ptr<ReadIndex> reads;  // confirms linearizable reads
   std::unique_ptr<ApplyOwner> apply;
-  std::unique_ptr<AppliedWaits> applied;
+  std::unique_ptr<AppliedWaits> applied;  // lets callers wait until the commit index is applied
   std::unique_ptr<SnapshotSender> snapshot_sender;
-  std::unique_ptr<LogCatchUp> catch_up;
-  std::unique_ptr<RepairSource> repair_source;
+  std::unique_ptr<LogCatchUp> catch_up;         // sends entries from the WAL to lagging followers
+  std::unique_ptr<RepairSource> repair_source;  // sends data to members whose database is corrupt
   std::unique_ptr<ElectionAfterLeaderExit> exit_election;
   std::unique_ptr<ProposalTimer> proposal_timer;  // null without MemberConfig::time_proposals
 

@@ -1,4 +1,5 @@
-// Executors is the set of executors that run the parts of a member. The caller decides which of them share a thread.
+// Executors is the set of executors that run the parts of a member. An executor is a task queue. The code that creates
+// the Member decides which of them share a thread.
 #pragma once
 
 #include <functional>
@@ -9,20 +10,21 @@
 namespace holdfast::consensus {
 
 struct Executors {
-  env::Executor& raft;     // raft owner, read index, proposal timeouts
-  env::Executor& log;      // log writer
-  env::Executor& apply;    // apply owner and the state it changes, leases
-  env::Executor& backend;  // commits
+  env::Executor& raft;     // RaftOwner (the raft node), ReadIndex, proposal timeouts
+  env::Executor& log;      // LogWriter, which writes and fsyncs the WAL
+  env::Executor& apply;    // ApplyOwner, which applies committed entries; the state machine; leases
+  env::Executor& backend;  // commits batches of writes to the database
   env::Executor& bulk;     // I/O-heavy jobs: compaction, hashes, import of snapshots, purge
   env::Executor& timers;   // short jobs that must run on time; they neither read the database nor write files
-  // For long reads of clients (LongReads). Stop these executors before you call stop(), the others only after it has
-  // finished.
+  // For long reads of clients (LongReads). Stop these executors before you call Member::stop(), the others only after
+  // it has finished.
   std::vector<env::Executor*> readers = {};
-  // For bcrypt (auth::Passwords). Empty: `bulk`.
+  // For bcrypt (auth::Passwords). If empty, `bulk` is used.
   std::vector<env::Executor*> passwords = {};
   // CPU time that the thread of `apply` has used. Empty: unknown, and jobs::StallMonitor doesn't run.
   std::function<env::Duration()> apply_cpu_time = {};
-  // For jobs::PrefixQuotas, which an operator waits for. Null: `bulk`.
+  // Reloads --prefix-quotas-file (jobs::PrefixQuotas), so that an operator's edit needn't wait behind long jobs. If
+  // null, `bulk` is used.
   env::Executor* rules = nullptr;
 };
 

@@ -25,8 +25,8 @@ namespace holdfast::consensus {
 
 class GuardedNode : private raft::RawNode {
  public:
-  // `config.async_storage_writes` must be set.
-  // `lacks_entries`: an earlier process has found that the log lacks entries.
+  // `config.async_storage_writes` must be set. `lacks_entries` is the value that lacks_entries() had before the
+  // restart.
   explicit GuardedNode(const raft::Config& config, bool lacks_entries = false);
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
@@ -38,7 +38,8 @@ class GuardedNode : private raft::RawNode {
   void step_from_peer(raft::Message message);
   // Processes a response of the log writer or of the apply thread.
   void step_from_storage(raft::Message response);
-  // Returns false if it is too early. The caller must then retry after the first commit of the term.
+  // Requests a read index. Returns false and does nothing if this member leads but can't confirm reads: it has been
+  // removed and leaves one voter, or hasn't committed an entry of its term yet. Retry after the first commit of a term.
   bool read_index(SharedBytes context);
   raft::Ready ready();
 
@@ -58,9 +59,11 @@ class GuardedNode : private raft::RawNode {
   // True if this member leads and the cluster has no other member, not even a learner.
   bool leads_alone() const;
   bool is_learner() const;
-  // True once a leader has expected entries that the log doesn't have.
+  // True if, since this process started, a heartbeat has carried a commit index beyond the end of the log. That means
+  // that this member has lost entries that it had acknowledged. Stays true after it has received them again.
   bool has_missed_entries() const { return missed_entries_; }
-  // True while this member takes no part in elections for that reason. The caller must remember it across restarts.
+  // True while this member neither votes nor campaigns, because it has lost acknowledged entries and hasn't received
+  // them again. The caller must persist this value and pass it to the constructor after a restart.
   bool lacks_entries() const { return log_state_ == LogState::incomplete || log_state_ == LogState::recovering; }
 
  private:
@@ -98,6 +101,7 @@ class LogRetention {
   };
   LogRetention(raft::MemoryStorage& storage, Options options) : storage_(storage), options_(options) {}
 
+  // Must be called with the entries that were added to `storage`, to track their size.
   void on_appended(const raft::Entries& entries);
   // Compacts the log if that is due.
   void on_applied(const GuardedNode& node);

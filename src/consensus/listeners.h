@@ -42,13 +42,16 @@ class EntryListener : public ApplyListener {
 class AppendSink {
  public:
   virtual ~AppendSink() = default;
+  // Persists the entries, hard state and snapshot in `request`, a MsgStorageAppend.
   virtual void append(raft::Message request) = 0;
-  // Called at each tick. Writes a commit index that still waits for the next entries, without an fsync.
+  // Called at each tick. A new commit index is normally written together with the next entries. If none have arrived,
+  // this writes it alone, without an fsync.
   virtual void write_commit_index() {}
 };
 class ApplySink {
  public:
   virtual ~ApplySink() = default;
+  // Applies the committed entries in `request`, a MsgStorageApply.
   virtual void apply(raft::Message request) = 0;
   // Replaces the state with a received snapshot, which is shared with raft's message and already durable. Called by the
   // append sink, in order with apply().

@@ -26,10 +26,10 @@
 
 namespace holdfast::consensus {
 
-// A follower would need the WAL segments from `index` on.
+// Asks the WAL purge (jobs::Purger) to keep the segments from `index` on, for a follower or for the backup.
 struct RetentionRequest {
   Index index;
-  bool is_catching_up = false;  // otherwise it may be gone for good
+  bool is_catching_up = false;  // the follower is connected and being sent data; if false, it may never return
 };
 
 class LogCatchUp final : public SnapshotSink {
@@ -37,7 +37,7 @@ class LogCatchUp final : public SnapshotSink {
   struct Parts {
     RaftOwner& raft;
     env::Executor& bulk;
-    SnapshotSink& snapshots;
+    SnapshotSink& snapshots;  // sends a real snapshot if the WAL can't be used
     Peers& peers;
     env::FileSystem& files;
     env::Metrics& metrics;
@@ -45,17 +45,19 @@ class LogCatchUp final : public SnapshotSink {
   };
   struct Options {
     std::string wal_dir;
-    bool replaces_snapshots;  // otherwise it only continues after one
-    size_t message_bytes;
-    size_t window_bytes;
-    int timeout_ticks;  // without a response, Raft probes the follower again
+    // If false, a lagging follower always gets a snapshot, and only the entries after that snapshot come from the WAL.
+    bool replaces_snapshots;
+    size_t message_bytes;  // target size of one MsgApp
+    size_t window_bytes;   // sending to a follower pauses while this many bytes are unacknowledged
+    int timeout_ticks;     // gives up after this many ticks without a response; Raft then probes the follower again
   };
   LogCatchUp(Parts parts, Options options);
 
   void request(raft::Message message) override;
   bool on_append_response(const raft::Message& response) override;
   void on_tick() override;
-  // Returns what the followers needed at the last tick; nothing if this member doesn't lead. Any thread.
+  // Returns the WAL position that each follower needed at the last tick; nothing if this member doesn't lead. Any
+  // thread.
   std::vector<RetentionRequest> needs() const;
 
  private:

@@ -1,7 +1,7 @@
 // Writes raft's entries and state to the write-ahead log. Append requests that are queued together share one write and
-// one fsync where possible (group commit). Their responses are sent only after the fsync: those for this member to the
-// raft owner, votes and acknowledgements to the other members (Raft 5.1: persist before responding; PUT-22, RAFT-27).
-// If a write or an fsync fails, the process exits, because it can't know what is on the disk.
+// one fsync where possible (group commit). Their responses are sent only after the fsync: those for this member to
+// RaftOwner, votes and acknowledgements to the other members (Raft 5.1: persist before responding; PUT-22, RAFT-27). If
+// a write or an fsync fails, the process exits, because it can't know what is on the disk.
 #pragma once
 
 #include <atomic>
@@ -44,17 +44,18 @@ class LogWriter : public AppendSink {
 
   // Thread-safe. Writes the snapshot file on the caller's thread, so that appends don't wait for it. Then records the
   // snapshot in the WAL, unless a later one has been received, and unlocks the WAL segments that only hold older
-  // entries. `done` runs on this owner's executor in both cases, but not after stop(). The backend must already contain
-  // everything up to the snapshot's index (DIR-06).
+  // entries. `done` runs on Parts::executor whether or not the snapshot was recorded, but not after stop(). The backend
+  // must already contain everything up to the snapshot's index (DIR-06).
   void save_snapshot(raft::Snapshot snapshot, Task done);
 
-  // Thread-safe. Returns the payload that was appended since the last save_snapshot().
+  // Thread-safe. Returns the number of entry payload bytes appended since the last save_snapshot().
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_.load(std::memory_order_relaxed); }
 
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
   void release_databases(Index index);
 
-  // Must be called on the executor. Returns Wal::free_space_if_low() after the queued requests.
+  // Must be called on the executor. Returns the bytes that the WAL can still use after the queued requests, or nullopt
+  // if disk space isn't low (Wal::free_space_if_low()).
   std::optional<uint64_t> free_space_if_low();
   // Must be called on the executor. Writes the queued requests, closes the WAL and ignores later calls.
   void stop();

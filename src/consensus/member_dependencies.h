@@ -53,7 +53,7 @@ struct MemberDependencies {
   const cluster::Environment environment;
   const Executors executors;
   Peers& peers;
-  datadir::StoredLog log;
+  datadir::StoredLog log;  // the open WAL, its contents at startup, and the member and cluster IDs
 };
 
 // State that the components share. Each field is thread-safe as its own header describes.

@@ -32,8 +32,8 @@ namespace holdfast::consensus {
 class SnapshotPieces;  // consensus/snapshot.h
 
 // Thread-safe; every call returns at once. Each value was correct at some recent moment, but two values may be from
-// different moments. The methods above the line are called for each request and cost one or two atomic loads. Those
-// below may take a lock and copy.
+// different moments. The methods up to store() are called for each request and cost one or two atomic loads. The others
+// may take a lock and copy.
 class MemberInfo {
  public:
   virtual ~MemberInfo() = default;
@@ -58,15 +58,16 @@ class MemberInfo {
 
   // Sorted by type, then by member, as Maintenance.Alarm returns them.
   virtual std::vector<apply::Alarm> alarms() const = 0;
-  // True during any NOSPACE alarm, and while this member is about to raise its own again. Much cheaper than alarms().
+  // True during any NOSPACE alarm, and while this member is about to raise its own NOSPACE alarm again. Much cheaper
+  // than alarms().
   virtual bool lacks_space() const = 0;
   // Members, versions and downgrade state: an immutable copy, never null.
   virtual std::shared_ptr<const membership::RaftCluster> cluster() const = 0;
   virtual int64_t db_size_in_use() const = 0;       // bytes
-  virtual bool disk_full() const = 0;               // see backend::Backend
-  virtual bool waits_for_space() const = 0;         // see backend::Backend
-  virtual bool has_slow_disk() const = 0;           // recently; see jobs::StallMonitor
-  virtual bool has_low_disk() const = 0;            // full or nearly; see jobs::SpaceMonitor
+  virtual bool disk_full() const = 0;               // only a small reserve is left, for deletes and compactions
+  virtual bool waits_for_space() const = 0;         // a backend commit is being retried, because the disk is full
+  virtual bool has_slow_disk() const = 0;           // jobs::StallMonitor has recently found the disk slow
+  virtual bool has_low_disk() const = 0;            // jobs::SpaceMonitor finds the disk full or nearly full
   virtual std::string storage_version() const = 0;  // "3.7.0"; empty if unknown
   // raft.Status as JSON, for /debug/vars (HTTP-09). "null" before raft runs.
   virtual std::string raft_status_json() const = 0;

@@ -29,6 +29,8 @@ class MemberView : public MemberInfo {
   void set_storage_version(std::string version);
   void set_raft_status(raft::Status status);
   void set_slow_disk(bool slow) { slow_disk_ = slow; }
+  // Publishes what jobs::SpaceMonitor has found. `low`: the disk is full or nearly full. `stops_puts` makes
+  // lacks_space() true even while no NOSPACE alarm is active.
   void set_low_disk(bool low, bool stops_puts) {
     low_disk_ = low;
     stops_puts_ = stops_puts;

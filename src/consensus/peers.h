@@ -2,8 +2,8 @@
 // implements it over HTTP, the simulator over its virtual network. Messages may be lost, repeated or reordered. If a
 // message was certainly not sent, the transport calls Member::report_unreachable(), so that raft stops counting on it.
 //
-// Threads: the raft owner and the log writer call send(), any executor of the member calls send_snapshot(), and the
-// apply owner calls the rest. Member::start() also adds the members that are known at that time. No call blocks.
+// Threads: RaftOwner and LogWriter call send(), any executor of the member calls send_snapshot(), and ApplyOwner calls
+// the rest. Member::start() also adds the members that are known at that time. No call blocks.
 //
 // PeerListener is the interface through which the transport delivers incoming messages. SnapshotBody streams the bytes
 // of an outgoing snapshot. NoPeers is the transport of a single-member cluster, and does nothing.

@@ -19,11 +19,12 @@
 
 namespace holdfast::consensus {
 
+// A request or membership change that waits to be proposed to raft.
 struct Proposal {
-  uint64_t id;  // in the wait table
+  uint64_t id;  // the request ID under which its caller waits in the WaitTable
   raft::EntryType type;
   SharedBytes data;
-  bool only_as_leader = false;
+  bool only_as_leader = false;  // on a follower, fail with not_leader instead of forwarding it
 };
 
 class PrefixGate {
@@ -32,22 +33,26 @@ class PrefixGate {
     std::shared_ptr<const limits::PrefixRules> rules;  // shared with the job that has read them
     std::function<std::shared_ptr<mvcc::Store>()> store;
     WaitTable& waits;
+    // Called for each write that is refused because it would exceed the quota of `prefix`.
     std::function<void(const limits::PrefixRule&, std::string_view prefix, int64_t used_bytes)> on_refused;
   };
   struct Options {
-    limits::Limit proposed_bytes;
-    // A batch holds others back for at most this long, because it may have been lost on its way to the leader.
+    limits::Limit proposed_bytes;  // writes are queued while this many bytes are proposed but not yet applied
+    // A batch (the writes that one filter() call lets through) counts towards `proposed_bytes` for at most this long,
+    // because it may have been lost on its way to the leader.
     env::Duration batch_timeout;
   };
   PrefixGate(Parts parts, Options options);
 
-  // Takes new proposals, and replaces them by those to propose now. It fails the rejected ones with no_space. While
-  // is_holding(), it must be called again when entries were applied, and at each tick.
+  // On entry, `proposals` holds the new proposals; on return, those to pass to raft now, which may include proposals
+  // queued earlier. Writes over quota fail with no_space, and the rest are queued. While is_holding(), call it again
+  // whenever entries were applied, and at each tick.
   void filter(std::vector<Proposal>& proposals, env::Instant now);
-  bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }
-  // Must be called before a proposal is repeated.
+  bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }  // true while writes are queued
+  // Must be called before a proposal that was lost in a leader change goes through filter() again, so that its bytes
+  // aren't counted twice.
   void on_lost(uint64_t id);
-  // Appends all queued proposals to `proposals`.
+  // Empties the queue into `proposals`, without checking quotas. Used when the gate is replaced or the leader changes.
   void release(std::vector<Proposal>& proposals);
 
  private:

@@ -1,5 +1,6 @@
 // ProposalTimer records when selected proposals reach the log, are committed and are applied, for distributed tracing.
-// It stands between RaftOwner and its sinks, and exists only while tracing is on, so that it costs nothing otherwise.
+// RaftOwner's requests to LogWriter and ApplyOwner pass through it: it notes the time and forwards them unchanged. It
+// exists only while tracing is on.
 #pragma once
 
 #include <cstdint>
@@ -19,11 +20,11 @@ class StateMachine;
 
 namespace holdfast::consensus {
 
-// Each is zero until the proposal has come that far on this member.
+// When a proposal reached each stage on this member. A field is zero until the proposal reaches that stage.
 struct ProposalTimes {
   env::Instant proposed;
-  env::Instant appended;   // handed to the log writer
-  env::Instant committed;  // handed to the apply owner
+  env::Instant appended;   // passed to LogWriter; not yet on disk
+  env::Instant committed;  // passed to ApplyOwner
   env::Instant applied;    // its result is sent back
 };
 
@@ -34,13 +35,14 @@ class ProposalTimer final : public AppendSink, public ApplySink, public ApplyLis
   ProposalTimer(const env::Clock& clock, AppendSink& append, ApplySink& apply, const apply::StateMachine& machine)
       : clock_(clock), append_(append), apply_(apply), machine_(machine) {}
 
-  // Runs `work`, and times the first proposal that it makes for `executor`. Must be called there. Returns the
-  // request id, which the caller must pass to take() later, or 0 if there was no proposal.
+  // Runs `work` synchronously, and starts timing the first proposal that `work` makes with `executor` as its
+  // `reply_on`. Must be called on `executor`. Returns the proposal's request ID, or 0 if `work` proposed nothing. The
+  // caller must later pass the ID to take(), which frees the record.
   uint64_t time(const env::Executor& executor, absl::FunctionRef<void()> work);
-  // Returns the times so far, and forgets the proposal.
+  // Returns the times recorded so far for request `id`, and stops timing it. All are zero for an unknown ID.
   ProposalTimes take(uint64_t id);
 
-  // Must be called for each proposal before raft gets it.
+  // TimedProposer calls this for each proposal, before raft gets it. Proposals made outside time() are ignored.
   void on_proposed(const env::Executor& reply_on, uint64_t id);
 
   void append(raft::Message request) override;

@@ -22,7 +22,7 @@ inline constexpr int kSingleMemberTickIntervals = 5;
 
 class PublishedRaftState {
  public:
-  // Called by the raft owner.
+  // Called by RaftOwner, on the raft executor.
   void set_term(Term term) { term_.store(term.value, std::memory_order_relaxed); }
   void set_lead(MemberId lead) { lead_.store(lead.value, std::memory_order_release); }
   void set_state(raft::StateType state) { state_.store(state, std::memory_order_release); }
@@ -32,7 +32,7 @@ class PublishedRaftState {
   void set_is_learner(bool learner) { is_learner_.store(learner, std::memory_order_relaxed); }
   void set_lacks_entries(bool lacks) { lacks_entries_.store(lacks, std::memory_order_relaxed); }
   void set_ticked(env::Instant at) { ticked_.store(at.nanoseconds, std::memory_order_relaxed); }
-  // Called by the apply owner, after everything up to `index` has become readable.
+  // Called by ApplyOwner, after everything up to `index` has become readable.
   void set_applied(Index index) { applied_.store(index.value, std::memory_order_release); }
 
   // True if this member has applied every write that was acknowledged by any member. A member that leads and is alone
@@ -42,7 +42,8 @@ class PublishedRaftState {
     const uint64_t since = alone_since_.load(std::memory_order_acquire);
     return since != 0 && applied_.load(std::memory_order_acquire) >= since;
   }
-  // Returns the time of the last tick. A leader doesn't record ticks soon after a pause.
+  // Returns the time of raft's last tick. After a leader was paused, the value stays unchanged for two election
+  // timeouts, so that Leadership::ensure() keeps checking with a quorum.
   env::Instant ticked() const { return {ticked_.load(std::memory_order_relaxed)}; }
   Term term() const { return Term(term_.load(std::memory_order_relaxed)); }
   MemberId lead() const { return MemberId(lead_.load(std::memory_order_acquire)); }
@@ -50,7 +51,8 @@ class PublishedRaftState {
   bool is_leader() const { return state() == raft::StateType::leader; }
   Index committed() const { return Index(committed_.load(std::memory_order_acquire)); }
   Index applied() const { return Index(applied_.load(std::memory_order_acquire)); }
-  bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }  // see GuardedNode
+  // True while this member doesn't vote, because its log has lost entries that it had acknowledged (GuardedNode).
+  bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
 
  private:
@@ -80,6 +82,8 @@ class Leadership {
 
   bool is_leader() const { return raft_state_.is_leader(); }
   static constexpr int kLateTicks = 3;
+  // True if leadership needs no confirmation: raft has ticked within the last kLateTicks heartbeat intervals, or this
+  // member leads a single-member cluster and is up to date.
   bool ticks_on_time(env::Instant now) const {
     return raft_state_.has_applied_all_acknowledged() || now - raft_state_.ticked() <= kLateTicks * heartbeat_;
   }

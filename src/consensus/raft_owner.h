@@ -32,9 +32,15 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     raft::Config config;  // RaftOwner sets storage, logger, and the settings for asynchronous writes
     env::Duration heartbeat_interval;
     LogRetention::Options retention;
-    size_t backlog_bytes_max = SIZE_MAX;                 // of entries that arrived committed and aren't applied yet
-    bool lacks_entries = false;                          // see GuardedNode
-    std::function<void(bool)> store_lacks_entries = {};  // gets each change of it; must not block
+    // Limits the memory of a follower that is catching up. While more than this many bytes of entries that were already
+    // committed on arrival wait to be applied, it drops further such appends. The leader sends them again.
+    size_t backlog_bytes_max = SIZE_MAX;
+    // True if an earlier run found that the log has lost acknowledged entries. The member then doesn't vote until it
+    // has received them again (GuardedNode).
+    bool lacks_entries = false;
+    // Called to persist each change of `lacks_entries`. Must not block.
+    std::function<void(bool)> store_lacks_entries = {};
+    // Returns the bytes left for the WAL, or nullopt if space isn't low. A leader refuses writes that don't fit.
     std::function<std::optional<uint64_t>()> free_log_space_if_low =
         {};  // wal::Wal::free_space_if_low(); runs on log_executor
   };
@@ -66,9 +72,11 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void advance_ticks(int ticks);
   void stop();
 
-  // If `only_as_leader` is set, the proposal fails with not_leader unless this member leads when the proposal is
-  // submitted. `caller` is the executor on which the call probably runs.
+  // Queues `data` to be proposed. The result goes to the waiter `id` in the WaitTable. If `only_as_leader` is set, the
+  // proposal fails with not_leader unless this member leads when raft gets it. `caller` is an optional hint that can
+  // save a thread switch: the executor on which this call probably runs.
   void post_proposal(uint64_t id, SharedBytes data, bool only_as_leader = false, env::Executor* caller = nullptr);
+  // Passes a peer's message to raft. `stepped` then runs on the raft executor.
   void post_message(raft::Message message, Task stepped = {});
   // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
@@ -76,24 +84,32 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void begin_transfer(MemberId to) override;
   void query_match_index(MemberId id, env::Executor& reply_on,
                          UniqueFunction<void(absl::StatusOr<Match>)> done) override;
+  // Reports that LogWriter has persisted `request`. Adds its entries to raft's storage and passes its responses to
+  // raft.
   void on_append_done(raft::Message request);
-  // Passes the responses to raft, and compacts the log in memory.
+  // Reports that ApplyOwner has applied a MsgStorageApply. Passes its `responses` to raft, and compacts the log in
+  // memory.
   void on_apply_done(std::vector<raft::Message> responses);
-  // Re-proposes the requests that a former leader has lost (docs/decisions/0101). An entry of `applied_term` must be
-  // applied, and all results up to it must have left the wait table, except those of `unanswered`.
+  // Re-proposes requests that were proposed before `applied_term` and still have a waiter: a former leader has lost
+  // them (docs/decisions/0101). Call it only after an entry of `applied_term` is applied, and the waiters of all
+  // applied requests have left the WaitTable. `unanswered` lists the exceptions: IDs of applied requests that still
+  // wait for their response, and must not be repeated.
   void repeat_lost_proposals(Term applied_term, const std::vector<uint64_t>& unanswered);
   void apply_conf_change(const raft::ConfChange& change, Index entry);
+  // Unlike begin_transfer(), this also works on a follower, which forwards the request to its leader.
   void transfer_leader(MemberId to);
-  void set_gate(std::unique_ptr<PrefixGate> gate);  // null: none
+  // Sets the filter that enforces per-prefix quotas on proposals. Null turns them off.
+  void set_gate(std::unique_ptr<PrefixGate> gate);
   void campaign();
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
 
   const raft::RawNode& node() const { return node_.raw(); }
+  // True if a heartbeat since startup has shown that the log had lost acknowledged entries.
   bool has_missed_entries() const { return node_.has_missed_entries(); }
   env::Executor& executor() { return executor_; }
-  // When this member last became leader; for PUT-10.
+  // When this member last became leader. RequestTimeouts uses it to choose the timeout error (PUT-10).
   env::Instant leader_elected_at() const { return leader_elected_at_; }
 
  private:

@@ -39,7 +39,7 @@ class ReadIndexRequester {
 class ReadIndex {
  public:
   struct Options {
-    env::Duration request_timeout;  // ReqTimeout
+    env::Duration request_timeout;  // a round fails if raft hasn't confirmed it within this time
     env::Duration retry = std::chrono::milliseconds(500);
   };
   ReadIndex(env::Executor& executor, RequestIdGenerator& ids, const PublishedRaftState& raft_state,
@@ -52,12 +52,16 @@ class ReadIndex {
     env::Instant deadline = kNoDeadline;
     const limits::Requester* client = &limits::kOwnRequest;  // must exist until `done` runs
   };
-  // Any thread.
+  // Queues a read for the next round. `reader.done` runs on `reply_on` when the read may proceed or has failed. Any
+  // thread.
   void add(Reader reader);
 
+  // Takes raft's responses to read-index requests.
   void on_read_states(const std::vector<raft::ReadState>& states);
+  // Fails the oldest unconfirmed round with leader_changed. The readers of later rounds move to a new round.
   void on_leader_change();
   void on_first_commit_in_term();
+  // Releases the readers whose read index is now applied.
   void on_applied();
   // Fails the readers whose deadline has passed or whose client has gone.
   void drop_abandoned();

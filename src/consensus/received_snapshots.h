@@ -22,16 +22,18 @@ namespace holdfast::consensus {
 class PublishedRaftState;
 class RaftOwner;
 
-// Use it on one executor, which may block on the disk.
+// Writes one incoming snapshot to a temporary file. Set `path` and `is_expected`, call write() for each piece, and
+// finish with complete() or discard(). Use it on one executor, which may block on the disk.
 struct SnapshotDownload {
   std::string path;
   std::unique_ptr<env::File> file;  // null before the first piece, and at the end
   uint64_t size = 0;                // bytes written
   absl::Status status;              // after an error, write() does nothing
-  bool is_expected = false;         // see PeerListener::may_need_snapshot()
+  bool is_expected = false;         // false if this member can't need a snapshot: it leads, or has no peers
 
-  // Fails with RESOURCE_EXHAUSTED before the disk is full, so that the member can still write its WAL. Unless the
-  // snapshot is expected, it fails even before the NOSPACE alarm.
+  // Appends `piece` to the file. Sets `status` to RESOURCE_EXHAUSTED before the disk is full, so that the member can
+  // still write its WAL. If `is_expected` is false, it keeps more space free, so that an unneeded snapshot can't
+  // trigger the NOSPACE alarm.
   void write(env::FileSystem& files, std::string_view piece);
   // Fsyncs and closes the file. After an error, the file is deleted.
   absl::Status complete(env::FileSystem& files);
@@ -51,12 +53,14 @@ class ReceivedSnapshots {
   struct Parts {
     RaftOwner& raft;
     const PublishedRaftState& raft_state;
-    env::Executor& bulk;
+    env::Executor& bulk;  // deletes the files of ignored snapshots
     env::FileSystem& files;
   };
   ReceivedSnapshots(Parts parts, std::string snap_dir) : parts_(parts), snap_dir_(std::move(snap_dir)) {}
 
-  // See PeerListener::receive_snapshot().
+  // Validates and renames the downloaded file with place_received_database(), then posts `message` (the MsgSnap) to
+  // raft without waiting for its decision. Blocks on the disk. After an error, the file is deleted and raft has not
+  // seen the message.
   absl::Status receive(raft::Message message, const std::string& received_path);
 
  private:

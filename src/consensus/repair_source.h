@@ -30,10 +30,12 @@ class RepairSource {
   };
   explicit RepairSource(Parts parts) : parts_(parts) {}
 
-  // Calls `done` with the encoded response, on any thread. If the member stops, it may not be called.
+  // Handles an encoded RepairRequest. Calls `done` with the encoded RepairResponse, on any thread. If the member stops,
+  // it may not be called.
   using Done = UniqueFunction<void(absl::StatusOr<std::string>)>;
   void respond(std::string_view request, Done done);
-  // On the apply executor, before the backend is closed.
+  // Makes later requests for records or for a new snapshot fail. Call it on the apply executor, before the backend is
+  // closed.
   void stop() { stopped_ = true; }
 
  private:

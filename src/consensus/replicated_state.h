@@ -139,14 +139,17 @@ class ReplicatedState {
 
   // Opens the state in `engine`.
   absl::Status open(std::unique_ptr<backend::Engine> engine);
-  // Store and load the tokens of users, so that clients needn't log in again after a restart (docs/decisions/0032).
+  // Saves the users' auth tokens to a file at shutdown, so that clients needn't log in again after a restart
+  // (docs/decisions/0032).
   void save_tokens() const;
+  // Reads and deletes the file that save_tokens() wrote. Returns an empty string if it is missing, or after an error.
   std::string take_saved_tokens();
   // Creates a backend for `engine` with this member's settings, shared with its readers.
   std::shared_ptr<backend::Backend> make_backend(std::unique_ptr<backend::Engine> engine) const;
   // Makes `now` the current backend, shared with MemberInfo and MemberOperations.
   void use_backend(std::shared_ptr<backend::Backend> now);
-  // Sets the barrier of the current backend and of later ones. Call it before entries are applied.
+  // Sets the function that delays each backend commit until the applied entries are durable in the WAL. It also applies
+  // to backends that a snapshot installs later. Call it before entries are applied.
   void set_commit_barrier(backend::CommitBarrier barrier);
   // Sets the function to call when the cluster version goes down. Call it before entries are applied.
   void on_cluster_version_lowered(std::function<void()> told) { version_lowered_ = std::move(told); }

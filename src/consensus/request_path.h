@@ -41,7 +41,8 @@ class Proposer {
   // too_many_requests, request_too_large, timeout*, canceled, stopped, or what apply returned.
   virtual void propose(const CallContext& context, api::Command command, std::string_view request,
                        ProposalDone done) = 0;
-  // The same for a Put. Its view usually shows that there is nothing to remove, which saves a pass over the bytes.
+  // Like propose(), for a Put that is already parsed. The PutView usually shows that no field needs to be removed,
+  // which saves a pass over the bytes.
   virtual void propose_put(const CallContext& context, const api::PutView& request, ProposalDone done) {
     propose(context, api::Command::put, request.bytes, std::move(done));
   }
@@ -60,7 +61,7 @@ class LinearizableReader {
   virtual ~LinearizableReader() = default;
   // Returns OK when this member has applied everything that was committed before the call (RD-01..06); otherwise
   // timeout*, leader_changed or stopped. A read whose deadline has passed or whose client has gone fails with timeout
-  // or canceled at the next sweep.
+  // or canceled at the next periodic check.
   virtual void wait_read(const CallContext& context, ReadDone done) = 0;
   // Returns true if a linearizable read may begin now, without wait_read(). That is so in a cluster of one member.
   virtual bool can_read_now() const { return false; }

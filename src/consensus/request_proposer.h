@@ -1,9 +1,10 @@
 // RequestProposer proposes a member's writes to raft, and adds its linearizable reads to the next read-index round. It
 // implements the interfaces of request_path.h. For a write, it executes the steps up to the proposal (etcd
-// processInternalRaftRequestOnce), and then passes it to the raft owner. Thread-safe.
+// processInternalRaftRequestOnce), and then passes it to RaftOwner. Thread-safe.
 //
-// RequestTimeouts fails proposals whose deadline has passed, and sweeps abandoned reads. It runs on the raft executor.
-// TimedProposer proposes like RequestProposer, and also announces each proposal to a ProposalTimer for tracing.
+// RequestTimeouts fails proposals whose deadline has passed, and reads that have timed out or whose client has gone. It
+// runs on the raft executor. TimedProposer proposes like RequestProposer, and also announces each proposal to a
+// ProposalTimer for tracing.
 #pragma once
 
 #include <array>
@@ -29,10 +30,11 @@ class RequestProposer : public Proposer, public ConfChangeProposer, public Linea
  public:
   struct Options {
     uint64_t max_request_bytes = 1'572'864;
-    env::Duration request_timeout;   // ReqTimeout (PUT-07)
-    bool priority_requests = false;  // gate PriorityRequest (PUT-03)
+    env::Duration request_timeout;   // the longest that a write waits for its result (PUT-07)
+    bool priority_requests = false;  // feature gate PriorityRequest: LeaseRevoke tolerates more apply lag (PUT-03)
+    // Writes are refused if more than this many committed entries stay unapplied (ApplyLag).
     uint64_t apply_gap_max = Thresholds().apply_gap_entries;
-    api::Auditor* auditor = nullptr;  // null: none
+    api::Auditor* auditor = nullptr;  // null: no audit log
   };
   RequestProposer(RaftOwner& raft, ReadIndex& reads, WaitTable& waits, RequestIdGenerator& ids,
                   const PublishedRaftState& raft_state, const env::Clock& clock, RequestMetrics& metrics,

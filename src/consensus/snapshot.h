@@ -77,8 +77,8 @@ class BackendSnapshots {
   BackendSnapshots(env::Executor& background, env::Metrics& metrics);
   ~BackendSnapshots();
 
-  // Commits everything written so far and opens a snapshot of exactly that state. Must be called on the executor of the
-  // backend's owner, at an entry boundary. `done` runs on the bulk executor. Errors: `stopped`, corrupt_read_error().
+  // Commits everything written so far and opens a snapshot of exactly that state. Must be called on the apply executor,
+  // between two entries. `done` runs on the bulk executor. Errors: `stopped`, corrupt_read_error().
   void open(std::shared_ptr<backend::Backend> backend, UniqueFunction<void(absl::StatusOr<Opened>)> done);
 
   // Ends all snapshots. Thread-safe; must be called before the backend is closed. After it returns, nothing reads the
@@ -130,9 +130,10 @@ class SnapshotSaver : public ApplyListener {
  public:
   struct Options {
     uint64_t count;  // entries between two snapshots
-    uint64_t bytes;  // the same in bytes
+    uint64_t bytes;  // a snapshot is also saved after this many bytes of entries
     MemberId self;
   };
+  // `last` is the index of the newest snapshot on disk.
   SnapshotSaver(env::Executor& apply, apply::StateMachine& machine, LogWriter& log, Logger& logger, Index last,
                 Options options);
 
@@ -210,8 +211,9 @@ class SnapshotInstaller {
   };
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
-  // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs there. It waits
-  // while the disk is full. Any other error terminates the process, because the WAL already contains the snapshot.
+  // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs on the apply
+  // executor. The installation waits while the disk is full. Any other error terminates the process, because the WAL
+  // already contains the snapshot.
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }

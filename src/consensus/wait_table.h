@@ -100,8 +100,8 @@ class Deliveries {
 };
 
 // WaitTable keeps the callbacks of pending proposals by request id, until their result arrives (etcd pkg/wait; PUT-07,
-// PUT-08). Only the member that made the proposal has an entry for it. Thread-safe: I/O threads add waiters, the apply
-// owner triggers them, the raft owner expires them.
+// PUT-08). Only the member that made the proposal has an entry for it. Thread-safe: I/O threads add waiters, ApplyOwner
+// passes results to them, and RequestTimeouts expires them.
 //
 // Each waiter is completed exactly once, by a task on its own executor: through trigger(), trigger_all() or fail(),
 // after its deadline, or through close().
@@ -159,8 +159,8 @@ class WaitTable {
   RequestMetrics& metrics_;
   mutable Mutex mutex_;
   absl::flat_hash_map<uint64_t, Waiter> waiters_ ABSL_GUARDED_BY(mutex_);
-  // Deadlines mostly arrive in ascending order (now + ReqTimeout). These go into a queue, and add() removes finished
-  // requests from its front to keep it short. Earlier deadlines, which clients set, go into a heap.
+  // Deadlines mostly arrive in ascending order (now + the request timeout). These go into a queue, and add() removes
+  // finished requests from its front to keep it short. Earlier deadlines, which clients set, go into a heap.
   std::deque<Due> rising_ ABSL_GUARDED_BY(mutex_);
   std::priority_queue<Due, std::vector<Due>, std::greater<>> others_ ABSL_GUARDED_BY(mutex_);
   absl::Status closed_ ABSL_GUARDED_BY(mutex_);

@@ -10,6 +10,8 @@ namespace holdfast::consensus {
 
 class WindowedMinimum {
  public:
+  // Records the duration from `began` to `ended`. It replaces the minimum unless it is longer and the minimum is less
+  // than kLifetime old.
   void add(env::Instant began, env::Instant ended) {
     if (value_ && ended - began > *value_ && ended < expires_) return;
     value_ = ended - began;

@@ -42,7 +42,7 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
 // takes them from `origin`, an existing one from the WAL (MEM-13). A torn tail of the WAL is repaired; afterwards the
 // WAL is ready for appending.
 struct StoredLog {
-  bool reopened = false;
+  bool reopened = false;  // true if the WAL existed before this start
   MemberId member;
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;
@@ -50,14 +50,16 @@ struct StoredLog {
   wal::Contents contents;
   std::vector<MemberId> initial_members;                // only at the first start of a new cluster
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its WAL lists them
-  std::vector<membership::MemberRecord> remotes;        // only for a member that joins: see ClusterOrigin
+  std::vector<membership::MemberRecord> remotes;        // only when joining: the members that the cluster reported
 };
 // Returns the new cluster that the flags describe, without contacting other members. FailedPrecondition if the cluster
 // exists already, because its members must be contacted, or if the flags don't name this member.
 absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConfig& config);
-// An initial member's WAL is created atomically with its bootstrap entries, so a crash can't leave it without members.
+// Step 2 for a new member: creates its WAL. When a cluster is bootstrapped, the WAL is created atomically with its
+// bootstrap entries, so a crash can't leave it without members.
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                     const cluster::ClusterOrigin& origin);
+// Step 2 for an existing member: opens and reads its WAL.
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 wal::WalOptions wal_options(const cluster::MemberConfig& config);
@@ -94,8 +96,8 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
 
 // defragment_at_start() rewrites a backend with much free space before the member serves requests
 // (--bootstrap-defrag-threshold-megabytes; etcd server/etcdserver/bootstrap.go maybeDefragBackend; F-101). Defragments
-// `engine` if that frees at least `threshold_bytes`; 0: never. Blocks on the disk. Call it on the engine's commit
-// owner.
+// `engine` if that frees at least `threshold_bytes`; 0: never. Blocks on the disk. No other thread may commit to
+// `engine` meanwhile.
 absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_bytes, Logger& log);
 
 }  // namespace holdfast::datadir

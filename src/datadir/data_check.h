@@ -19,13 +19,13 @@ namespace holdfast::datadir {
 // Returns which databases a data directory contains, but doesn't look for the WAL. FailedPrecondition if it has two
 // Holdfast databases.
 absl::StatusOr<DataDirectory> find_databases(env::FileSystem& files, const cluster::MemberConfig& config);
-// Also looks for the WAL. DataLoss if there is one, but no database.
+// Like find_databases(), but also sets `has_log`. DataLoss if there is a WAL but no database.
 absl::StatusOr<DataDirectory> inspect_data_directory(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // Returns the index of the WAL's last entry, or of its snapshot if there is none.
 Index last_index(const StoredLog& log);
 
-// Returns the last applied entry; 0 if there is none.
+// Returns the index of the last applied entry; 0 if there is none.
 absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database);
 
 // Returns DataLoss if the WAL, which ends at `last`, lacks entries that the database has applied.
@@ -35,26 +35,29 @@ absl::Status check_log_reaches(Index last, Index consistent_index);
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path);
 
 struct DataCheck {
-  bool is_etcd = false;    // startup would take it over
-  bool is_in_use = false;  // a member runs there
-  // Why the WAL can't be read, why the database can't, and why they don't belong together.
+  bool is_etcd = false;    // the database is in etcd's format, and startup would convert it
+  bool is_in_use = false;  // a running process has locked the WAL or the database
+  // `log`: why the WAL can't be read. `database`: why the database can't be read. `both`: why the two don't match. Each
+  // is OK if there is no such problem.
   absl::Status log, database, both;
-  absl::Status other_state;  // see DatabaseFile::corruption_in_other_state(); startup repairs it
+  // An error if one of the database's two meta pages is unusable, so that the last commit may be missing. Startup
+  // repairs this.
+  absl::Status other_state;
 
   // For a WAL and a database that can be read.
   raft::HardState state;
-  Index snapshot;  // that the WAL starts from
-  Index last;      // entry in the WAL
-  Index applied;   // entry in the database
+  Index snapshot;  // index of the snapshot that the WAL starts from
+  Index last;      // index of the last entry in the WAL
+  Index applied;   // index of the last entry applied to the database
   Term snapshot_term;
   Term applied_term;                 // 0: unknown
   std::vector<raft::Entry> entries;  // after the snapshot
   std::string bbolt_file;       // etcd's database or a received snapshot, if startup would import it as the database
   std::string backend_file;     // otherwise: Holdfast's database
-  uint64_t takeover_bytes = 0;  // for the converted database
+  uint64_t takeover_bytes = 0;  // if `is_etcd`: the estimated size of the converted database
   std::vector<membership::MemberRecord> members;  // as startup would have them
   std::optional<membership::Version> cluster_version;
-  wal::Metadata identity;  // usually known even for a corrupt WAL; 0 otherwise
+  wal::Metadata identity;  // member and cluster ID, usually readable even from a corrupt WAL; otherwise 0
 
   bool can_start() const { return log.ok() && database.ok() && both.ok(); }
 };
@@ -64,7 +67,8 @@ struct DataCheck {
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
                                                const cluster::MemberConfig& config,
                                                const cluster::OpenBackendFile& open_backend);
-// The same, but a missing WAL or a missing database counts as corruption. NotFound if both are missing.
+// Like check_data_directory(), but reports a missing WAL or database in DataCheck::log or DataCheck::database instead
+// of failing. NotFound if both are missing.
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config,
                                               const cluster::OpenBackendFile& open_backend);
@@ -74,7 +78,8 @@ struct StoredPeers {
   std::optional<membership::Version> cluster_version;
   std::vector<membership::MemberRecord> members;  // without this one
 };
-// Returns the members of --initial-cluster if the database doesn't list this one, as after a restore by etcdctl 3.4.
+// Reads the other members from the database file `path`. Falls back to --initial-cluster if the database doesn't list
+// this member, as after a restore by etcdctl 3.4.
 absl::StatusOr<StoredPeers> read_stored_peers(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config, const std::string& path);
 

@@ -17,6 +17,7 @@ inline constexpr int kDataFormat = 1;
 
 // Returns FailedPrecondition if the directory has a newer or an unknown format.
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
+// Durably creates member/format-N for kDataFormat, unless it exists.
 absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config);
 
 }  // namespace holdfast::datadir

@@ -11,11 +11,12 @@
 
 namespace holdfast::datadir {
 
-inline constexpr std::string_view kDataFormatPrefix = "format-";    // see data_format.h
-inline constexpr std::string_view kClusterFilePrefix = "cluster-";  // see store_cluster_of_database()
-inline constexpr std::string_view kSetAsidePrefix = "set-aside-";   // a directory; see set_data_aside()
-inline constexpr std::string_view kNextIdFile = "next-member-id";
-// In the order of Marker.
+inline constexpr std::string_view kDataFormatPrefix = "format-";    // followed by the data format's version
+inline constexpr std::string_view kClusterFilePrefix = "cluster-";  // followed by the database's cluster ID
+inline constexpr std::string_view kSetAsidePrefix = "set-aside-";   // a directory with old, unusable data
+inline constexpr std::string_view kNextIdFile = "next-member-id";   // holds the ID for the member's next join
+// The names of the marker files (empty files that record a member's state), in the order of the enum Marker in
+// member_identity.h.
 inline constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired", "wrongly-removed", "restoring",
                                                     "restored-alone"};
 

@@ -1,6 +1,7 @@
 // These functions manage the files that record whether a data directory's member ID may still vote (marker files), and
 // which ID the member will use when it next joins a cluster (docs/decisions/0081, 0100). They also move unusable data
-// into a set-aside directory. They block on the disk, and their changes are durable when they return.
+// out of the way, into a directory named set-aside-{ID}. They block on the disk, and their changes are durable when
+// they return.
 #pragma once
 
 #include <string>
@@ -20,9 +21,9 @@ enum class Marker : uint8_t {
   lacks_entries,  // the WAL has lost entries that the member has acknowledged
   // The others exist only with --initial-cluster-state=auto.
   retired,          // the cluster has removed the member
-  wrongly_removed,  // a peer says so, but the member had a quorum afterwards
+  wrongly_removed,  // a peer reported the member as removed, but a later linearizable read showed that it isn't
   restoring,        // the database and the WAL are being made from a backup, and may be incomplete
-  restored_alone    // from a backup, and no second voter has the data yet
+  restored_alone    // the member was restored from a backup, and no second voter has the data yet
 };
 std::string marker_path(const cluster::MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker);
@@ -33,28 +34,31 @@ inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
 
 // Fails if Marker::retired or Marker::lacks_entries is set. needs_new_id() is true for the error.
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config);
-// Fails likewise if the directory was copied from another member: the stored member record, which may be null, has a
-// different name and different peer URLs. The original may still be running, and two members must not vote under one
-// ID.
+// Fails, with an error for which needs_new_id() is true, if the directory was copied from another member. `stored` is
+// the database's record for the WAL's member ID, or null. The directory counts as a copy if that record shares neither
+// its name nor a peer URL with `config`. The original may still be running, and two members must not vote under one ID.
 absl::Status check_not_copied(const cluster::MemberConfig& config, const membership::MemberRecord* stored);
 // Returns true for a startup error after which the member can only rejoin under a new ID.
 bool needs_new_id(const absl::Status& status);
+// Tags the error `status`, so that needs_new_id() is true for it.
 absl::Status make_needs_new_id(absl::Status status);
 
-// Returns the directory's next ID, and first chooses one if there is none or it is `refused`. No member has used it.
+// Returns the unused ID under which this member will next join a cluster. It is kept in the file next-member-id, so
+// that it survives restarts. Stores a new random ID first if there is none, or if the stored ID equals `refused`.
 absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const cluster::MemberConfig& config,
                                  MemberId refused = {});
-// Must be called when the WAL exists, and before the member sends anything.
+// Deletes the file next-member-id, so that the ID is never used for a second WAL. Must be called once the WAL exists,
+// and before the member sends anything.
 absl::Status forget_next_id(env::FileSystem& files, const cluster::MemberConfig& config);
 
 // Deletes the database and the WAL if they have Marker::restoring. No other process may use them.
 absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
-// Moves member/ into the subdirectory set-aside-ID of the data directory, and the files of a --wal-dir into such a
-// subdirectory there. Deletes any WAL and database that were set aside earlier. Returns the subdirectory. May be
-// retried after a crash.
+// Moves unusable data out of the way, so that the member can rejoin under the new ID `next`. member/ moves into
+// {data-dir}/set-aside-{next}, whose path is returned. With --wal-dir, the WAL moves into {wal-dir}/set-aside-{next}.
+// Deletes the WAL and database in older set-aside directories. May be retried after a crash.
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next);
-// Returns a set-aside directory, or an empty string if there is none.
+// Returns the path of a directory that set_data_aside() has created, or an empty string if there is none.
 absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config);
 
 }  // namespace holdfast::datadir

@@ -21,14 +21,14 @@ inline constexpr std::string_view kMembersCorrected =
 // What to do with a member of Raft's configuration for which there is no record at all.
 enum class UnknownMember : uint8_t { refused, added_without_urls };
 
-// Corrects the records in `engine` durably, and returns true if any was wrong. `entries` lead from `snapshot` to the
-// engine's state. The snapshot may lack its data or its configuration. Errors: FailedPrecondition for an unknown
-// member, DataLoss, those of the engine.
+// Corrects the records in `engine` durably, and returns true if any was wrong. `entries` are the log entries after
+// `snapshot` that the engine has applied. The snapshot may lack its data or its configuration. Errors:
+// FailedPrecondition for an unknown member, DataLoss, those of the engine.
 absl::StatusOr<bool> correct_members(backend::Engine& engine, const raft::Snapshot& snapshot,
                                      std::span<const raft::Entry> entries, UnknownMember unknown);
 
-// Corrects learners that are voters in the configuration that the database itself has stored, and returns true if there
-// were any. Earlier versions of Holdfast took over such records.
+// Marks a member record as a voter if it says "learner" but the ConfState stored in the same database lists the member
+// as a voter. Returns true if it changed a record. Earlier Holdfast versions imported such records from etcd.
 absl::StatusOr<bool> correct_learners(backend::Engine& engine);
 
 }  // namespace holdfast::datadir

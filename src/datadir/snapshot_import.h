@@ -19,9 +19,10 @@
 
 namespace holdfast::datadir {
 
-// Fills `successor` durably with the state in the bbolt file `path`, which belongs to `snapshot`. Members before 3.5
-// don't store the term, and may store an older index (BKT-03); both are then taken from `snapshot`. Returns Cancelled
-// if `cancelled` returns true.
+// Durably fills `successor`, the new database that will replace the current one, with the state in the bbolt file
+// `path`, which belongs to `snapshot`. Members before 3.5 don't store the term, and may store an older index (BKT-03);
+// both are then taken from `snapshot`. Returns Cancelled if `cancelled` returns true. With Source::consumed, the
+// imported parts of the file are freed as the import proceeds, which destroys the file.
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
                              const Thresholds& thresholds = {}, backend::Source source = backend::Source::kept);
@@ -32,7 +33,8 @@ absl::Status check_space_for_import(env::FileSystem& files, const std::string& p
 
 // Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
 // come from Engine::resume_successor(), with the snapshot's index. If the disk has no space for both files, the
-// received one is consumed. After ResourceExhausted or a crash, another call continues.
+// received file is freed piece by piece during the import. After ResourceExhausted or a crash, call it again to resume
+// the import.
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds = {});
@@ -52,7 +54,8 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
 // Returns whether this server can read a backend with this schema version: not a newer one, such as "3.8.0".
 bool is_known_storage_version(std::string_view text);
 
-// Returns the snapshot from its .snap file, or without data if that is missing or corrupt.
+// Reads the .snap file that belongs to `snapshot`. If the file is missing or corrupt, returns a raft::Snapshot with
+// only the given metadata.
 absl::StatusOr<raft::Snapshot> with_snap_file(env::FileSystem& files, Logger& log, const std::string& snap_dir,
                                               const raft::SnapshotMetadata& snapshot);
 

@@ -22,8 +22,9 @@
 
 namespace holdfast::datadir {
 
+// What examine_etcd_data() has found in etcd's data directory.
 struct EtcdData {
-  std::string source;  // what to import: the database, or a received snapshot that etcd hadn't moved there yet
+  std::string source;  // path of the file to import: etcd's database, or a received snapshot not yet installed
   Index consistent;    // consistent index of `source`
   // The snapshot that the WAL starts from. If its .snap file is missing or corrupt, it has no data.
   raft::Snapshot snapshot;
@@ -39,19 +40,22 @@ struct EtcdData {
 // FailedPrecondition (newer than this server, or holds data of the v2 API), Aborted (etcd
 // wrote to the database meanwhile).
 absl::StatusOr<EtcdData> examine_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
-// Performs only one of those checks: that the WAL mentions a member listed in etcd's database. If it doesn't, both
-// functions return an error for which is_foreign_log() is true.
+// Checks only that etcd's WAL and database belong to the same cluster: the WAL must mention a member that the database
+// lists. examine_etcd_data() includes this check.
 absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+// True if `status`, from check_log_of_etcd() or examine_etcd_data(), says that the WAL belongs to another cluster.
 bool is_foreign_log(const absl::Status& status);
 // Returns ResourceExhausted unless the disk has space for `bytes` more, and for a member to run afterwards.
 absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::MemberConfig& config, uint64_t bytes);
 
-// Performs the three steps. It calls `open_log`, unless holdfast.lmdb turns out to be the valid database; then it only
-// sets etcd's aside. After an error before step 3, etcd can still start there. Errors: those above, Unavailable (etcd
-// still runs), FailedPrecondition (holdfast.lmdb is newer than etcd's database).
+// Performs the three steps at the top of this file; `open_log` must open the WAL for step 2. After an error before step
+// 3, etcd can still start from the directory. Special case: if holdfast.lmdb has data and etcd's database is empty
+// (etcd was started here by mistake), it only renames db to db.empty, and doesn't call `open_log`. Errors: those of
+// examine_etcd_data() and check_space_for_takeover(), Unavailable (etcd still runs), FailedPrecondition (holdfast.lmdb
+// is newer than etcd's database).
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                  const cluster::OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log);
-// Performs step 3 if there is a holdfast.lmdb. Unavailable if a process has either database open.
+// Renames holdfast.lmdb to db (step 3), if it exists. Unavailable if a process has either database open.
 absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
 // Locks the newest WAL segment, so that neither etcd nor Holdfast can start. Unavailable if either is running.

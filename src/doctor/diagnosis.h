@@ -23,16 +23,19 @@ struct Finding {
   std::string advice;
 };
 
-// Requests per second from which a client floods a member, if it also sends more than all other clients together.
+// A client is reported as flooding a member if it sends at least this many requests per second, and more than all other
+// clients together.
 inline constexpr uint64_t kDefaultFloodRate = 2000;
 
 // Writes the commands in the advice so that they can be pasted into the shell in which the doctor ran.
 struct AdviceCommand {
   std::string program = "holdfastctl";
-  std::string flags = {};               // see CommandContext::connection_flags()
-  std::string endpoints = {};           // that responded; empty: the default
+  // Connection flags to append, such as --cacert: quoted for a shell, each with a leading space.
+  std::string flags = {};
+  // The value for --endpoints: the endpoints that responded. If empty, the flag is omitted.
+  std::string endpoints = {};
   bool has_endpoints_variable = false;  // ETCDCTL_ENDPOINTS is set, and conflicts with the flag
-  // Returns the command in backticks. It goes to `endpoint`, unless that is empty.
+  // Returns the command line with `arguments`, in backticks. A non-empty `endpoint` is used instead of `endpoints`.
   std::string operator()(std::string_view arguments, const std::string& endpoint = {}) const;
 };
 
@@ -45,13 +48,14 @@ std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& 
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command);
 // Returns the steps to rebuild a member with lost or inconsistent data from the other members.
 std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command);
-// Returns an error's text without gRPC's frame.
+// Returns the error's message without its status code, or "no answer in time" for DeadlineExceeded.
 std::string cause_of(const absl::Status& status);
 // Returns true for authentication and authorization errors.
 bool is_refusal(const absl::Status& status);
 
-// Returns an empty string if a quorum is known to remain without `old`, and otherwise why not. `successor` is the
-// learner that is promoted first, or 0. `old` may have been removed already.
+// Checks whether the member `old` can be removed safely. Returns an empty string if the remaining voters are known to
+// have a quorum, and otherwise the reason to refuse. `successor` is the learner that replaces `old` and is promoted
+// before the removal, or 0 if there is none. `old` may have been removed already.
 std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor = {});
 
 }  // namespace holdfast::doctor

@@ -18,21 +18,30 @@ namespace holdfast::doctor {
 
 namespace pb = etcdserverpb;
 
+// The result of comparing the members' replicated state other than keys. Each part of that state (users, roles, leases
+// and so on) is compared by its hash.
 struct StateComparison {
   // For each part that differs, such as "leases": the endpoints, grouped by what they have.
   using Groups = std::vector<std::vector<std::string>>;
   std::map<std::string, Groups> different;
-  Groups passwords;  // if their hashes differ. That is harmless if the passwords were set under etcd 3.4.
-  std::set<std::string> unsettled;               // parts that changed during each attempt
-  std::map<std::string, absl::Status> left_out;  // by endpoint; Unimplemented for an etcd member
-  size_t compared = 0;                           // endpoints
+  // The endpoints, grouped by their password hashes; empty if all agree. A difference is harmless if the passwords were
+  // set under etcd 3.4.
+  Groups passwords;
+  // Parts that couldn't be compared, because they kept changing.
+  std::set<std::string> unsettled;
+  // The error of each endpoint that returned no hashes; Unimplemented for an etcd member.
+  std::map<std::string, absl::Status> left_out;
+  // The number of endpoints that were compared.
+  size_t compared = 0;
 };
 
 // The revision at which to compare the keys: the highest that an endpoint has.
 struct CommonRevision {
   int64_t revision = 0;
-  std::vector<std::string> lacking;  // endpoints that don't have it after a linearizable read, so they differ
-  bool has_timed_out = false;        // one of these reads
+  // Endpoints that are still below `revision` after a linearizable read, which means that their data differs.
+  std::vector<std::string> lacking;
+  // True if the linearizable read timed out on any endpoint.
+  bool has_timed_out = false;
 };
 
 // Returns "a, b and c" for the groups {a, b} and {c}.
@@ -41,6 +50,7 @@ inline std::string list_groups(const StateComparison::Groups& groups) {
                        [](std::string* out, const auto& group) { *out += absl::StrJoin(group, ", "); });
 }
 
+// Returns the name and label of the metric that identifies a /metrics page as this member's.
 inline std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
 
 struct MemberReport {
@@ -48,7 +58,9 @@ struct MemberReport {
   std::string endpoint;       // the client URL that responded, or the first one; empty if the member was never started
   absl::Status error;         // why the member doesn't respond to this machine, with the cause
   pb::StatusResponse status;  // empty if it doesn't respond
-  std::string stall;          // what it fails to do although it knows a leader; empty if it makes progress
+  // Why the member counts as stalled although it has a leader, such as "a proposal through it fails: ...". Empty if it
+  // makes progress.
+  std::string stall;
   std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are queried
   std::optional<pb::HashKVResponse> hash;
   absl::Status hash_error;
@@ -56,20 +68,27 @@ struct MemberReport {
   std::map<std::string, double> metrics;  // value by name with labels, as in the page
   std::optional<double> clock_ahead;      // relative to this machine's clock, in seconds; a lower bound
   std::optional<int> certificate_days;    // until the server's certificate expires
-  double lagging_watchers = 0;            // behind in two samples, a second apart
-  // Empty for an etcd member, and after `inspection_error`.
+  // The number of slow watchers: the smaller of two samples taken a second apart.
+  double lagging_watchers = 0;
+  // The next three are responses of Holdfast's Monitor service. They are empty for an etcd member, and may be empty if
+  // a request failed with `inspection_error`.
   holdfastpb::InspectResponse inspection;
   holdfastpb::TopResponse top;
   holdfastpb::UsageResponse usage;  // the largest prefixes, if the database may be full
   absl::Status inspection_error;
 
-  std::string starting;  // what /readyz says that it waits for; empty once it serves
-  // The status that the process at its peer URL reports, to this machine or to another member. Holdfast only.
+  // What a member that is still starting waits for, according to its /readyz page. Empty once it serves clients.
+  std::string starting;
+  // The member's own view of itself and its cluster. Queried directly, or else through another member, which asks
+  // whichever process listens at this member's peer URL. Holdfast only.
   std::optional<cluster::MemberStatus> view;
-  // True if that process runs as this member. One that was started alone may have the same ID in another cluster.
+  // True if `view` comes from a running member with the expected member ID and cluster ID. The member ID alone isn't
+  // proof: a member that was bootstrapped separately may have the same ID in another cluster.
   bool is_own_view = false;
-  std::optional<std::set<MemberId>> connected;  // its peers; unknown if neither it nor its metrics report them
-  std::map<MemberId, std::string> dial_errors;  // of its calls to its peers
+  // The peers that the member is connected to, according to `view` or its metrics; nullopt if unknown.
+  std::optional<std::set<MemberId>> connected;
+  // For each peer that the member failed to query, the error.
+  std::map<MemberId, std::string> dial_errors;
 
   MemberId id() const { return MemberId(member.id()); }
   std::string name() const { return member.name().empty() ? fmt::format("{:x}", member.id()) : member.name(); }
@@ -85,10 +104,14 @@ struct MemberReport {
 };
 
 struct ClusterReport {
-  absl::Status error;                     // why no member could list the others
-  std::vector<MemberReport> members;      // after `error`: the given endpoints, with what they expose without gRPC
-  std::vector<MemberReport> non_members;  // given endpoints of no member: unresponsive or in another cluster
-  std::map<std::string, cluster::MemberStatus> outsiders;  // desired members that haven't joined, by name
+  absl::Status error;  // why no member could list the others
+  // One report per member. If `error` is set, the member list is unknown, and there is one per given endpoint instead.
+  std::vector<MemberReport> members;
+  // Endpoints that the user gave, but that match no member: they don't respond, or belong to another cluster.
+  std::vector<MemberReport> non_members;
+  // By name, the status of servers that are configured to become members (--initial-cluster-state=auto), but haven't
+  // joined yet.
+  std::map<std::string, cluster::MemberStatus> outsiders;
   CommonRevision common;
   StateComparison state;
 };

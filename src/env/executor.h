@@ -26,8 +26,9 @@ class Executor {
   // Like post(), but if the executor is idle, it may run `task` and a few later tasks inside the call. That saves a
   // thread switch. The caller must hold no lock, and the executor's tasks must be short.
   virtual void dispatch(Task task) { post(std::move(task)); }
-  // Passes `task` to `target`. If an event loop calls this on itself, it first handles the input that is ready, and
-  // then uses dispatch(). So one task can serve many requests, without a thread switch.
+  // Runs `task` on `target`; by default it is target.post(task). An I/O thread that calls its own relay() instead
+  // finishes handling its ready network input, and then calls target.dispatch(task). So one task can process all
+  // requests that arrived together, without a thread switch if `target` is idle.
   virtual void relay(Executor& target, Task task) { target.post(std::move(task)); }
 
   // Runs `task` on this executor at `when` or later. Thread-safe. Returns an id for cancel(). If cancel() is called on
@@ -38,14 +39,16 @@ class Executor {
   virtual const Clock& clock() const = 0;
   Instant now() const { return clock().now(); }
   TimerId post_after(Duration delay, Task task) { return post_at(now() + delay, std::move(task)); }
-  // For work that repeats. It may run up to half an interval early or late, so that several jobs share a wake-up.
+  // Schedules one run of a periodic job, about `interval` from now; the job must call this again for its next run. It
+  // may run up to half an interval early or late, so that several jobs share a wake-up.
   TimerId post_periodic(Duration interval, Task task) {
     return post_at(aligned(now() + interval, interval), std::move(task));
   }
   // Returns the time near `when` at which this executor prefers to run work that repeats every `interval`.
   virtual Instant aligned(Instant when, Duration interval) const { return when; }
 
-  // A long task in the background calls this every few microseconds. Threads that wait for its CPU may then run first.
+  // Offers the CPU to other threads; it doesn't run other tasks of this executor. Long background tasks should call it
+  // every few microseconds.
   virtual void yield() {}
   // Thread-safe. True only if it is known that no task runs or is queued.
   virtual bool is_idle() { return false; }

@@ -8,8 +8,9 @@
 // terminate the process.
 //
 // Paths are strings, separated by '/'. All methods are thread-safe, but only one thread at a time may use a File.
-// Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (EIO from a read, and nothing else, because DataLoss can start a repair), Unavailable
-// (lock held by another process), otherwise Unknown. The message contains the operation, the path and errno's text.
+// Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (only for EIO from a
+// read, because DataLoss can make the member repair its data), Unavailable (lock held by another process), otherwise
+// Unknown. The message contains the operation, the path and errno's text.
 #pragma once
 
 #include <algorithm>
@@ -48,15 +49,15 @@ class File {
   virtual absl::Status sync() = 0;       // fsync
   virtual absl::Status sync_data() = 0;  // fdatasync
   // Syncs the file, then drops its cached pages, so that reads return what is on the disk. After a failed sync the
-  // cache may contain bytes that aren't on the disk and that no later sync writes. Call it before reading a file of a
-  // process that may have died that way.
+  // cache may contain bytes that aren't on the disk and that no later sync writes. Call it before reading a file whose
+  // previous writer may have exited after a failed fsync.
   virtual absl::Status settle() { return sync(); }
   // Takes an exclusive lock, which is released with the File. Returns Unavailable if it is held elsewhere.
   virtual absl::Status try_lock() = 0;
   // Takes a shared lock on one byte, which may lie beyond the end of the file. This and find_lock() work on read-only
   // mounts too.
   virtual absl::Status try_lock_shared(uint64_t offset) { return absl::OkStatus(); }
-  // Returns where an exclusive lock of another File begins, if there is one.
+  // If another File, in any process, holds an exclusive lock on this file, returns the offset of its first locked byte.
   virtual absl::StatusOr<std::optional<uint64_t>> find_lock() { return std::nullopt; }
 };
 
@@ -73,7 +74,8 @@ struct DiskSpace {
 
   // A disk with less available space than this counts as full: 64 MiB, or 5 % of a small one.
   uint64_t low_bytes() const { return std::min<uint64_t>(64 << 20, total_bytes / 20); }
-  // On such a disk, a nearly empty member reserves little space (docs/decisions/0105).
+  // True if at least 1 GiB is available. A member with very little data then preallocates less space for its WAL and
+  // database (docs/decisions/0105).
   bool has_ample_space() const { return available_bytes >= uint64_t{1} << 30; }
 };
 

@@ -29,7 +29,8 @@ class Gateway {
     // Limit for one JSON message of a stream. Whole bodies are limited by HttpOptions. Base64 turns three bytes into
     // four.
     size_t max_json_bytes = 4 * 1024 * 1024;
-    server::LongReads* readers = nullptr;  // convert large requests and responses; null: the I/O threads do it
+    // The thread pool that converts large messages between JSON and protobuf. Null: the I/O threads convert them.
+    server::LongReads* readers = nullptr;
   };
   // `server` must have its methods before the first request.
   Gateway(const grpc::GrpcServer& server, Logger& log, Options options);
@@ -41,15 +42,16 @@ class Gateway {
     return path.starts_with("/v3/") || path.starts_with("/v3beta/");  // GW-06
   }
 
-  // Serves a complete request whose path is_gateway_path(). `path` is decoded; `common` fields are added to every
-  // response.
+  // Serves a complete request whose path is_gateway_path(). `path` must be percent-decoded. The `common` header fields
+  // (CORS) are added to every response.
   void handle(const std::string& path, http::HttpExchangeRef exchange, http::HttpFields common) const;
-  // Called when a body follows. Returns a sink if the method reads its messages as they arrive, otherwise null.
+  // Called after the headers of a request with a body. For a bidirectional stream, such as a watch, starts the call and
+  // returns the sink for the body. Otherwise returns null: the caller must buffer the body and call handle().
   std::unique_ptr<http::HttpBodySink> receive(const std::string& path, const http::HttpExchangeRef& exchange,
                                               http::HttpFields common) const;
 
   // Ends streams with the error that etcd's clients see when a member stops. Thread-safe.
-  enum class Streams : uint8_t { waiting, all };  // waiting: see GrpcOptions::waiting_methods
+  enum class Streams : uint8_t { waiting, all };  // waiting: only those that may never finish, such as watches
   void end_streams(Streams which = Streams::all);
 
   // The gRPC method for a path.
@@ -58,7 +60,7 @@ class Gateway {
     const google::protobuf::MethodDescriptor* method;
     grpc::MethodKind kind;
   };
-  const Route* find(std::string_view path) const;
+  const Route* find(std::string_view path) const;  // null for an unknown HTTP path
   size_t route_count() const { return routes_.size(); }
 
  private:

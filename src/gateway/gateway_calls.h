@@ -31,9 +31,10 @@ class GatewayStream {
 // The gateway's streams that are open now. Thread-safe.
 class OpenStreams {
  public:
+  // `may_wait_for_ever`: the stream may never finish on its own, like a watch, so Streams::waiting selects it.
   void add(const std::shared_ptr<GatewayStream>& stream, net::IoThread& thread, bool may_wait_for_ever);
   void remove(const GatewayStream& stream);
-  // Ends each stream on its own thread.
+  // Ends the streams that `which` selects with the error `status`, each in a task on its I/O thread.
   void end(Gateway::Streams which, const absl::Status& status);
 
  private:
@@ -46,12 +47,13 @@ class OpenStreams {
   absl::flat_hash_map<const GatewayStream*, Open> open_ ABSL_GUARDED_BY(mutex_);
 };
 
+// The gRPC method that a request goes to, and the gateway's settings for the call.
 struct GatewayTarget {
   const grpc::GrpcServer& server;
   const Gateway::Route* route;  // null: no method for this path
   size_t max_json_bytes;
   OpenStreams& streams;
-  holdfast::server::LongReads* readers;  // see Gateway::Options
+  holdfast::server::LongReads* readers;  // threads that convert large messages; null: the I/O thread does it
 };
 
 // Writes the responses of a stream, as lines of an HTTP response or as websocket messages.
@@ -74,20 +76,25 @@ class GatewayOut {
   virtual void on_drained(Task task) = 0;
   virtual void on_gone(Task gone) = 0;
   virtual const http::HttpExchange& exchange() const = 0;
-  // Reports how much input the stream keeps; see HttpExchange::report_held().
+  // Reports how many bytes of input the stream keeps, so that they count towards the connection's memory limit.
   virtual void report_held(size_t bytes) = 0;
   // Stops reading from the client until resume_input().
   virtual void pause_input() = 0;
   virtual void resume_input() = 0;
 };
+// Returns a GatewayOut that writes to the HTTP response of `exchange`. Here and below, `common` holds the header fields
+// that every response gets (CORS).
 std::unique_ptr<GatewayOut> make_http_out(http::HttpExchangeRef exchange, http::HttpFields common);
 
+// Converts the request's JSON body to protobuf, calls the unary method, and responds with its result as JSON.
 void call_unary(const GatewayTarget& target, http::HttpExchangeRef exchange, http::HttpFields common);
 // Starts a streaming call. The stream keeps itself alive until the call is over; the caller may hold it to feed it.
+// `authorization`, if set, replaces the request's Authorization header.
 std::shared_ptr<GatewayStream> open_stream(const GatewayTarget& target, net::IoThread& thread,
                                            const http::HttpRequest& request, const tls::PeerInfo& peer,
                                            std::optional<std::string_view> authorization,
                                            std::unique_ptr<GatewayOut> out);
+// Starts a streaming call, and returns a sink that feeds it the request body as it arrives.
 std::unique_ptr<http::HttpBodySink> receive_stream(const GatewayTarget& target, const http::HttpExchangeRef& exchange,
                                                    http::HttpFields common);
 // Upgrades the exchange to a websocket and starts a stream on it (GW-10).

@@ -18,17 +18,20 @@ struct GatewayMetadata {
   grpc::HeaderFields fields;
   std::optional<env::Duration> timeout;  // Grpc-Timeout
 };
-// `authorization` replaces the request's field of that name. A websocket's token comes from its handshake.
+// Returns the gRPC metadata for the headers of `request`, with the host of `remote_address` appended to
+// x-forwarded-for. `authorization`, if set, replaces the Authorization header; websockets pass websocket_token(). Fails
+// with INVALID_ARGUMENT for a malformed Grpc-Timeout or "-bin" header.
 absl::StatusOr<GatewayMetadata> gateway_metadata(const http::HttpRequest& request, std::string_view remote_address,
                                                  std::optional<std::string_view> authorization);
 
-// Returns the token of a websocket's handshake as a value for "authorization": "Bearer, <token>" in the subprotocol, or
-// the cookie "token" (GW-10).
+// Returns "Bearer <token>" for a websocket handshake with the cookie "token" or, failing that, with "Bearer, <token>"
+// in Sec-WebSocket-Protocol (GW-10). Without a token, returns "" if that header has another value, or else nothing.
 std::optional<std::string> websocket_token(const http::HttpRequest& request);
 
 // Returns the HTTP status for a gRPC code (GW-08).
 int http_status(absl::StatusCode code);
-// Returns google.rpc.Status as JSON, without zero fields.
+// Returns google.rpc.Status as JSON, without "message" if that is empty. `html_escaped`: writes <, > and & as Unicode
+// escapes.
 std::string status_json(const absl::Status& status, bool html_escaped);
 
 }  // namespace holdfast::gateway

@@ -25,11 +25,13 @@ std::string respond_with_health(const http::HttpReply& reply, std::string_view r
 // Thread-safe.
 class StartupProbes final : public http::HttpHandler {
  public:
+  // Sets the startup step that the responses name, such as "opening the ports".
   void set_step(std::string step) {
     const MutexLock lock(mutex_);
     step_ = std::move(step);
   }
-  // Closes all connections except probes, so that clients behind a TCP balancer try another member.
+  // While true, connections other than probes are closed instead of waiting for the start, so that clients behind a TCP
+  // balancer try another member.
   void set_refuses_clients(bool refuses) { refuses_clients_ = refuses; }
   // For Listener::start_early(): serves HTTP/1 requests for these two paths. Other connections wait, or are refused.
   net::ChooseProtocol choose_protocol();
@@ -46,7 +48,8 @@ class StartupProbes final : public http::HttpHandler {
 class HealthEndpoints {
  public:
   struct Options {
-    env::Duration request_timeout = std::chrono::seconds(7);  // ReqTimeout (PUT-07), of /health's read
+    // Timeout for the read with which /health tests the member. etcd uses its general request timeout (PUT-07).
+    env::Duration request_timeout = std::chrono::seconds(7);
   };
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 

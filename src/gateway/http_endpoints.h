@@ -37,8 +37,9 @@ class HttpEndpoints : public http::HttpHandler {
     HealthEndpoints::Options health;
     // Serves /debug/pprof and the paths below it (HTTP-10). Empty: they get 404.
     std::function<void(const std::string& path, const http::HttpReply&)> profiles = {};
-    // If this returns true, the gateway rejects clients whose certificate has a common name: they expect it to identify
-    // them (GW-11). Empty: never.
+    // Returns true while a client certificate's common name (CN) identifies a user: --client-cert-auth is set and auth
+    // is enabled. The gateway doesn't authenticate by CN, so /v3/ requests whose certificate has one are then rejected
+    // (GW-11). An empty function counts as false.
     std::function<bool()> common_names_are_users = {};
   };
   struct Parts {

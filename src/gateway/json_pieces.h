@@ -1,4 +1,5 @@
-// JsonPieces converts a serialized message to JSON piece by piece, so that neither is in memory as a whole.
+// JsonPieces converts a serialized protobuf message to JSON piece by piece, so that neither the message nor the JSON
+// text is in memory as a whole.
 //
 // It writes what append_json() writes, but with the fields in the order of the input. It is meant for this server's
 // responses with key-value pairs: the elements of a repeated field must follow each other, and fields must be messages,
@@ -20,7 +21,7 @@ class JsonPieces {
   JsonPieces(const google::protobuf::Descriptor& type, std::unique_ptr<Pieces> message);
 
   // Appends the next part of the text, which may be empty. Must not be called after is_done() or an error. Errors:
-  // those of the message, and INTERNAL if it is malformed.
+  // those of Pieces::read(), and INTERNAL if the message is malformed.
   absl::Status read(std::string& out);
   bool is_done() const { return open_.empty(); }
   // The memory to count for this object.

@@ -37,7 +37,8 @@ class CallLifecycle {
     set_up(*unary_, start);
     count_received(unary_->request_.size());
   }
-  // Creates a streaming call and runs its method. If that ends the call at once, returns its unused session, if any.
+  // Creates a streaming call and runs its method. Normally returns null. If the handler finished the call at once but
+  // still created a StreamSession, returns that session for the caller to destroy.
   [[nodiscard]] std::unique_ptr<StreamSession> start_stream(const Start& start) {
     const StreamCallRef handle = stream_ = StreamCallRef(CallPool<StreamCall>::take());
     set_up(*handle, start);
@@ -62,12 +63,14 @@ class CallLifecycle {
     if (stream_ && stream_->is_full()) stream_->update_input();
   }
 
-  // Reports that the outbox has shrunk to kOutboxLowWaterBytes.
+  // Must be called when the queue of unsent responses has shrunk to kOutboxLowWaterBytes. Resumes the delivery of
+  // requests, unless the session has paused it, and tells the session that it may write again.
   void drained() {
     if (session_ == nullptr) return;
     stream_->update_input();
     session_->on_drained();
   }
+  // Reports one response message of this size to the observer.
   void count_sent(size_t bytes) {
     ++summary_.messages_sent;
     summary_.bytes_sent += bytes;
@@ -109,6 +112,7 @@ class CallLifecycle {
   }
 
  private:
+  // Keeps the request charged to the memory budget until the last handle of the call is dropped.
   void charge_as_abandoned(Call& call) const {
     // The session of a server stream passes its one request on. Other sessions free their memory now.
     const size_t streamed = method_->kind == MethodKind::server_stream ? session_bytes() : 0;

@@ -62,6 +62,7 @@ class CallPool {
   // Calls with a larger buffer are deleted, so that a large request doesn't occupy memory permanently.
   static constexpr size_t kRequestBytesKept = 16 * 1024;
 
+  // Returns a free call object, or a new one. T is UnaryCall or StreamCall.
   static T* take();
   static void give_back(T* call);
 

@@ -61,19 +61,20 @@ inline constexpr size_t kOutboxFullBytes = 256 * 1024;
 // StreamSession::on_drained() is called when the queue has shrunk to this size.
 inline constexpr size_t kOutboxLowWaterBytes = 64 * 1024;
 
-// A stream has spare capacity for this many messages. etcd keeps 128 responses for a watch stream whose client doesn't
-// read, and one more for each watcher.
+// While memory is plentiful, a stream with fewer queued messages than this has OutboxCapacity::spare. etcd keeps 128
+// responses for a watch stream whose client doesn't read, and one more for each watcher.
 inline constexpr size_t kSpareResponses = 256;
 
-// Says how much a stream may queue, depending on the memory of the process.
+// Says how much a handler may put into a stream's outbox (its queue of unsent responses). It depends on how much of the
+// connections' memory budget is in use.
 enum class OutboxCapacity : uint8_t {
   none,   // memory is short: nothing more until on_drained()
   usual,  // up to kOutboxFullBytes, or the producer's own limit
-  spare,  // more than that, if the client could lose a message that had to be regenerated later
+  spare,  // memory is plentiful: may exceed that limit for messages that might be unavailable later (watch events)
 };
 
-// Transports a call's messages: over an HTTP/2 stream (GrpcStream), or inside this process (LocalCall). The call's
-// methods call it.
+// Transports a call's messages: over an HTTP/2 stream (GrpcStream), or inside this process (LocalCall). UnaryCall and
+// StreamCall forward finish(), write() and so on to it.
 class CallTransport {
  public:
   virtual void finish_unary(OutMessage&& message) = 0;
@@ -82,7 +83,7 @@ class CallTransport {
   virtual void send_headers() = 0;
   virtual void pause() = 0;
   virtual void resume() = 0;
-  // See UnaryCall::repeat_if_held_back(). Only transports that hold calls back need it.
+  // Schedules the unary handler to run again, for UnaryCall::repeat_if_held_back(). Only HTTP/2 needs it.
   virtual void repeat_later() {}
   virtual void produce_in_turn(Task produce) { produce(); }
   virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
@@ -128,7 +129,8 @@ class Call : public limits::Requester {
   std::optional<env::Instant> deadline() const { return deadline_; }
   env::Instant started_at() const { return started_at_; }
   bool cancelled() const { return cancelled_.load(std::memory_order_acquire); }
-  // held_back: the client has too many unread responses; see UnaryCall::repeat_if_held_back().
+  // Tells a running request whether to give up. `gone`: the call was cancelled or its deadline has passed. `held_back`:
+  // the client has too many unread responses, so a read should stop and call UnaryCall::repeat_if_held_back().
   limits::StopReason stop_reason() const final;
   limits::ClientId client_id() const final { return peer_->id; }
   std::string_view address() const final { return peer_->address; }
@@ -144,8 +146,8 @@ class Call : public limits::Requester {
   bool done() const { return done_; }
 
   // Add response metadata. Headers must be added before the first message, trailers before finish(). Keys are in lower
-  // case; "-bin" values are raw bytes. Reserved names (":...", "grpc-...", "content-type", "te") are ignored, as in
-  // grpc-go.
+  // case; "-bin" values are raw bytes. Reserved names (such as ":status", "grpc-status", "content-type") are ignored,
+  // as in grpc-go.
   void add_header(std::string_view key, std::string_view value);
   void add_trailer(std::string_view key, std::string_view value);
 
@@ -198,10 +200,11 @@ struct OutMessage {
   std::string head;
   SharedBytes tail;
   bool compressed = false;  // by the stream that sends it
-  // The response of a unary read. If it is large and the client has too many unread ones, the method runs again later.
+  // Set for the response of a unary read, which is safe to run twice. If the response is large and the client has too
+  // many unread ones, the transport discards it and runs the handler again later.
   bool repeatable = false;
-  // A server's large message, instead of `head` and `tail`. It is read on the I/O thread, as fast as the client takes
-  // it. If that fails, the call ends with the error, in the middle of the message.
+  // If set, replaces `head` and `tail` with a large response that is encoded incrementally on the I/O thread, as fast
+  // as the client reads. Servers only. If encoding fails, the call ends with the error, in the middle of the message.
   std::unique_ptr<Pieces> pieces;
   size_t size() const { return pieces != nullptr ? pieces->size() : head.size() + tail.size(); }
 };
@@ -218,7 +221,8 @@ class UnaryCall final : public Call {
   void finish(OutMessage message);
   void finish(const absl::Status& error);
 
-  // If the call is held back, runs its method again once the client has read more, and returns true.
+  // A call is "held back" if its client has too many unread responses (see Http2DelayedCalls). In that case this
+  // schedules the handler to run again, and returns true; the caller must not finish the call. Otherwise returns false.
   bool repeat_if_held_back();
 
  private:
@@ -268,8 +272,8 @@ class StreamCall final : public Call {
     return outbox_bytes_ > kOutboxLowWaterBytes && stream_ != nullptr ? stream_->outbox_capacity()
                                                                       : OutboxCapacity::usual;
   }
-  // True if the client must read before more is written. If that is so after a request, the stream delivers no further
-  // one until it has drained.
+  // True if the client must read before more is written. If the outbox is full after StreamSession::on_message(), no
+  // further request is delivered until the outbox has drained.
   bool is_full(size_t bytes_max = kOutboxFullBytes) const {
     return outbox_bytes_ > bytes_max || outbox_capacity() == OutboxCapacity::none;
   }

@@ -37,7 +37,7 @@ struct GrpcClientOptions {
   size_t max_receive_message_bytes = INT32_MAX;  // etcd's Go client sets the same
   uint32_t stream_window_bytes = 4 * 1024 * 1024;
   uint32_t connection_window_bytes = 16 * 1024 * 1024;
-  size_t outbox_low_water_bytes = 64 * 1024;
+  size_t outbox_low_water_bytes = 64 * 1024;  // on_drained() runs when a call's unsent bytes fall to this
 };
 
 struct GrpcCallOptions {
@@ -69,7 +69,7 @@ class ClientCall {
   // While a call is paused, the server can send no more than stream_window_bytes.
   virtual void pause() = 0;
   virtual void resume() = 0;
-  virtual size_t outbox_bytes() const = 0;
+  virtual size_t outbox_bytes() const = 0;  // bytes that write() has queued and that aren't sent yet
   // Returns the first value of a header or trailer of the response, decoded for "-bin" names.
   virtual std::optional<std::string> metadata(std::string_view key) const = 0;
 };

@@ -45,17 +45,23 @@ class GrpcClient::Stream final : public ClientCall, public std::enable_shared_fr
     return std::string(*value);
   }
 
+  // Opens an HTTP/2 stream on `session` and queues the request headers. Returns false if nghttp2 refuses.
   bool submit(Session& session);
   void on_header(std::string_view name, std::string_view value);
   void on_data(std::string_view bytes);
-  // Returns how many bytes of the last input to return to the server's flow-control window.
+  // Returns the flow-control credit to grant for `size` received bytes: `size`, or 0 while paused. resume() grants what
+  // was withheld.
   size_t window_increment(size_t size);
+  // nghttp2 has closed the stream with this HTTP/2 error code. Finishes the call.
   void on_closed(uint32_t error);
+  // Returns the payload size of the next DATA frame, at most `max` (nghttp2_data_source_read_callback).
   ssize_t produce(size_t max, uint32_t* flags);
+  // Appends that DATA frame to `out`: the nine bytes of `header`, and `size` bytes of queued messages.
   void write_frame(const uint8_t* header, size_t size, std::string& out);
+  // Ends the call, resets its stream if it is still open, and calls on_finished(). Later calls do nothing.
   void finish(const absl::Status& status);
 
-  int32_t id = 0;
+  int32_t id = 0;    // HTTP/2 stream ID, set by submit()
   size_t index = 0;  // in the core's list
 
  private:
@@ -100,7 +106,9 @@ class GrpcClient::Session final : public net::Protocol {
 
   nghttp2_session* get() { return session_; }
   void flush_soon() { connection_.flush_soon(); }
+  // True if new calls may start: the session hasn't failed, and the server hasn't sent GOAWAY.
   bool usable() const { return !failed_ && !going_away_; }
+  // True once the server's first SETTINGS frame (its "greeting") has arrived.
   bool greeted() const { return greeted_; }
 
  private:
@@ -132,16 +140,20 @@ class GrpcClient::Core : public std::enable_shared_from_this<Core> {
     if (options_.authority.empty()) options_.authority = fmt::format("{}:{}", options_.address, options_.port);
   }
 
+  // Starts the call and its timeout. Connects first if there is no usable session.
   void add(std::shared_ptr<Stream> stream);
   void remove(Stream& stream);
   void connect(UniqueFunction<void(const absl::Status&)> done);
+  // Called when the server's first SETTINGS frame has arrived. Completes pending connect() calls in a posted task.
   void on_greeting();
+  // Called when the connection of `session` has closed. Fails its calls with `why`.
   void session_lost(Session& session, const absl::Status& why);
+  // Closes all connections permanently, and drops the open calls without on_finished().
   void shut();
 
   net::IoThread& thread() { return thread_; }
   const GrpcClientOptions& options() const { return options_; }
-  size_t size() const { return streams_.size(); }
+  size_t size() const { return streams_.size(); }  // open calls
   bool connected() const { return session_ != nullptr && session_->usable() && session_->greeted(); }
 
  private:

@@ -47,7 +47,8 @@ class GrpcOutbox {
   }
   // Reads or compresses the next piece of the first message. After an error, the caller must drop().
   absl::Status read_piece();
-  // Skips compressing the first message if it is in pieces or has a SharedCharge, unless compression has begun.
+  // Sends the first message uncompressed if it is in pieces or has a SharedCharge, because a compressed copy would need
+  // additional memory. Does nothing once compression has begun.
   void avoid_costly_compression();
   // Returns how many bytes can be sent without another piece, at most `max`.
   size_t ready_bytes(size_t max) const {
@@ -56,7 +57,7 @@ class GrpcOutbox {
 
   // `charge` is empty, or accounts for the message's tail.
   void push(OutMessage&& message, limits::SharedCharge charge = {});
-  // Compresses the message with gzip once it is the first. Until then, it counts with its full size.
+  // Compresses the message with gzip once it reaches the front of the queue. Until then, it counts with its full size.
   void push_to_compress(OutMessage&& message, limits::SharedCharge charge = {});
   // Reserves the next `size` bytes for a DATA frame (at most ready_bytes()). The next take() must be for this frame.
   void announce(size_t size) { announced_ = size; }

@@ -23,7 +23,7 @@ class GrpcRequestHead {
   void begin(size_t max_list_bytes);
   void add(std::string_view name, std::string_view value);
 
-  // Size of the fields, with 32 bytes for each.
+  // Size of the fields, plus 32 bytes for each, as HTTP/2 counts it.
   size_t list_bytes() const { return list_bytes_; }
   // Frees the memory of large fields.
   void trim();
@@ -46,10 +46,12 @@ class GrpcRequestHead {
   };
   // HostCheck::yes: the request must have exactly one host (GEN-17).
   enum class HostCheck : uint8_t { no, yes };
-  // Checks a request that arrived at `arrived`. `server` is null if there is no gRPC server.
+  // Runs all checks and looks up the method. grpc-timeout counts from `arrived`. If `server` is null, the port serves
+  // no gRPC, and the result is HTTP status 415.
   ValidationResult judge(const GrpcServer* server, HostCheck host, env::Instant arrived);
 
-  // Checks the content type, the timeout and the binary fields only, and decodes the latter.
+  // The first part of judge(): checks only content-type, grpc-timeout and the "-bin" fields, whose base64 values it
+  // decodes in place.
   ValidationResult validate_fields(env::Instant arrived);
 
  private:

@@ -78,16 +78,20 @@ struct GrpcOptions {
   // grpc-go starts at 64 KiB and adapts. A fixed 1 MiB keeps a link of 1 Gbit/s with 8 ms latency busy.
   uint32_t stream_window_bytes = 1024 * 1024;
   uint32_t connection_window_bytes = 4 * 1024 * 1024;
-  // Returns a higher limit than the usual 32 MiB for one connection's outstanding requests, so that later ones can
-  // overtake them. May be empty. Called on the I/O threads.
+  // A connection gets no more flow-control credit while the requests of its open calls exceed 32 MiB. If set, this
+  // function can return a higher limit, so that new requests can overtake those that wait for a prefix quota. Called on
+  // the I/O threads.
   std::function<size_t()> read_ahead_bytes = {};
   // Limit for the names and values of one request's headers, plus 32 bytes for each field. Real clients send less than
   // 1 KiB. The only large field is a JWT token of a few KiB, so 64 KiB is ample. grpc-go's 16 MiB would let a single
   // frame occupy that much memory.
   size_t max_header_list_bytes = 64 * 1024;
+  // Bytes of partly received requests on one connection, above which Http2InputThrottle slows the client down.
   limits::Limit unfinished_requests = limits::Limits().unfinished_requests;
-  limits::Limit cancelled_calls = limits::Limits().cancelled_calls;  // CVE-2023-44487
-  // A message must be compressed completely before it is sent, which takes about 10 ms a megabyte.
+  // Calls per second that one connection may cancel before the server pauses reading from it (CVE-2023-44487).
+  limits::Limit cancelled_calls = limits::Limits().cancelled_calls;
+  // Larger responses are sent uncompressed, because a message must be compressed completely before it is sent, which
+  // takes about 10 ms a megabyte.
   limits::Limit compressed_response = limits::Limits().compressed_response;
 };
 
@@ -106,6 +110,7 @@ class GrpcServer {
   void set_error_hook(ErrorHook hook) { on_error_ = std::move(hook); }
 
   const GrpcOptions& options() const { return options_; }
+  // True if a graceful stop must cancel this method's calls instead of waiting for them to finish.
   bool may_wait_for_ever(MethodKind kind, const std::string& path) const {
     return kind == MethodKind::bidi_stream || std::ranges::count(options_.waiting_methods, path) != 0;
   }

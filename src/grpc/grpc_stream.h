@@ -32,13 +32,15 @@ class GrpcStream final : public CallTransport {
   void start(const GrpcRequestHead::ValidationResult& accepted, env::Instant arrived);
   // Sends a response that consists of one HEADERS frame ("trailers-only").
   void refuse(int http_status, const absl::Status& status);
-  // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
+  // Processes a part of the request body. Returns how many bytes were only queued, because delivery is paused. The
+  // caller must not grant the client flow-control credit for those bytes.
   size_t on_data(std::string_view bytes);
   // Bytes that the current request message still lacks.
   size_t missing_bytes() const { return input_done_ ? 0 : reader_.missing_bytes(); }
   bool has_responded() const { return response_state_ != ResponseState::none; }
   void on_end_of_input();
-  // The server is stopping, and the client knows it. Ends the call if it may wait forever.
+  // Called after the final GOAWAY of a graceful stop. Ends the call with UNAVAILABLE if it might never finish on its
+  // own, like a watch.
   void on_server_stop();
   // nghttp2 has closed the stream, or the connection is closed. The object may be reused afterwards.
   void on_closed();
@@ -47,7 +49,7 @@ class GrpcStream final : public CallTransport {
   // Writes the frame that produce() announced to `out`: a header of nine bytes and `size` bytes of payload.
   void write_frame(const uint8_t* frame_header, size_t size, std::string& out);
 
-  // Called by the calls.
+  // CallTransport. UnaryCall and StreamCall forward the handler's actions to these.
   void finish_unary(OutMessage&& message) override;
   void finish_call(const absl::Status& status) override;
   void write_message(OutMessage&& message) override;
@@ -58,14 +60,20 @@ class GrpcStream final : public CallTransport {
   void produce_in_turn(Task produce) override;
   OutboxCapacity outbox_capacity() const override;
 
-  // Called by Http2DelayedCalls.
-  // The first attempt of a unary method may be held back. A retry may send only a small response, and the last attempt
-  // a response of any size.
+  // Http2DelayedCalls uses the next five methods to postpone work. While a client has too many unread responses, it
+  // aborts ("holds back") unary reads and retries them. Attempt says which run of the handler this is: the first, which
+  // may be aborted; a retry whose response is discarded if it is large and the client is still behind; or a retry after
+  // the client has caught up.
   enum class Attempt : uint8_t { first, small_response, any_response };
+  // Runs the handler of a unary call whose start was postponed.
   void start_delayed();
+  // Runs the handler of `call` again.
   void repeat(const UnaryCallRef& call, Attempt attempt);
+  // Asks a unary call in its first attempt to stop: its stop_reason() becomes held_back.
   void hold_back();
+  // Runs the task that was passed to produce_in_turn().
   void start_producing();
+  // Begins to send an incrementally encoded unary response (OutMessage::pieces).
   void start_pieces();
 
   // Ends the call with an error, and frees the memory of an incomplete message.

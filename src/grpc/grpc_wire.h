@@ -14,8 +14,8 @@
 
 namespace holdfast::grpc {
 
-// Parses grpc-timeout: one to eight digits and a unit of HMSmun. Errors have the text that grpc-go writes after
-// "malformed grpc-timeout: ". Values beyond the range of Duration become its maximum.
+// Parses grpc-timeout: one to eight digits and a unit (H, M, S, m, u or n). Errors have the text that grpc-go writes
+// after "malformed grpc-timeout: ". Values beyond the range of Duration become its maximum.
 absl::StatusOr<env::Duration> parse_grpc_timeout(std::string_view text);
 // Returns the shortest text that isn't less than `timeout`. Zero and negative values give "0n".
 std::string format_grpc_timeout(env::Duration timeout);
@@ -59,7 +59,7 @@ class MessageReader {
   bool inside_message() const { return prefix_size_ != 0; }
   // Buffered bytes of an incomplete message.
   size_t buffered_bytes() const { return buffer_.size(); }
-  // Bytes that it still lacks; 0 between messages and inside a prefix.
+  // Bytes that must still arrive to complete the current message; 0 between messages and inside a prefix.
   size_t missing_bytes() const { return prefix_size_ == kPrefixBytes ? length_ - buffer_.size() : 0; }
 
  private:

@@ -10,7 +10,7 @@
 // exhausted the memory budget.
 //
 // Many calls may have a large message to send at once: a chunk of a stream, or an incrementally encoded response
-// (Pieces). Only a limited number of them are encoded at a time.
+// (Pieces). Only a limited number of them are encoded at a time; the others wait in a queue.
 #pragma once
 
 #include <cstddef>
@@ -26,6 +26,8 @@ namespace holdfast::grpc {
 class Http2Session;
 class Http2Stream;
 
+// Used on the connection's I/O thread. `stream` is always an HTTP/2 stream ID. "Unread" bytes are responses that are
+// still queued in the server. "Repeating" a read means retrying it inside the server, unnoticed by the client.
 class Http2DelayedCalls {
  public:
   explicit Http2DelayedCalls(Http2Session& session) : session_(session) {}
@@ -35,43 +37,57 @@ class Http2DelayedCalls {
   // Responses up to this size are never held back.
   static constexpr size_t kSmallResponse = 64 * 1024;
 
-  // True if a gRPC call that could start now must be passed to start_later().
+  // True if a unary gRPC call must be passed to start_later() instead of starting now, because earlier calls are
+  // waiting or the time slice is used up.
   bool must_wait() { return !starts_.empty() || (++started_ % kStartsPerCheck == 0 && turn_is_over()); }
-  // The same for a request that isn't gRPC. Only a limited number may be in flight.
+  // True if a plain HTTP (not gRPC) request must be passed to start_request_later(): for the reasons above, or because
+  // kRequestsMax such requests are in flight.
   bool request_must_wait() const { return !requests_.empty() || requests_running_ >= kRequestsMax || turn_is_over(); }
+  // These two queue the stream. A later task calls its Http2Stream::start_delayed().
   void start_later(int32_t stream) { delay(starts_, stream); }
   void start_request_later(int32_t stream) { delay(requests_, stream); }
+  // These two count the plain HTTP requests in flight: from the call of the handler until it responds or the stream
+  // closes.
   void request_started() { ++requests_running_; }
   void request_responded();
 
+  // True if more than 32 MiB are unread, or more than kUnreadMin while over half of the memory budget is in use.
   bool has_too_much_unread() const;
+  // True while this connection's reads are held back until the client catches up.
   bool holds_back() const { return holding_back_; }
   // True if a read with a response of this size must be passed to repeat_large(), because the budget is nearly full.
   bool must_wait_for_memory(size_t response_bytes);
-  // Runs a read's method again. `large`: its response is known to be large.
+  // Queues a held-back read, so that its handler runs again soon.
   void repeat(int32_t stream, UnaryCallRef call) { delay(reads_, stream, std::move(call)); }
+  // Queues a read whose response is known to be large. Its handler runs again once the connection neither holds reads
+  // back nor waits for memory.
   void repeat_large(int32_t stream, UnaryCallRef call) { delay(large_reads_, stream, std::move(call)); }
-  // Frees the request of a read that waits to be retried.
+  // Must be called when a stream closes. Drops its read, if one is waiting to be retried.
   void on_closed(int32_t stream) {
     if (!reads_.empty()) reads_.erase(stream);
     if (!large_reads_.empty()) large_reads_.erase(stream);
   }
+  // Must be called when a retry has ended, because only a few retries may run at once.
   void repeated_call_ended();
 
-  // Calls the stream's start_producing() in its turn, which may be now. If it has just sent a large message,
-  // `replaced_bytes` is the memory that message occupied. The connection's other streams leave it free for the next
-  // one.
+  // Calls GrpcStream::start_producing() once the streaming call may build its next message, possibly at once.
+  // `replaced_bytes` is the memory of the call's previous message if that was large, otherwise 0. While the call waits,
+  // this amount is reserved for it, so that the connection's other streams don't use it up.
   void produce_in_turn(int32_t stream, size_t replaced_bytes);
+  // These two count the streaming calls that are building a message.
   void production_started() { ++producing_; }
   void production_ended();
-  // The same for start_pieces().
+  // Calls GrpcStream::start_pieces() once the unary call may begin to send its incrementally encoded response, possibly
+  // at once.
   void send_pieces_in_turn(int32_t stream);
+  // These two count the incrementally encoded responses that are being sent.
   void pieces_started() { ++sending_pieces_; }
   void pieces_sent();
 
-  // Must be called when a response was queued and more than kUnreadMin is unread.
+  // Must be called when a response was queued and more than kUnreadMin is unread. May begin to hold reads back.
   void response_queued();
-  // Must be called when output was written.
+  // Must be called when output was written. Wakes waiting streams, and stops holding reads back if the client has
+  // caught up.
   void output_written();
 
  private:

@@ -18,12 +18,12 @@ namespace holdfast::grpc {
 // Size of a frame's header (RFC 9113 4.1).
 inline constexpr size_t kFrameHeaderBytes = 9;
 
-// nghttp2 copies name and value.
+// Returns a field whose name and value nghttp2 copies when the frame is submitted. They must live until then.
 nghttp2_nv copied_field(std::string_view name, std::string_view value);
 // For strings with static lifetime: nothing is copied.
 nghttp2_nv fixed_field(std::string_view name, std::string_view value);
-// For values that differ in each call. They aren't added to the compression table, where they would replace useful
-// entries. Not copied: name and value must live until nghttp2 has received the list.
+// Like copied_field(), for values that differ in each call. They aren't added to the HPACK compression table, where
+// they would evict useful entries.
 nghttp2_nv varying_field(std::string_view name, std::string_view value);
 
 // The fields of one HEADERS frame in a response. Fields beyond kMax are dropped.
@@ -32,7 +32,8 @@ class FieldList {
   void add(nghttp2_nv field) {
     if (size_ < fields_.size()) fields_[size_++] = field;
   }
-  // Adds a handler's field. "-bin" values are encoded.
+  // Adds response metadata that a gRPC handler has set. If `name` ends in "-bin", the value is base64-encoded. Both
+  // strings must live until the frame is submitted.
   void add(const std::string& name, const std::string& value);
   // Adds grpc-status, and grpc-message unless the status is OK and `with_message` is unless_ok.
   enum class Message : uint8_t { always, unless_ok };

@@ -1,4 +1,6 @@
-// Serves an HTTP/2 request that isn't gRPC with the listener's HttpHandler.
+// Http2HttpStream serves one HTTP/2 request that isn't gRPC, such as GET /health. It passes the request to the
+// listener's HttpHandler, and the handler's response to nghttp2. It buffers the request body until it is complete,
+// unless the handler supplies an HttpBodySink to receive it in pieces. Used on the connection's I/O thread.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -16,19 +18,25 @@ class Http2HttpStream final : public http::HttpStream {
  public:
   Http2HttpStream(Http2Session& session, int32_t id) : session_(session), id_(id) {}
 
+  // Http2Stream calls these four in order: with the request's headers, with each part of the body, at the end of the
+  // request, and when the stream is closed. on_closed() may come early; it cancels an unfinished request.
   void on_head(std::string_view method, std::string_view target, const HeaderFields& fields);
   void on_data(std::string_view bytes);
   void on_end();
   void on_closed();
-  // Responds with an error and drops the rest of the request.
+  // Responds with the HTTP error `status` and the body `text`, and ignores the rest of the request. Resets the stream
+  // instead if the handler already has the request.
   void refuse(int status, std::string_view text);
-  // Passes the complete request to the handler. Called by Http2DelayedCalls if that had to wait.
+  // Passes the complete request to HttpHandler::handle(). on_end() normally calls this. If the connection is too busy,
+  // on_end() queues the request in Http2DelayedCalls, which starts it later.
   void start_request();
-  // True while a body is collected for the handler.
+  // True while the request body is incomplete and is being buffered for HttpHandler::handle().
   bool is_collecting_body() const { return request_ && !sink_ && !body_complete_ && !refused_; }
-  // Returns how many bytes of the last on_data() must not be returned to the client's window yet.
+  // Returns how many bytes on_data() has queued since the last call because the handler paused the body. The caller
+  // must not grant the client flow-control credit for them; this class does so once it has delivered them.
   size_t take_withheld() { return std::exchange(withheld_, 0); }
 
+  // http::HttpStream. The handler calls these through its HttpExchange, where they are documented.
   void respond(int status, http::HttpFields fields, std::string body) override;
   void start(int status, http::HttpFields fields) override;
   void write(std::string piece) override;
@@ -45,7 +53,7 @@ class Http2HttpStream final : public http::HttpStream {
   ssize_t produce(uint8_t* to, size_t max, uint32_t* flags);
   void resume_output();
   void responded();
-  // Updates the session's counters.
+  // Reports this stream's buffered bytes to the session's memory accounting.
   void account();
 
   Http2Session& session_;

@@ -20,18 +20,21 @@ class Http2InputThrottle {
  public:
   explicit Http2InputThrottle(Http2Session& session) : session_(session) {}
 
-  // Must be called when a stream has received `size` bytes, after which its request lacks about `missing` more. Returns
-  // false if the caller must not return them to the stream's window.
+  // Must be called when a stream has received `size` bytes, and needs about `missing` more to complete its request.
+  // Returns false if the stream must wait. The caller must then grant no flow-control credit for the `size` bytes; the
+  // throttle does so later.
   bool on_data(int32_t stream, size_t size, size_t missing) {
     return (!throttling_ && missing == 0) || control(stream, size, missing);
   }
-  // Must be called when a stream's request has ended in another way, and when the stream is closed.
+  // Stops tracking the stream's request, so that a waiting one can proceed. Must be called when the client half-closes,
+  // when the stream closes, and when a message is completed from buffered input rather than by new data.
   void on_end(int32_t stream) {
     if (throttling_) control(stream, 0, 0);
   }
+  // Must be called when the client acknowledges a SETTINGS frame. No window is reopened before that.
   void on_settings_acknowledged();
 
-  // True if so much is unfinished that the client can't be obeying flow control.
+  // True if the client ignores the throttle: its incomplete requests occupy more memory than flow control permits.
   bool is_ignored() const;
 
  private:

@@ -25,11 +25,11 @@ class Http2Stream;
 
 // The memory that a stream occupies, or all streams of a connection.
 struct HeldBytes {
-  size_t incomplete = 0;  // parts of requests
+  size_t incomplete = 0;  // requests that have arrived only in part
   size_t complete = 0;    // requests of open calls
-  size_t outgoing = 0;    // unread responses, without their SharedCharges
-  size_t unary = 0;       // those of unary calls, with their SharedCharges
-  size_t sessions = 0;    // see StreamSession::memory_bytes()
+  size_t outgoing = 0;    // queued responses, without bytes that streams share (limits::SharedCharge)
+  size_t unary = 0;       // queued responses of unary calls only, including shared bytes
+  size_t sessions = 0;    // state of the handlers of streaming calls (StreamSession::memory_bytes())
 };
 
 // A token bucket that limits how often a client may do something.
@@ -76,19 +76,25 @@ class Http2Session final : public net::Protocol {
   const http::HttpOptions& http_options() const { return http_options_; }
   Http2DelayedCalls& delayed() { return delayed_; }
   void flush_soon() { connection_.flush_soon(); }
+  // Sends RST_STREAM with the HTTP/2 error `code`.
   void reset_stream(int32_t id, uint32_t code);
-  // Returns `size` bytes to a stream's window after they were delivered.
+  // Grants the client flow-control credit for `size` bytes of stream `id`, for which it was withheld earlier.
   void replenish_window(int32_t id, size_t size);
-  // Must be called when a stream has completed a message with bytes that it had kept.
+  // Must be called when a stream has completed a request message from input that it buffered while paused. The input
+  // throttle can then let another request proceed.
   void on_message_completed(int32_t id) { throttle_.on_end(id); }
   limits::MemoryShare& memory() { return connection_.memory(); }
+  // Bytes of requests that have arrived only in part.
   size_t unfinished_bytes() const { return held_.incomplete; }
+  // Bytes of responses that are queued for the client: of all calls, and of unary calls only.
   size_t unread_bytes() const { return held_.outgoing + connection_.memory().shared_bytes(); }
   size_t unread_unary_bytes() const { return held_.unary; }
-  // True if no further response may be queued. The caller must then refuse one. `costly`: it takes much memory of its
-  // own.
+  // True if the caller must fail its call instead of queuing a response, because memory is exhausted and this client
+  // has too much unread. `costly`: the response needs a large buffer of its own, so it may be refused even while the
+  // connection is within its own limit.
   bool refuses_response(bool costly) { return unread_bytes() > Http2DelayedCalls::kUnreadMin && lacks_memory(costly); }
-  // Changes a stream's share of the connection's memory from `accounted` to `now`.
+  // Updates the connection's totals with a stream's memory usage. `accounted` is what the stream last reported, and is
+  // set to `now`.
   void account(HeldBytes& accounted, const HeldBytes& now) {
     held_.incomplete += now.incomplete - accounted.incomplete;
     held_.complete += now.complete - accounted.complete;
@@ -98,12 +104,12 @@ class Http2Session final : public net::Protocol {
     accounted = now;
     if (unread_bytes() > Http2DelayedCalls::kUnreadMin) delayed_.response_queued();
   }
-  // The same for header fields. Returns the bytes of all streams.
+  // Like account(), for the size of a stream's request headers. Returns the total for all streams.
   size_t account_head(size_t& accounted, size_t now) { return head_bytes_ += now - std::exchange(accounted, now); }
-  // Reports the connection's memory to the budget now, rather than at the end of the turn.
+  // Reports the connection's memory to the budget now, rather than at the next flush.
   void report_memory();
   // Must be called before each piece of a large response is encoded. If it returns false, the connection has used up
-  // its turn, and produce() will be called again in the next one.
+  // its time slice on the I/O thread, and produce() will be called again in the next one.
   bool may_read_piece();
   // Destroys `session`, which may be null, once its methods are no longer on the call stack.
   void retire(std::unique_ptr<StreamSession> session) {

@@ -23,7 +23,8 @@ class Http2Stream {
   void begin(int32_t id);
   void on_header(std::string_view name, std::string_view value) { head_.add(name, value); }
   void on_headers_done();
-  // Returns how many of the bytes aren't delivered yet. They must not be returned to the stream's window.
+  // Processes a part of the request body. Returns how many bytes were only queued, because the handler has paused its
+  // input. The caller must not grant the client flow-control credit for those bytes.
   size_t on_data(std::string_view bytes);
   // About how many bytes must still arrive before the buffered part of the request can be processed.
   size_t missing_bytes() const;
@@ -35,11 +36,11 @@ class Http2Stream {
   void drop_input();
   // Starts a request that had to wait in Http2DelayedCalls.
   void start_delayed();
-  // Has no call unless the request is a gRPC request.
+  // The gRPC side of this stream. It always exists, but is idle unless the request is a gRPC call.
   GrpcStream& grpc() { return grpc_; }
 
   int32_t id() const { return id_; }
-  size_t index_in_session = 0;
+  size_t index_in_session = 0;  // position in Http2Session's list of open streams
 
  private:
   // Who gets the request's body.

@@ -22,19 +22,22 @@ namespace holdfast::grpc {
 class LocalClient {
  public:
   virtual ~LocalClient() = default;
-  // Gets one response. The views are valid during the call only.
+  // Gets one serialized response, which is `head` followed by `tail`. The views are valid until this method returns.
   virtual void on_message(std::string_view head, std::string_view tail) = 0;
-  // The same for the response of a unary call, which may be large: the client can keep it without a copy.
+  // Gets the response of a unary call. Override it to keep a large response without copying it.
   virtual void on_response(OutMessage message) { on_message(message.head, message.tail.view()); }
-  // A client that returns true gets messages in pieces through on_pieces(). For others they are read at once.
+  // Return true to get large, incrementally encoded responses (Pieces) through on_pieces(). Otherwise they are encoded
+  // completely, and delivered like any other response.
   virtual bool takes_pieces() const { return false; }
   virtual void on_pieces(std::unique_ptr<Pieces> message) {}
-  // Called once at the end, even if the call was refused, but not after LocalCall::cancel(). The response headers are
-  // complete.
+  // Called once at the end, even if the call was refused, but not after LocalCall::cancel(). LocalCall::headers() is
+  // complete by then.
   virtual void on_end(const absl::Status& status) = 0;
-  // The service accepts messages again after it had stopped doing so.
+  // Called when the service has caught up after LocalCall::unaccepted_bytes() exceeded 64 KiB. A client that has
+  // stopped sending can continue.
   virtual void on_accepting() {}
-  // For a client that queues responses itself; see LocalCall::report_outbox().
+  // Tells the service how much more it may write. Override it if the client queues responses, and reports the queue's
+  // size with LocalCall::report_outbox().
   virtual OutboxCapacity outbox_capacity() const { return OutboxCapacity::usual; }
 };
 
@@ -61,11 +64,12 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   // The client gets no further callbacks. The service sees CANCELLED.
   void cancel();
 
-  // Bytes of messages that the service hasn't accepted yet.
+  // Bytes that were passed to send(), but not delivered to the service yet.
   size_t unaccepted_bytes() const { return unaccepted_bytes_; }
-  // The same plus StreamSession::memory_bytes().
+  // unaccepted_bytes() plus the memory that the service's StreamSession keeps for this call.
   size_t memory_bytes() const { return unaccepted_bytes_ + lifecycle_.session_bytes(); }
-  // Sets the service's StreamCall::outbox_bytes(), for a client that queues responses itself.
+  // Reports how many bytes of responses the client has queued. The service sees them as StreamCall::outbox_bytes(), so
+  // it can stop writing until the queue has drained.
   void report_outbox(size_t bytes);
   // Response headers that the service has added so far.
   const std::vector<std::pair<std::string, std::string>>& headers() const { return headers_; }

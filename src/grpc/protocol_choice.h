@@ -14,15 +14,16 @@ namespace holdfast::grpc {
 enum class Http2Requests : uint8_t { grpc_only, all };
 
 struct Protocols {
-  // Both must outlive the listener. If one is null, its requests are refused.
+  // `grpc` and `http` must outlive the listener. If either is null, requests of that kind are refused.
   const GrpcServer* grpc = nullptr;
   http::HttpHandler* http = nullptr;
   http::HttpOptions http_options;
-  // The defaults are etcd's.
+  // What HTTP/2 connections serve without TLS, and with TLS. The defaults are etcd's.
   Http2Requests http2_plain_text = Http2Requests::grpc_only;
   Http2Requests http2_tls = Http2Requests::all;
 };
 
+// Returns the callback to pass to net::Listener::start().
 net::ChooseProtocol choose_protocol(Protocols protocols);
 
 }  // namespace holdfast::grpc

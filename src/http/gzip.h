@@ -20,7 +20,7 @@ class GzipEncoder {
   GzipEncoder();
   ~GzipEncoder();
   void add(std::string_view piece);
-  // Returns the result. Must be called once, as the last method.
+  // Returns the gzip stream for all added pieces. Must be called once, as the last method.
   std::string finish();
 
  private:
@@ -29,8 +29,8 @@ class GzipEncoder {
   const std::unique_ptr<z_stream_s> stream_;
   std::string out_;
 };
-// Appends the decompressed bytes to `out`, at most `max_bytes`; the rest isn't decompressed. Returns the text of Go's
-// error, or "".
+// Appends the decompressed bytes to `out`, at most `max_bytes`; the rest isn't decompressed. Returns "" on success,
+// otherwise the error text that Go's gzip reader would give.
 std::string gunzip(std::string_view compressed, size_t max_bytes, std::string& out);
 
 }  // namespace holdfast::http

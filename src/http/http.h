@@ -83,7 +83,8 @@ class HttpExchange final : public limits::Requester {
   bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel);
   // Queued bytes. on_drained()'s hook runs each time they fall to 64 KiB after having been above.
   size_t outbox_bytes() const { return outbox_bytes_; }
-  // The memory share of the exchange's connection; null once the exchange has ended.
+  // The memory accounting of the exchange's connection, which tells whether memory is scarce; null once the exchange
+  // has ended.
   const limits::MemoryShare* memory() const;
   void on_drained(Task hook) { drained_hook_ = std::move(hook); }
   // Reports how much input the handler keeps for this request: incomplete messages of a stream. It counts towards the
@@ -187,15 +188,19 @@ class HttpStream {
   virtual const limits::MemoryShare& memory() const = 0;
 
  protected:
+  // Creates the exchange for a new request, and attaches it to this stream.
   HttpExchangeRef open_exchange(HttpRequest request,
                                 std::shared_ptr<const tls::PeerInfo> peer,  // shared by the connection's exchanges
                                 net::IoThread& thread);
   bool has_exchange() const { return exchange_ != nullptr; }
   std::string& request_body() { return exchange_->request_.body; }
+  // The last value that the handler passed to HttpExchange::report_held().
   size_t held_by_handler() const { return exchange_->held_bytes_; }
   // Marks the exchange as cancelled: the client has disconnected.
   void cancel_exchange();
+  // Detaches the exchange from this stream and drops its hooks, without marking it as cancelled.
   void forget_exchange();
+  // Sets HttpExchange::outbox_bytes(). Posts the on_drained() hook if `bytes` has just fallen to kHttpOutboxLowWater.
   void report_outbox(size_t bytes);
 
  private:

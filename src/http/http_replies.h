@@ -14,7 +14,7 @@
 
 namespace holdfast::http {
 
-// An exchange, and the fields that are added to each response (CORS).
+// Responds to one request. Adds the `common` header fields (the CORS headers) to whichever response is sent.
 class HttpReply {
  public:
   HttpReply(HttpExchangeRef exchange, HttpFields common) : exchange_(std::move(exchange)), common_(std::move(common)) {}
@@ -45,8 +45,8 @@ std::vector<std::string> query_set(const QueryPairs& pairs, std::string_view nam
 // Decodes the percent escapes of a path. Returns nothing if one is malformed.
 std::optional<std::string> decode_path(std::string_view path);
 
-// Redirects requests with an unclean path ("//v3/kv/put", "/v3/../health") to the clean path, like Go's http.ServeMux
-// in etcd. So clients whose base URL ends with a slash work.
+// The next three functions redirect requests with an unclean path ("//v3/kv/put", "/v3/../health") to the clean path,
+// like Go's http.ServeMux in etcd. So clients whose base URL ends with a slash work.
 
 // Removes empty parts, "." and "..". Keeps a slash at the end (net/http's cleanPath).
 std::string clean_path(std::string_view path);

@@ -34,7 +34,7 @@ class HttpRequestParser {
   HttpRequest& request() { return request_; }
   bool has_body() const { return chunked_ || left_ != 0; }
   bool keep_alive() const { return keep_alive_; }
-  bool expects_continue() const { return expects_continue_; }
+  bool expects_continue() const { return expects_continue_; }  // the client sent "Expect: 100-continue"
   // The missing bytes of the body, if its length is known.
   std::optional<uint64_t> bytes_left() const { return chunked_ ? std::nullopt : std::optional(left_); }
   // After Event::piece, until the next call. Part of the input.

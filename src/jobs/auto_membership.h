@@ -41,9 +41,13 @@ class AutoMembership final : public PeriodicJob {
   };
   explicit AutoMembership(Parts parts);
 
-  // Adds the list, and what the cluster waits for. An unwanted member has no priority. Any thread.
+  // Fills in the fields of this member's `status` that belong to auto mode: the desired members, the digest of the
+  // cluster token, and why the membership still differs from the list. Sets the leader priority to 0 if --members-file
+  // doesn't list this member. Any thread.
   void describe(cluster::MemberStatus& status) const;
-  // Reports that another member has applied this one's removal. Any thread.
+  // Call this when a peer says that this member was removed. Restarts the process to get a new ID, unless a
+  // linearizable read shows that this member still belongs to a quorum (the peer may have used --force-new-cluster).
+  // Any thread.
   void on_removed_by_peers();
 
  private:

@@ -47,8 +47,9 @@ class AfterReplayJob : public BackgroundJob, public consensus::ApplyListener {
  protected:
   // All of these run on the executor.
   virtual Index applied() const { return member_.applied(); }
-  virtual void on_started() {}
+  virtual void on_started() {}     // called after start(), without waiting for the replay
   virtual void on_replayed() = 0;  // called once
+  // Calls on_replayed() if the job has started and the replay is complete, unless it was called before.
   void check_replayed() {
     reached_ = reached_ || applied() >= awaited_;
     if (!started_ || !reached_ || replayed_) return;

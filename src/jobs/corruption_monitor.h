@@ -25,8 +25,7 @@
 
 namespace holdfast::jobs {
 
-// Compares the data hashes of the cluster's members to find corrupted ones (etcd server/etcdserver/corrupt.go; OPS-14).
-// PURE.
+// The next three functions compare the members' hashes. They do no I/O.
 
 // Another member's hash at the requested revision. The member itself returned the errors compacted, future_rev and
 // cluster_id_mismatch; any other error means that it didn't respond.
@@ -58,6 +57,8 @@ struct CompactionVerdict {
   // which stands for the whole cluster.
   std::vector<MemberId> corrupt;
 };
+// Compares `own`, the hash that member `self` computed at a compaction, with the other members' hashes at that
+// revision.
 CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const std::vector<PeerHash>& others);
 
 class CorruptionMonitor : public BackgroundJob {
@@ -73,9 +74,9 @@ class CorruptionMonitor : public BackgroundJob {
   };
   CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout);
 
-  // Thread-safe; must be called before start(). Returns DataLoss if another member has different data at the same
-  // revision. Returns OK if no other member responds, for example when the whole cluster starts. `done` runs on the
-  // executor.
+  // Runs the startup check. Thread-safe; must be called before start(). Returns DataLoss if another member has
+  // different data at the same revision. Returns OK if no other member responds, for example when the whole cluster
+  // starts. `done` runs on the executor.
   void check_initially(UniqueFunction<void(absl::Status)> done);
 
   void start() override;

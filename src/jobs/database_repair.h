@@ -1,4 +1,5 @@
-// DatabaseRepair repairs the corruption that reads and the scrubber have found in the database (docs/decisions/0096).
+// DatabaseRepair repairs the corruption that reads and the background scan (the scrubber) have found in the database
+// (docs/decisions/0096).
 //  - It replaces a corrupt record with another member's copy, while the member keeps running.
 //  - After other corruption, it restarts the process as soon as another member has its database ready to send. Startup
 //    then fetches that database (startup::DatabaseFetcher).
@@ -23,14 +24,15 @@ class DatabaseRepair : public PeriodicJob {
  public:
   struct Parts {
     env::Executor& executor;
-    env::Executor& bulk;
+    env::Executor& bulk;  // for slow work: finding the key of a corrupt record
     const consensus::MemberView& member;
-    cluster::RemoteCluster* remote;  // null: no member responds
+    cluster::RemoteCluster* remote;  // if null, corruption is reported but not repaired
     server::StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
   };
-  // `advice` is for a member without peers.
+  // `advice` tells the operator how to recover. It is logged if the database is corrupt and the cluster has no other
+  // member.
   DatabaseRepair(Parts parts, std::string advice);
 
  private:

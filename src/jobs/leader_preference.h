@@ -23,7 +23,7 @@ class LeaderPreference final : public PeriodicJob {
     Logger& log;
   };
   struct Options {
-    uint64_t priority;
+    uint64_t priority;  // this member's --leader-priority
     env::Duration heartbeat_interval;
     env::Duration election_timeout;
   };

@@ -19,7 +19,7 @@ namespace holdfast::jobs {
 
 // Writes the remaining TTL of long leases to the Raft log periodically, so that a new leader doesn't restart them with
 // their full TTL (etcd checkpointScheduledLeases; LEA-15). Only the leader does this, and only with the LeaseCheckpoint
-// feature gate; otherwise the lessor returns no checkpoints. Runs on the apply owner's executor.
+// feature gate; otherwise the lessor returns no checkpoints. Runs on the executor that applies committed entries.
 class LeaseCheckpointer : public PeriodicJob {
  public:
   struct Parts {
@@ -42,7 +42,7 @@ class LeaseCheckpointer : public PeriodicJob {
 // Revokes expired leases while this member is the leader (etcd revokeExpiredLeases; LEA-13, LEA-14, TRP-25). It
 // proposes a LeaseRevoke through the Raft log, so that all members delete the lease and its keys at the same revision.
 // It also promotes the lessor when this member becomes leader, and demotes it when it loses leadership. Runs on the
-// apply owner's executor.
+// executor that applies committed entries.
 class LeaseExpirer : public PeriodicJob, public consensus::ApplyListener, public consensus::LeadershipListener {
  public:
   LeaseExpirer(env::Executor& executor, apply::GuardedLessor& leases, const auth::AuthStore& auth,

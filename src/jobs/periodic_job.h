@@ -40,14 +40,14 @@ class PeriodicJob : public BackgroundJob {
   virtual void run() = 0;
   virtual void on_stop() {}
 
-  // These replace the next scheduled run. The interval counts from the new one.
+  // The four run_*() methods below cancel the scheduled run and replace it. Later runs follow at the usual interval.
   void run_now() {
     if (stopped_) return;
     run_in_about(interval_);
     run();
   }
   void run_after(env::Duration delay) { run_at(executor_.now() + delay); }
-  // See env::Executor::post_periodic().
+  // Like run_after(), but up to half of `delay` early or late, so that several jobs can share a wake-up.
   void run_in_about(env::Duration delay) { run_at(executor_.aligned(executor_.now() + delay, delay)); }
   void run_at(env::Instant when) {
     executor_.cancel(std::exchange(timer_, 0));

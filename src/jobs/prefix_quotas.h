@@ -1,5 +1,6 @@
-// PrefixQuotas reloads --prefix-quotas-file when it changes, passes its rules to the raft owner's PrefixGate, and
-// measures the usage of their prefixes (docs/quotas.md).
+// PrefixQuotas reloads --prefix-quotas-file when it changes, and measures how much space the prefixes in it use
+// (docs/quotas.md). It passes the rules to a consensus::PrefixGate, which enforces them on proposals. A rule with a
+// wildcard, such as /tenants/*/, matches many prefixes and limits each of them separately.
 #pragma once
 
 #include <map>
@@ -28,25 +29,25 @@ class PrefixQuotas final : public PeriodicJob {
     server::AuthPrecheck& auth_precheck;
     Logger& log;
   };
-  // Puts the configuration's first rules in force. Without a file, the job never runs.
+  // Enforces the rules that were read at startup. Without --prefix-quotas-file, the job never runs.
   explicit PrefixQuotas(Parts parts);
 
   struct RuleState {
-    std::string fullest;  // of its prefixes; may be truncated
-    int64_t bytes = 0;    // of that one, a few seconds ago
-    uint64_t refusals = 0;
-    std::optional<env::Instant> warned_at;  // of a refusal; at most once a minute
+    std::string fullest;                    // the largest prefix that the rule covers; may be truncated
+    int64_t bytes = 0;                      // size of `fullest` when it was last measured
+    uint64_t refusals = 0;                  // writes rejected by the rule
+    std::optional<env::Instant> warned_at;  // when a rejection was last logged; at most once a minute
   };
   struct State {
     std::shared_ptr<const limits::PrefixRules> rules;  // never null; shared with the gate
     std::map<std::string, RuleState> by_pattern;
-    std::string file_error;  // the last valid rules stay meanwhile
+    std::string file_error;  // why the file can't be used, or empty; the last valid rules stay in force
   };
   // Any thread.
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
-  // Unless `names_prefixes`, the label of a rule is its line number.
+  // A rule's label is its pattern if `names_prefixes` is true, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;
 
  private:

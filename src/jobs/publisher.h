@@ -31,10 +31,11 @@ class Publisher : public AfterReplayJob {
     const consensus::MemberInfo& member;
     Logger& log;
   };
-  // `published` runs once, on the executor.
+  // `published` runs once, on the executor, when this member has applied its announcement.
   Publisher(Parts parts, Attributes attributes, env::Duration request_timeout, Task published);
 
   void stop() override;
+  // Called after a snapshot was installed. Checks whether the snapshot contains the announcement.
   void on_installed(Index index) override;
 
  private:

@@ -1,7 +1,7 @@
 // Purger deletes the oldest WAL segments and snapshot files every 30 seconds, except for the configured number to keep
 // (DIR-04). It keeps more segments while followers or the backup need them, and fewer on a full disk
-// (docs/decisions/0098). Segments that are still in use are locked, and stay. wal::Snapshotter deletes received
-// databases. An I/O error terminates the process. Runs on the bulk executor.
+// (docs/decisions/0098). Segments that are still in use are locked, and stay. Purger leaves it to wal::Snapshotter to
+// delete received databases. An I/O error terminates the process. Runs on an executor that may block.
 #pragma once
 
 #include <functional>
@@ -23,11 +23,14 @@ class Purger : public PeriodicJob {
   struct Options {
     std::string wal_dir;
     std::string snap_dir;
-    size_t keep_wals;   // 0: all
-    size_t keep_snaps;  // 0: all
-    uint64_t segment_bytes = 1;
-    std::function<std::vector<consensus::RetentionRequest>()> needs = {};  // may be empty
-    std::function<int64_t()> database_bytes = {};                          // must be set with `needs`
+    size_t keep_wals;            // number of WAL segments to keep; 0: all
+    size_t keep_snaps;           // number of .snap files to keep; 0: all
+    uint64_t segment_bytes = 1;  // size of one WAL segment
+    // Returns the log indexes from which followers or the backup still need the WAL. Optional.
+    std::function<std::vector<consensus::RetentionRequest>()> needs = {};
+    // Returns the database's size. At most that much WAL (or 2 GiB, if more) is kept for a follower that isn't catching
+    // up. Required if `needs` is set.
+    std::function<int64_t()> database_bytes = {};
   };
   Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
 

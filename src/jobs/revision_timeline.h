@@ -13,7 +13,8 @@ namespace holdfast::jobs {
 
 class RevisionTimeline {
  public:
-  // Times are Unix nanoseconds. Revision 0 means that the member may be behind.
+  // Records the member's revision at `time` (Unix nanoseconds). Call it every second: a sample is valid for 1.5 s. Pass
+  // revision 0 if the member may lag behind the cluster; at() then reports that time as unknown.
   void add(int64_t time, Revision revision) {
     const MutexLock lock(mutex_);
     if (!samples_.empty() && time > valid_until_) samples_.push_back({valid_until_, Revision(0)});  // it was paused
@@ -38,7 +39,7 @@ class RevisionTimeline {
     Revision revision;
   };
   mutable Mutex mutex_;
-  int64_t valid_until_ ABSL_GUARDED_BY(mutex_) = 0;  // the last sample
+  int64_t valid_until_ ABSL_GUARDED_BY(mutex_) = 0;  // when the last sample expires
   std::deque<Sample> samples_ ABSL_GUARDED_BY(mutex_);
 };
 

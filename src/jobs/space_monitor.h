@@ -37,8 +37,9 @@ class SpaceMonitor : public PeriodicJob {
     env::Process& process;
     // Gets the status of all other members. The callback runs on the executor.
     std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)> get_statuses;
-    // Publishes the disk state to the other members, and stops this member's client puts, which would use up the
-    // reserve as soon as the alarm is disarmed.
+    // Called after each check. `has_low_disk` is reported to the other members. While `stops_puts` is true, this member
+    // must reject client puts even if an operator disarms the alarm, because they would use up the disk space that is
+    // reserved for deletes and compactions.
     std::function<void(bool has_low_disk, bool stops_puts)> publish;
     env::Metrics& metrics;
     Logger& log;

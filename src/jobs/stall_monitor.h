@@ -24,11 +24,12 @@ class StallMonitor : public PeriodicJob {
     server::StepDown step_down;
     std::function<void(bool)> publish_slow_disk;  // for MemberInfo::has_slow_disk()
     Logger& log;
-    std::vector<env::Executor*> disk_writers = {};  // a disk hangs if one of them runs no tasks
+    // The executors that write to disk. The disk counts as hanging while one of them doesn't run a task posted to it.
+    std::vector<env::Executor*> disk_writers = {};
   };
   struct Options {
     env::Duration interval;
-    env::Duration stall_timeout;  // two election timeouts
+    env::Duration stall_timeout;  // a leader steps down after a stall of this length: two election timeouts
   };
   StallMonitor(Parts parts, Options options)
       : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),

@@ -55,13 +55,14 @@ class VersionMonitor : public PeriodicJob {
 
 // Returns the lowest server version; nullopt if one is missing or malformed.
 std::optional<membership::Version> lowest_version(const cluster::MemberVersions& versions);
-// Returns the version that the cluster must change to; nullopt if it stays. FailedPrecondition if a downgrade's target
-// is invalid.
+// Returns the version that the cluster must change to, given the result of lowest_version(); nullopt if it stays.
+// FailedPrecondition if a downgrade's target is invalid.
 absl::StatusOr<std::optional<membership::Version>> next_cluster_version(
     const membership::RaftCluster& cluster, const std::optional<membership::Version>& lowest);
 
-// ReleaseMonitor switches apply to a newer etcd release's behaviour once the oldest member has been upgraded or has
-// left.
+// etcd releases apply some entries differently, so Holdfast matches the oldest release in the cluster
+// (apply::PeerReleases). ReleaseMonitor switches to a newer release's behaviour once the oldest member has been
+// upgraded or removed.
 class ReleaseMonitor final : public PeriodicJob {
  public:
   struct Parts {

@@ -36,7 +36,8 @@ class Cursor {
 // What becomes of bytes that aren't UTF-8, and of half a surrogate pair: encoding/json replaces them with U+FFFD, and
 // protojson refuses them.
 enum class BadUnicode : uint8_t { replaced, refused };
-// Returns the text of a string token, or nothing if it is refused.
+// Removes the quotes of a string token and decodes its escapes. Returns nothing if it has invalid Unicode and `bad` is
+// `refused`.
 std::optional<std::string> unquote(std::string_view token, BadUnicode bad);
 
 }  // namespace holdfast::json

@@ -24,7 +24,8 @@ class JsonReader {
  public:
   explicit JsonReader(std::string_view input);
 
-  // Calls `member` with the decoded name of each member. `member` must read the value.
+  // Reads an object. Calls `member` with the decoded name of each field. It must read or skip() the field's value, and
+  // return false on failure.
   bool object(absl::FunctionRef<bool(std::string_view name, JsonReader&)> member);
   // Calls `element` for each element, which it must read. A null counts as an empty list.
   bool array(absl::FunctionRef<bool(JsonReader&)> element);
@@ -60,7 +61,7 @@ class JsonReader {
   bool ok_ = true;
 };
 
-// Compares member names without regard to ASCII case, as Go does.
+// Compares JSON field names without regard to ASCII case, as Go does.
 bool same_name(std::string_view a, std::string_view b);
 
 }  // namespace holdfast::json

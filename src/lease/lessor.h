@@ -60,6 +60,7 @@ struct LessorOptions {
   env::Duration checkpoint_interval = std::chrono::minutes(5);
 };
 
+// A lease's remaining TTL in seconds. The leader replicates it, so that a new leader doesn't restart the full TTL.
 struct Checkpoint {
   LeaseId id;
   int64_t remaining_ttl = 0;
@@ -118,10 +119,11 @@ class Lessor {
     renewed,
     not_primary,
     not_found,
-    // It may be about to be revoked. The caller should retry when it is revoked or this lessor is demoted (LEA-08).
+    // The lease has expired, but isn't revoked yet. The caller should retry when it is revoked or this lessor is
+    // demoted (LEA-08).
     expired,
-    // It has a checkpoint, which must first be reset to 0 through the Raft log. Then call renew_after_checkpoint()
-    // (LEA-08).
+    // The lease has a checkpoint, which must first be reset to 0 through the Raft log. Then call
+    // renew_after_checkpoint() (LEA-08).
     checkpointed
   };
   struct Renewal {
@@ -130,7 +132,7 @@ class Lessor {
   };
   // Restarts the lease's TTL.
   Renewal renew(LeaseId id, env::Instant now);
-  // The same, even if the lease is expired or has a checkpoint.
+  // Like renew(), but succeeds even if the lease is expired or has a checkpoint.
   Renewal renew_after_checkpoint(LeaseId id, env::Instant now);
 
   // Returns the expired leases, the oldest first: at most `limit`, and at most revoke_rate / 2 (LEA-14). Each is

@@ -10,7 +10,7 @@
 namespace holdfast::limits {
 
 // The part of an address that a client can't change easily: an IPv4 address, or the first 64 bits of an IPv6 address.
-// All clients of unix sockets, and the member itself, are the default host.
+// All clients of unix sockets, and the member itself, count as one host: the default host, HostId().
 class HostId {
  public:
   HostId() = default;

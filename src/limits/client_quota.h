@@ -22,8 +22,8 @@ namespace holdfast::limits {
 
 class ClientQuota {
  public:
-  // If it has none left, the quota borrows up to `loans_max` slots from `lender`, which must outlive it. The
-  // lender revokes them from its own hosts if it must.
+  // `limit` is the number of slots. When all are in use, this quota borrows up to `loans_max` more from `lender`,
+  // another quota that must outlive it. A lender without a free slot revokes one of its own tickets to make the loan.
   explicit ClientQuota(Limit limit, ClientQuota* lender = nullptr, size_t loans_max = 0)
       : limit_(limit), lender_(lender), loans_max_(loans_max) {}
 
@@ -49,9 +49,12 @@ class ClientQuota {
     bool taken_back_ = false;
     Task notify_;
   };
-  // Returns null if none is left, and no host has at least two more than this one.
+  // Returns a slot for `host`. If none is free or can be borrowed, revokes the newest ticket of the host that holds the
+  // most, provided that it holds at least two more than `host`. Returns null if there is no such host, or if eight
+  // revoked tickets still haven't been destroyed.
   std::unique_ptr<Ticket> take(HostId host);
 
+  // The deleter of a Loan: destroying the Loan frees its slot.
   struct Repay {
     void operator()(ClientQuota* quota) const;
   };

@@ -16,27 +16,32 @@
 
 namespace holdfast::limits {
 
-// Whether the next item belongs to another client. An item that cost nothing needn't end its client's turn.
+// Tells pop() whether to move on to the next client (`ends`), or to serve the same client again (`continues`), for
+// example because the popped item was cancelled and cost nothing.
 enum class Turn : uint8_t { ends, continues };
 
 template <class Item>
 class FairQueue {
  public:
-  // A `group` tells clients apart that share a host, as behind a proxy. `bytes` is the memory that the item holds.
+  // A `group` tells clients apart that share a host, such as different users behind one proxy. `bytes` is the memory
+  // that the item holds.
   void push(ClientId client, Item item, uint64_t group = 0, size_t bytes = 0) {
     hosts_.add(client.host, bytes).add(group, bytes).add(client.connection, bytes).push({std::move(item), bytes});
   }
 
-  // These four must not be called if empty().
+  // next() returns the item that pop() would remove. next(), pop(), pop_by_cost() and take_back() must not be called if
+  // empty().
   const Item& next() const { return hosts_.next(); }
   Item pop(Turn turn = Turn::ends) { return hosts_.pop(turn).item; }
-  // Shares by cost instead of by items (deficit round robin): `cost(item)` returns how many turns of its group an item
-  // takes, which may be a fraction. All items must be of one host.
+  // Like pop(), but gives each group an equal share of the total cost instead of an equal number of items (deficit
+  // round robin): `cost(item)` returns how many turns of its group an item takes, which may be a fraction. All items
+  // must be of one host.
   Item pop_by_cost(auto cost) {
     hosts_.next_queue().skip_to_affordable(cost);
     return pop(Turn::continues);
   }
-  // Removes the largest item of the client that holds the most bytes; ties go to the oldest item. Takes linear time.
+  // Evicts an item to free memory: removes and returns the largest item of the client that holds the most bytes; ties
+  // go to the oldest item. Takes linear time.
   Item take_back() { return hosts_.take_back().item; }
 
   // Returns the number of items of the client's connection in group 0.

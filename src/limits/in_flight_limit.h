@@ -16,11 +16,14 @@ class InFlightLimit {
  public:
   InFlightLimit(Limit limit, size_t waiting_bytes_max) : limit_(limit), waiting_bytes_max_(waiting_bytes_max) {}
 
-  // Returns true if the operation may start now. finish() must follow then.
+  // Returns true, and adds `weight` to the total, if the total is below the limit and nothing is queued. The caller
+  // must then call finish() when the operation ends.
   bool try_start(size_t weight);
-  // Calls `start` when it is the operation's turn, on any thread, perhaps inside this call. finish() must follow then.
-  // `bytes` is the memory that it occupies until then. Returns false, and drops `start`, if too many bytes wait.
+  // Queues an operation. Calls `start` when it is the operation's turn, on any thread, perhaps inside this call; the
+  // caller must call finish() when the operation ends. `bytes` is the memory that the operation occupies while queued.
+  // Returns false, and drops `start`, if the queue already holds `waiting_bytes_max` bytes or more.
   bool start_later(size_t weight, size_t bytes, Task start);
+  // Ends an operation that was started with this `weight`, and starts queued operations while there is room.
   void finish(size_t weight);
 
  private:

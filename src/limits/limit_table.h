@@ -15,7 +15,8 @@ namespace holdfast::limits {
 // The value of a limit, and the counter of how often it was enforced. Thread-safe.
 struct Limit {
   uint64_t value = 0;
-  env::Counter* actions = nullptr;  // null: they aren't counted
+  // Counts each "action": a time when the limit slowed down, refused or disconnected a client. May be null.
+  env::Counter* actions = nullptr;
 
   void count_action() const {
     if (actions != nullptr) actions->increment();
@@ -27,6 +28,7 @@ struct Limit {
   }
 };
 
+// One field for each --limit-* flag. kLimitTable below gives the meaning and unit of each.
 struct Limits {
   Limit client_memory{1 << 30};
   Limit peer_memory{1 << 30};
@@ -53,6 +55,7 @@ struct Limits {
   Limit metric_series{4096};
 };
 
+// Describes one limit for operators. In `help`, "(0: X)" means that the flag value 0 selects the default X.
 struct LimitRow {
   Limit Limits::* limit;
   std::string_view flag;
@@ -162,12 +165,15 @@ struct Resources {
   uint64_t database_bytes = 0;  // the backend quota; 0: none
 };
 
-// Returns INVALID_ARGUMENT for a memory limit that was likely meant as megabytes.
+// Returns INVALID_ARGUMENT if a --limit-*-memory flag is below 1 MiB but not 0. These flags are in bytes, and such a
+// value was probably meant as megabytes.
 absl::Status check_flags(const Limits& flags);
 // Replaces each value of 0 with the limit's default for these resources.
 Limits with_defaults(Limits limits, const Resources& resources);
-// Publishes the values as holdfast_limit, and returns limits that count in holdfast_limit_actions_total.
+// Selects all rows of kLimitTable, or only those with `in_proxy`.
 enum class Rows : uint8_t { all, of_proxy };
+// Publishes the values as the metric holdfast_limit. Returns a copy of `limits` whose Limit::actions point to the
+// counters holdfast_limit_actions_total.
 Limits with_metrics(Limits limits, env::Metrics& metrics, Rows rows = Rows::all);
 
 // Returns the table for docs/security.md.

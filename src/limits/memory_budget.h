@@ -22,7 +22,8 @@
 
 namespace holdfast::limits {
 
-inline constexpr size_t kSmallRequestBytesMax = 16 * 1024;  // see MemoryBudget::admits()
+// The boundary between small and large requests, which MemoryBudget::admits() counts separately.
+inline constexpr size_t kSmallRequestBytesMax = 16 * 1024;
 
 struct MemoryLimits {
   Limit connection = Limits().connection_memory;
@@ -32,14 +33,16 @@ struct MemoryLimits {
 // Shared by the connections of several ports. Thread-safe.
 class MemoryBudget {
  public:
-  // `ports` names them in the metrics: "client" or "peer".
+  // `ports` is the value of the metrics' label "port": "client" or "peer".
   MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports);
 
+  // Returns the bytes that are currently charged to the budget.
   int64_t held() const { return held_.load(std::memory_order_relaxed); }
   // True if all connections together hold less than a quarter of the total. They may then keep memory that they don't
   // strictly need.
   bool plentiful() const { return held() < static_cast<int64_t>(limits_.total.value / 4); }
-  // Returns how many bytes usage is below its peak since the last call.
+  // Returns the peak usage since the last call minus the current usage, and resets the peak. The caller uses it to
+  // decide when to return free pages to the operating system.
   int64_t take_released() {
     const int64_t now = held();
     return highest_.exchange(now, std::memory_order_relaxed) - now;
@@ -48,8 +51,9 @@ class MemoryBudget {
   // Returns how many connections were closed for memory since the last call.
   uint64_t take_closed() { return closed_.exchange(0); }
 
-  // False if `host` must not start a request of this size, because abandoned requests hold too much memory
-  // (docs/decisions/0114). Large and small requests are counted separately, so large ones never lock small ones out.
+  // False if `host` must not start a request of this size, because abandoned requests (cancelled by their clients, but
+  // still queued) hold too much memory (docs/decisions/0114). Large and small requests are counted separately, so large
+  // ones never lock small ones out.
   bool admits(HostId host, size_t request_bytes) {
     const size_t size_class = size_class_of(request_bytes);
     return abandoned_[size_class].load(std::memory_order_relaxed) <= abandoned_bytes_max() ||
@@ -62,7 +66,8 @@ class MemoryBudget {
     explicit Reservation(MemoryBudget& budget) : budget_(budget) {}
     Reservation(const Reservation&) = delete;
     ~Reservation() { release(bytes_); }
-    // Returns false if all reservations would exceed a quarter of the budget, or memory would be scarce.
+    // Charges `bytes` to the budget. Returns false instead if all reservations together would exceed a quarter of the
+    // budget, or total usage would exceed half of it.
     bool try_add(size_t bytes);
     void release(size_t bytes);
 
@@ -123,7 +128,9 @@ class AbandonedCharge {
 
 class MemoryShare;
 
-// Belongs to the I/O thread of its MemoryShare, and must be destroyed before that.
+// Charges a buffer that several streams send to one connection's MemoryShare, until the charge is destroyed. The budget
+// counts the buffer once, however many charges refer to it. Use it only on the I/O thread of the MemoryShare, and
+// destroy it before the MemoryShare.
 class SharedCharge {
  public:
   SharedCharge() = default;
@@ -147,10 +154,13 @@ class SharedCharge {
   std::string_view bytes_;
 };
 
-// One connection's share of the budget. Belongs to the connection's I/O thread.
+// Accounts for one connection's memory, and tells the connection when to slow down or close. Use it only on the
+// connection's I/O thread. The levels of memory pressure, by how much of the budget is in use, are: plentiful (below
+// 1/4), scarce (above 1/2), nearly exhausted (above 5/8), exhausted (above 3/4) and overdrawn (well above the budget).
 class MemoryShare {
  public:
-  MemoryShare(MemoryBudget* budget, HostId host);  // null: only the limit for a connection's input applies
+  // If `budget` is null, only the default limit for one connection's input applies.
+  MemoryShare(MemoryBudget* budget, HostId host);
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare();
@@ -167,7 +177,8 @@ class MemoryShare {
   // The distinct bytes that its SharedCharges account for.
   size_t shared_bytes() const { return static_cast<size_t>(shared_); }
 
-  // A connection that isn't large isn't affected by the others. Above the budget, only tiny ones aren't large.
+  // True if the connection holds more than 256 KiB, or more than 16 KiB while total usage exceeds the budget. Only a
+  // large connection can be exhausted().
   bool is_large() const { return holds_much() || (held_ + shared_ > kStep && above_budget()); }
   bool plentiful() const { return budget_ == nullptr || budget_->plentiful(); }
   // True if all connections together hold half of the total. They should then begin no further work whose result the
@@ -176,24 +187,27 @@ class MemoryShare {
     return budget_ != nullptr &&
            budget_->held() + static_cast<int64_t>(promised) > static_cast<int64_t>(limits().total.value / 2);
   }
-  // True if memory must be reclaimed, and this connection is among those that hold the most.
+  // True if this connection must give up memory: it is_large(), more than 3/4 of the budget is in use, and its host
+  // holds more than an equal share of those 3/4.
   bool exhausted() const { return is_large() && budget_ != nullptr && holds_more_than_its_share(); }
-  // True if memory is nearly exhausted for this connection's host. Large responses should then wait.
+  // True if more than 5/8 of the budget is in use, and this connection's host holds more than an equal share of those
+  // 5/8. Large responses should then wait.
   bool is_nearly_exhausted() const { return budget_ != nullptr && holds_more_than_its_share(5); }
 
-  // True if memory is exhausted so far that even connections that wait for the server must release it.
+  // True if usage exceeds the budget by more than an eighth and by more than 128 MiB. Even connections that are only
+  // waiting for the server may then be closed.
   bool overdrawn() const;
 
-  // While memory is exhausted, a connection's input may hardly grow. It is still read, because the client's window
-  // updates allow responses to be sent.
+  // True if the connection may read more from its socket. While exhausted(), its input may grow by only up to 64 KiB.
+  // Reading doesn't stop at once, because sending responses depends on the client's HTTP/2 window updates.
   bool may_read() const { return input_ < input_allowed_ || !exhausted(); }
-  // Tries to take a pass: an exemption that lets the input grow by a few large requests, until as many are finished.
-  // Only a few connections can have a pass. Without passes, unfinished requests could fill the budget, and none of them
-  // would ever finish. One of them can have a second, larger pass, which suffices for all the requests that it
-  // interleaves.
+  // Tries to take a pass, and returns true on success. A pass lets the input grow by at least 4 MiB even while
+  // exhausted(). Without passes, partly received requests could fill the budget, and none would ever complete. Up to
+  // eight connections hold a pass, which is returned automatically as their requests finish. One holder at a time can
+  // enlarge its pass ninefold by calling this again, in case it interleaves many requests.
   bool try_take_pass();
 
-  // A large connection must be checked at the end of each interval of this length.
+  // While a connection is_large(), it must call begin_interval() and, after this time, end_interval().
   static constexpr std::chrono::seconds kCheckInterval{1};
   struct Output {
     size_t unsent = 0;  // without shared_bytes()

@@ -13,15 +13,21 @@
 
 namespace holdfast::limits {
 
+// One line of the file, such as "/tenants/*/ limit=500MB weight=2".
 struct PrefixRule {
   static constexpr int64_t kNoLimit = INT64_MAX;
   bool is_nearly_full(int64_t bytes) const { return bytes > limit_bytes / 5 * 4; }
 
-  std::string pattern;             // as in the file
-  std::vector<std::string> parts;  // the bytes around its wildcards; a wildcard includes its slash
+  // The prefix as written in the file. The wildcard "*/" matches one path segment.
+  std::string pattern;
+  // `pattern` split at each "*/", with escapes decoded: "/a/*/b/" gives {"/a/", "b/"}.
+  std::vector<std::string> parts;
   int64_t limit_bytes = kNoLimit;
+  // The prefix's share of write throughput, relative to other prefixes.
   double weight = 1;
+  // The option "warn": exceeding `limit_bytes` causes a warning instead of rejecting writes.
   bool only_warns = false;
+  // The line number in the file, from 1.
   int line = 0;
 };
 
@@ -31,18 +37,21 @@ class PrefixRules {
   static absl::StatusOr<PrefixRules> parse(std::string_view text);
 
   const std::vector<PrefixRule>& all() const { return rules_; }
-  // The same for texts that differ only in comments, order and units. Empty without rules.
+  // Returns a checksum of the rules. It is equal for files that differ only in comments, order and units, and empty if
+  // there are no rules.
   const std::string& digest() const { return digest_; }
 
   struct Match {
-    uint32_t rule;  // in all()
+    // The rule's index in all().
+    uint32_t rule;
+    // The length of the key's prefix that the rule matches.
     uint32_t prefix_bytes;
   };
   // Returns each prefix of the key that has a rule, the shortest first. If several rules match one prefix, the more
   // specific wins: at the first difference, a literal overrides a wildcard.
   using Matches = absl::InlinedVector<Match, 4>;
   Matches match(std::string_view key) const;
-  // Returns null unless a rule is for exactly this prefix.
+  // Returns the rule whose pattern matches the whole of `prefix`, or null. Rules for shorter prefixes don't count.
   const PrefixRule* find(std::string_view prefix) const;
 
  private:

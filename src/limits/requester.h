@@ -10,6 +10,7 @@
 
 namespace holdfast::limits {
 
+// Why a read must stop before it is complete. A StopToken (stop_token.h) records it.
 enum class StopReason : uint8_t {
   none,
   gone,          // the client has cancelled the call, or its deadline has passed
@@ -21,12 +22,13 @@ enum class StopReason : uint8_t {
 // Thread-safe. Must exist until its request has completed.
 class Requester {
  public:
-  // Returns none, gone or held_back.
+  // Returns `none` if work on the request should continue, and otherwise `gone` or `held_back`.
   virtual StopReason stop_reason() const = 0;
   virtual ClientId client_id() const = 0;
   // For logs: "10.0.0.1:40312".
   virtual std::string_view address() const = 0;
-  // The memory of the request, which stays until it completes, even if the client has disconnected. 0: it is small.
+  // Returns the size of the request, which stays in memory until it completes, even if the client has disconnected. May
+  // return 0 for a small request.
   virtual size_t request_bytes() const { return 0; }
 
   bool gone() const { return stop_reason() == StopReason::gone; }

@@ -14,15 +14,16 @@ class StopToken {
  public:
   static constexpr size_t kNoBudget = SIZE_MAX;
 
-  // Stops when `client` says so, or at step number `budget`. `client` must outlive the token.
+  // Stops the read when client.stop_reason() isn't `none`, or when the read has taken `budget` steps. `client` must
+  // outlive the token.
   explicit StopToken(const Requester& client, size_t budget = kNoBudget) : client_(&client), steps_left_(budget) {}
-  // For a part of a read, which stop() can end without ending the rest. It also stops when `whole` does, unless that is
-  // null.
+  // Creates a child token for one part of a read. Its steps count against the parent token `whole`, and it stops when
+  // the parent does. stop() on the child doesn't stop the parent. `whole` may be null.
   explicit StopToken(StopToken* whole) : whole_(whole) {}
   StopToken(const StopToken&) = delete;
   StopToken& operator=(const StopToken&) = delete;
 
-  // Counts steps. Returns true if the read must stop, and then does so in all later calls.
+  // Counts steps. Returns true if the read must stop, and keeps returning true from then on.
   bool step(size_t steps = 1) {
     if (reason_ != StopReason::none) return true;
     if (whole_ != nullptr) {
@@ -35,12 +36,14 @@ class StopToken {
     }
     return reason_ != StopReason::none;
   }
+  // Stops the read because the caller needs no more key-value pairs.
   void stop() { reason_ = StopReason::enough; }
 
-  // For a read on an I/O thread that can be repeated on another thread.
+  // Forbids the read to wait for the disk. Use it for a read on an I/O thread that can be repeated on another thread.
   void forbid_blocking() { may_block_ = false; }
   // If false, the read must call stop_before_blocking() instead of waiting for the disk.
   bool may_block() const { return whole_ != nullptr ? whole_->may_block() : may_block_; }
+  // Stops this token and its parent with `budget_spent`, so that the read is retried on a thread that may block.
   void stop_before_blocking() {
     reason_ = StopReason::budget_spent;
     if (whole_ != nullptr) whole_->stop_before_blocking();

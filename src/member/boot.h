@@ -1,6 +1,6 @@
 // Boot is the startup state machine: it takes a member from its data directory to serving clients. It decides whether
-// to open, take over, repair, replace or restore the data. The server and the simulator both use it
-// (docs/decisions/0112; ARCHITECTURE.md has the diagram).
+// to open the data as it is, convert it from etcd's format, repair it from a peer, rejoin without it under a new ID, or
+// restore a backup. The server and the simulator both use it (docs/decisions/0112; ARCHITECTURE.md has the diagram).
 //
 //   boot.open([&](absl::Status status) { ... connect boot.member() to the network ...; boot.start(events); });
 //
@@ -30,12 +30,12 @@ class Boot {
     finding_cluster,      // no WAL, with --initial-cluster-state=new or existing
     waiting_for_cluster,  // no usable data, with --initial-cluster-state=auto
     restoring,            // --restore-from-backup
-    checking_takeover,    // the data is etcd's, and no peer may be too old
+    checking_takeover,    // the data is etcd's: checks that no peer runs etcd 3.4 or older
     opening,              // reads the WAL and the database, and converts etcd's
     repairing,            // fetches a peer's database in place of a corrupt one
     verifying,            // compares hashes with the peers, if InitialCorruptCheck is on
     waiting_for_leader,
-    waiting_for_second_voter,  // after a restore
+    waiting_for_second_voter,  // after a restore, serves no clients until another voter has the data
     serving,
     failed,
   };
@@ -60,8 +60,8 @@ class Boot {
 
   // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
   void open(UniqueFunction<void(absl::Status)> done);
-  // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once; the
-  // callbacks for `waiting_for_leader` run inside the call.
+  // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once;
+  // on_transition and on_progress for the state `waiting_for_leader` run inside the call.
   void start(Member::Events events);
   // Prevents all further transitions and callbacks of open(). Returns false and does nothing while the member is being
   // opened or verified, because it must then be stopped properly. Any thread.
@@ -69,11 +69,13 @@ class Boot {
 
   // Call these from a callback, or after open() has finished.
   bool had_wal() const { return had_wal_; }  // known after `inspecting`
+  // True if, when it was opened, the member held a restored backup that no second voter had yet.
   bool is_restored_alone() const { return is_restored_alone_; }
   const std::optional<cluster::ClusterOrigin>& origin() const { return origin_; }  // of a new member
   startup::AutoFinder* auto_finder() { return auto_finder_.get(); }                // null before `waiting_for_cluster`
   Member* member() { return member_.get(); }                                       // null before `verifying`
-  backup::Uploader* uploader() { return uploader_.get(); }                         // likewise, and without a backup
+  // Null before `verifying`, and if no backup is configured.
+  backup::Uploader* uploader() { return uploader_.get(); }
 
  private:
   [[nodiscard]] bool enter(State next);  // false after cancel()

@@ -75,12 +75,12 @@ class Member final : public consensus::PeerListener {
   // `suspended` is for a member that may lead before clients can reach the cluster to renew their leases.
   enum class LeaseExpiry : uint8_t { running, suspended };
   void start(Events events, LeaseExpiry expiry = LeaseExpiry::running);
-  // Any thread; only before stop(). Lease TTLs then restart as under a new leader (LEA-13).
+  // Ends LeaseExpiry::suspended. Any thread; only before stop(). Lease TTLs restart as under a new leader (LEA-13).
   void resume_lease_expiry();
-  // Any thread. From now on, status() tells a leader not to choose this member as its successor.
+  // Any thread. From now on, status() tells a leader not to transfer leadership to this member.
   void announce_stop();
-  // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless that has
-  // timed out before. `done` runs on the timers' executor.
+  // Any thread; only before stop(). A leader tries to transfer leadership to another member (OPS-11), unless an earlier
+  // call has timed out. `done` runs on the timers' executor.
   void transfer_leadership(Task done);
   // Any thread; call it once. It begins with transfer_leadership(). Pending requests fail with `stopped`. Everything
   // applied is committed to the backend, and the files are closed. `stopped` runs on one of the member's executors.
@@ -102,10 +102,11 @@ class Member final : public consensus::PeerListener {
   const std::shared_ptr<watch::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe
   consensus::MemberOperations& operations();  // thread-safe
-  consensus::RepairSource& repair_source();
-  consensus::BackupSource backup_source();
-  Revision revision_at(int64_t unix_nanoseconds) const;  // see RevisionTimeline
-  std::shared_ptr<backend::Backend> backend() const;     // the current one
+  consensus::RepairSource& repair_source();   // sends data to peers whose database is corrupt
+  consensus::BackupSource backup_source();    // what the continuous backup reads from; call it before start()
+  // Returns the store's revision at a past time, from samples taken once a second; 0 if it is unknown.
+  Revision revision_at(int64_t unix_nanoseconds) const;
+  std::shared_ptr<backend::Backend> backend() const;  // installing a snapshot replaces the backend
   // Null without MemberConfig::time_proposals.
   consensus::ProposalTimer* proposal_timer();
 
@@ -122,7 +123,9 @@ class Member final : public consensus::PeerListener {
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.
   const raft::RawNode& node() const;
-  bool has_missed_entries() const;  // likewise; see consensus::GuardedNode
+  // For tests and simulations, on the raft executor only: true if a heartbeat since startup has shown that the log had
+  // lost acknowledged entries.
+  bool has_missed_entries() const;
 
  private:
   struct Parts;

@@ -29,22 +29,26 @@ class MemberJobs {
              consensus::MemberShared& shared, consensus::ReplicatedState& state, consensus::Consensus& consensus,
              MemberServices& services);
 
-  // See Member::check_for_corruption().
+  // Compares a restarted member's hash with its peers', if the feature gate InitialCorruptCheck is on. `done` runs on
+  // the timers executor, with an error if they differ. Call it before start().
   void check_for_corruption(UniqueFunction<void(absl::Status)> done);
   // Creates the jobs and registers them as listeners of raft and apply. Call it before the consensus starts.
   void listen(Member::Events events);
   // Any thread.
   void start();
   void stop();
+  // Returns what this member reports at GET /holdfast/status. Thread-safe.
   cluster::MemberStatus status() const;
+  // Makes status() report that the member is stopping, so that no leader transfers leadership to it.
   void announce_stop() { is_stopping_ = true; }
+  // Tells jobs::AutoMembership, if it runs, that a peer has rejected this member as removed from the cluster.
   void on_removed_by_peers();
   const jobs::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
-  void publish_load(const cluster::MemberLoad& load);
+  void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
 
-  std::atomic<Index> backup_index;  // see consensus::BackupSource::needed_index
-  jobs::RevisionTimeline timeline;
+  std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
+  jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
 
  private:
   std::vector<consensus::RetentionRequest> log_needs() const;

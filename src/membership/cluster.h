@@ -1,6 +1,7 @@
 // RaftCluster is the membership of the cluster: its members, the removed members, the cluster's version and its
 // downgrade state (etcd membership.RaftCluster; CLU-05, MEM-01..09, VER-01..03). A plain value without I/O or locks.
-// The apply owner changes its own copy and publishes immutable copies for readers (apply::StateMachine::cluster()).
+// The thread that applies Raft entries changes its own copy and publishes immutable copies for readers
+// (apply::StateMachine::cluster()).
 //
 // Functions that change the cluster append the records to store to a list, in etcd's format (BKT-07, MEM-09, VER-02,
 // VER-07). The state machine writes them in the same backend batch as the entry.
@@ -71,7 +72,7 @@ std::optional<MemberRecord> parse_member(std::string_view json);
 std::optional<std::vector<MemberRecord>> parse_members(std::string_view json);
 std::optional<ConfChangeContext> parse_conf_change_context(std::string_view json);
 
-// Limit for a proposed change of a member's record.
+// The maximum size of a proposed change to a member's record.
 inline constexpr size_t kMemberChangeBytesMax = 32 << 10;
 
 // Computes a member's id (MEM-01): SHA-1 over the sorted URLs and the cluster's token. For a member that is added to a
@@ -136,8 +137,8 @@ class RaftCluster {
 
   // --- checks before a conf change is proposed (CLU-03, CLU-06, CLU-09) ---
 
-  // These return true if the started voters would be a quorum after the change. A single started voter may always add a
-  // second one.
+  // These return true if the started voters (those that have published their name; they needn't be running now) would
+  // be a quorum after the change. A single started voter may always add a second one.
   bool is_ready_to_add_voter() const;
   bool is_ready_to_remove_voter(MemberId id) const;
   bool is_ready_to_promote() const;

@@ -38,9 +38,9 @@ std::optional<V2Request> parse_v2_request(std::string_view payload);
 // version.
 bool writes_v2_user_data(const V2Request& request);
 
-// /0/version
+// The v2 key that holds the cluster version.
 inline constexpr std::string_view kV2VersionPath = "/0/version";
-// /0/members/{hex id}/attributes
+// Build and parse the v2 key that holds a member's name and client URLs: /0/members/{hex id}/attributes.
 std::string v2_attributes_path(MemberId id);
 std::optional<MemberId> parse_v2_attributes_path(std::string_view path);
 

@@ -41,8 +41,9 @@ std::optional<Version> parse_version_or_major_minor(std::string_view text);
 // Whether `version` is older than kOldestPeerVersion. Ignores the patch number and a pre-release.
 bool is_too_old_for_a_peer(const Version& version);
 
-// Returns the server version from which leaders compute the cluster's: kEtcdVersion, but at most `limit`
-// (--max-cluster-version; may be empty) or the cluster's version, whichever is higher.
+// Returns the server version to report to other members. The leader derives the cluster version from these reports, so
+// a lower one holds back an upgrade. If `limit` (--max-cluster-version) is empty, the result is kEtcdVersion. Otherwise
+// it is min(kEtcdVersion, max(limit, cluster)), where `cluster` is the current cluster version.
 std::string limited_server_version(std::string_view limit, const std::optional<Version>& cluster);
 
 // Allows one minor version down, or any minor version up within the same major version (VER-03). Ignores the patch

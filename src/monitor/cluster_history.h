@@ -32,18 +32,20 @@ class ClusterHistory {
     const consensus::MemberInfo& member;
     const Traffic& traffic;
     cluster::RemoteCluster& remote;
-    std::function<cluster::MemberStatus()> status;
-    std::function<void(const cluster::MemberLoad&)> publish_load;
-    std::function<Durations()> syncs;
-    std::function<Durations(MemberId)> round_trips;
+    std::function<cluster::MemberStatus()> status;                 // returns this member's status
+    std::function<void(const cluster::MemberLoad&)> publish_load;  // gets this member's load every ten seconds
+    std::function<Durations()> syncs;                              // this member's fsync times
+    std::function<Durations(MemberId)> round_trips;                // round-trip times to a peer
   };
   // The executor must be stopped before this object is destroyed.
   explicit ClusterHistory(Parts parts);
 
   // Must be called on the executor, about once a second.
   void tick();
+  // Adds the last hour's samples and events to `response`.
   void describe(holdfastpb::HistoryResponse& response) const;
-  env::Duration time_down(MemberId id) const;  // 0 while it is connected
+  // Returns how long member `id` has been disconnected from this member; 0 if it is connected or unknown.
+  env::Duration time_down(MemberId id) const;
 
  private:
   struct Sample {

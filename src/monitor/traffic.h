@@ -2,8 +2,8 @@
 // (docs/decisions/0074).
 //
 // Each I/O thread counts into small tables of its own, without locks. Once a second, a task visits the threads in turn
-// and adds their tables to the shared ones, from which reports are made. Names that don't fit into a table are counted
-// together as kOtherName.
+// and adds their tables to the shared ones, from which reports are made. Names (prefixes or client hosts) that don't
+// fit into a table are counted together as kOtherName.
 //
 // Free functions extract the key from a serialized request, and the prefix from a key.
 #pragma once
@@ -33,8 +33,9 @@ inline constexpr std::string_view kNoPrefixName = "(no prefix)";
 // Enough for an IPv6 address.
 inline constexpr size_t kTrafficNameBytesMax = 48;
 
-// Returns the key up to its `depth`-th slash, not counting a leading one: "/registry/pods/" for depth 2. Looks at
-// kTrafficNameBytesMax bytes, and takes the last slash if there are fewer. Empty if there is none.
+// Returns the key up to its `depth`-th slash, not counting a leading one: "/registry/pods/" for depth 2. Only the first
+// kTrafficNameBytesMax bytes are searched. If they have fewer slashes, the prefix ends at the last one; if they have no
+// slash, it is empty.
 std::string_view prefix_of(std::string_view key, uint32_t depth);
 
 struct RequestCounts {
@@ -69,7 +70,7 @@ class Traffic {
 
   // Reports the watchers or leases of `key`. `address` is their client's, or empty.
   using Found = absl::FunctionRef<void(std::string_view key, std::string_view address, const TrafficGauges&)>;
-  // Runs on each thread once a second, and reports what exists there.
+  // Called on each thread once a second. It must report that thread's watchers and leases by calling the Found.
   using Survey = std::function<void(env::Executor& thread, Found)>;
 
   // There must be at least one thread. The threads must be stopped before this object is destroyed.
@@ -90,6 +91,7 @@ class Traffic {
   // Must be called on `thread`, which must be one of the constructor's. Returns true for a client's first request in
   // each second. The caller may then call name_user().
   bool count(const env::Executor& thread, const Request& request);
+  // Records the authenticated user of the client at `address`, for Row::example. Must be called on `thread`.
   void name_user(const env::Executor& thread, std::string_view address, std::string_view user);
 
   // --- any thread ---
@@ -102,7 +104,7 @@ class Traffic {
     TrafficGauges gauges;
   };
   struct Report {
-    env::Duration window;                // of Row::recent: 5 to 10 s, and at least 1 s after the start
+    env::Duration window;                // the time that Row::recent covers: 5 to 10 s; from 1 s just after startup
     std::vector<Row> prefixes, clients;  // the busiest first
   };
   Report report() const;
@@ -148,7 +150,8 @@ class Traffic {
 // Returns the key of a serialized request that has it in field 1, or nothing. For statistics: it reads only the first
 // few fields, and accepts any bytes.
 std::string_view key_of_request(std::string_view request);
-// The same for a TxnRequest: returns its first key, and sets `kind` to read if it evidently changes nothing.
+// Like key_of_request(), for a TxnRequest: returns its first key. Sets `kind` to read if all operations are ranges, and
+// to write otherwise, or if there are too many to check.
 std::string_view key_of_txn(std::string_view request, RequestKind& kind);
 
 }  // namespace holdfast::monitor

@@ -10,7 +10,8 @@ namespace holdfast::monitor {
 
 inline constexpr uint32_t kUsageRowsMax = 1000;
 
-// Errors: that of `stop`.
+// Reports the usage below request.prefix(), in at most kUsageRowsMax rows. A row includes its quota if `rules` has one.
+// Fails only if `stop` cancels the scan of `index`, and then returns the error of `stop`.
 absl::StatusOr<holdfastpb::UsageResponse> build_usage_response(const mvcc::KeyIndex& index,
                                                                const limits::PrefixRules& rules,
                                                                const holdfastpb::UsageRequest& request,

@@ -9,10 +9,10 @@
 namespace holdfast::monitor {
 
 struct DecodedValue {
-  std::string format;     // "text", "binary", "JSON", "protobuf", "CBOR" or "encrypted"
-  std::string kind = {};  // of a Kubernetes object: "apps/v1 Deployment"
-  std::string text = {};  // valid UTF-8, with no control characters but newlines and tabs
-  bool is_hidden = false;
+  std::string format;      // "text", "binary", "JSON", "protobuf", "CBOR" or "encrypted"
+  std::string kind = {};   // of a Kubernetes object: "apps/v1 Deployment"
+  std::string text = {};   // valid UTF-8, with no control characters but newlines and tabs
+  bool is_hidden = false;  // the value is a secret and Secrets::hidden was passed; `text` is empty
 };
 
 // A secret is a value of the kind Secret, or one whose key has a path segment "secrets".

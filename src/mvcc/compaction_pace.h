@@ -12,7 +12,7 @@ namespace holdfast::mvcc {
 
 class CompactionPace {
  public:
-  // Apply owner only.
+  // Counts written records, to measure the peak write rate. Only the executor that applies Raft entries may call it.
   void on_written(size_t records, const env::Clock& clock) {
     records_ += records;
     if (records_ < kSampleRecords) return;
@@ -24,13 +24,14 @@ class CompactionPace {
     sample_began_ = now;
   }
 
-  // The others are for the compactor. Returns the records for the next step, at least `least`. `step_time` is the
-  // duration of the previous step with its pause.
+  // Compactor only. Returns how many records the next step should scan, at least `least`. `step_time` is the duration
+  // of the previous step, including the pause after it.
   int step_records(int least, env::Duration step_time) const {
     const double wanted = kLead * std::max(peak_.load(), previous_peak_) * env::in_seconds(step_time);
     return static_cast<int>(std::clamp<double>(wanted, least, kGrowthMax * least));
   }
-  // A peak counts for two compactions, because Kubernetes keeps the history of one interval.
+  // Compactor only; call it after each compaction. A peak rate also applies to the following compaction, because
+  // Kubernetes compacts one interval behind, so the records written during a peak are deleted only then.
   void on_finished() { previous_peak_ = peak_.exchange(0); }
 
  private:

@@ -1,13 +1,14 @@
-// Compactor runs compactions one after the other, in small steps on the bulk executor (KV-28..30; etcd
+// Compactor runs compactions one after the other, in small steps on the bulk (background) executor (KV-28..30; etcd
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:
-//  1. Wait until the scheduled revision is durable and all readers and pins of older revisions are gone.
+//  1. Wait until the scheduled revision is durable and all readers and pins (pin.h) of older revisions are gone.
 //  2. Compact the index. This returns the list of revisions that must stay.
 //  3. Scan Bucket::key up to the revision, delete the records that aren't in the list, and compute the hash on the way.
 //  4. Store the finished revision in `meta`, together with the last deletions.
 //
-// Between compactions, it extends the index snapshot. One class does both, because they must not overlap.
+// Between compactions, it extends the index snapshot: the list of records from which startup builds the key index
+// (index_snapshot.h). One class does both, because they must not overlap.
 #pragma once
 
 #include <cstdint>
@@ -31,14 +32,15 @@ struct CompactionJob {
     compaction,
     barrier
   } kind = Kind::compaction;  // barrier: deletes nothing, runs `done` after the jobs before it
-  int64_t at = 0;
-  int64_t previous = 0;  // revision of the previous compaction
+  int64_t at = 0;             // revision to compact at
+  int64_t previous = 0;       // revision of the previous compaction
+  // Whether the hash computed during the scan is comparable between members. Only a `whole` hash is stored.
   enum class Hash : uint8_t {
     whole,
     partial
   } hash = Hash::whole;  // partial: the previous compaction hasn't finished its deletions, or a record was corrupt
   Task done;
-  bool durable = false;
+  bool durable = false;  // `at` is on disk as the scheduled revision, so the job may start
   env::Instant requested;
 };
 
@@ -47,10 +49,15 @@ class Compactor {
  public:
   explicit Compactor(StoreCore& core) : core_(core) {}
 
+  // Queues a job. It starts when it is `durable` and the jobs before it have finished.
   void add(std::shared_ptr<CompactionJob> job);
+  // Marks the job as `durable`. Call it when the backend has committed the job's scheduled revision.
   void on_scheduled(CompactionJob& job);
+  // Adds the new records to the index snapshot, once no compaction is running and the disk isn't full.
   void request_index_snapshot();
+  // Like request_index_snapshot(), but first converts a snapshot written by Holdfast 0.1 to the current format.
   void request_index_upgrade();
+  // Requests an extension of the index snapshot now, and again every StoreOptions::index_snapshot_interval.
   void request_index_snapshot_regularly();
   // Destroys the jobs' `done` tasks. No step may run afterwards. Any thread.
   void abandon_jobs() {

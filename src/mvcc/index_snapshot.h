@@ -27,7 +27,8 @@ struct RecordSummary {
   int64_t version = 0;
   LeaseId lease;
   size_t value_bytes = 0;
-  bool is_from_old_chunk = false;  // of Holdfast 0.1, which lacks the size; so the record was read
+  // The chunk was written by Holdfast 0.1 and has no value sizes, so value_bytes was read from the record itself.
+  bool is_from_old_chunk = false;
 };
 
 // Visits all records in the order of their revisions. Returns the size in bytes of those that the snapshot doesn't
@@ -35,16 +36,18 @@ struct RecordSummary {
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
                                          absl::FunctionRef<void(const RecordSummary&)> visit);
 
-// Adds chunks for the next records, of about `bytes_max` bytes with their values. Returns true if more may be left.
+// Adds chunks to `side` for the records that the snapshot doesn't cover yet. Stops after reading about `bytes_max`
+// bytes of records, or before a corrupt one. Returns true if it stopped at the limit, so more records may be left.
 // After an error, `side` must not be committed.
 absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
                                            backend::SideBatch& side);
 
-// Rewrites some of the old chunks from `from` on, and moves `from` past them. The result is empty at the end, and after
-// an error.
+// Converts chunks of Holdfast 0.1 to the current format. Returns a batch that rewrites up to 64 chunks, starting at the
+// chunk key `from`, and advances `from` past them. The batch is empty if no chunks are left, or after an error.
 backend::SideBatch upgrade_index_snapshot(backend::Engine::Reader& state, std::string& from);
 
-// Rewrites the chunks that list records of `side.erased`, which must be sorted. Errors: the same.
+// Adds changes to `side` that remove the records in `side.erased`, which must be sorted, from the snapshot. After an
+// error, `side` must not be committed.
 absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side);
 
 }  // namespace holdfast::mvcc

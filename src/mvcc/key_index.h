@@ -1,9 +1,9 @@
 // KeyIndex maps each key to its revisions (etcd server/storage/mvcc/index.go).
 //
-// Any thread reads, the apply owner writes, and compaction runs on a third thread. Every method holds the lock for at
-// most one step of keys. Longer scans release it after each step and continue after the last key. A reader at a
-// fixed revision still sees a consistent snapshot: later changes have higher revisions, and the store compacts the
-// index only when no reader of older revisions is left.
+// Any thread reads, the executor that applies Raft entries writes, and compaction runs on a third thread. Every method
+// holds the lock for at most one *step* (Thresholds::index_step_keys keys). Longer scans release it after each step and
+// continue after the last key. A reader at a fixed revision still sees a consistent snapshot: later changes have higher
+// revisions, and the store compacts the index only when no reader of older revisions is left.
 //
 // put() and tombstone() don't wait for a scan. While one holds the tree, changes are deferred to a small table,
 // in which get() finds them. The next write that finds the tree free merges them, or else a scan that needs them
@@ -33,13 +33,13 @@ class KeyIndex {
 
   // Finds the key's state at main revision `at`. Returns false if the key didn't exist then.
   bool get(std::string_view key, int64_t at, KeyVersions::State& state) const;
-  // See KeyTree::prefetch.
+  // prefetch() loads the entries of up to kPrefetchMax keys into the CPU cache. It affects only the speed.
   static constexpr size_t kPrefetchMax = KeyTree::kPrefetchMax;
   void prefetch(const std::string_view* keys, size_t count) const;
 
   // The key's state before a put. It is needed for the new record.
   struct Before {
-    bool existed = false;  // alive
+    bool existed = false;  // the key was alive: its newest revision wasn't a tombstone
     int64_t created = 0;
     int64_t version = 0;
   };
@@ -53,17 +53,20 @@ class KeyIndex {
   // Step::more, `from` is set to where the next step must start.
   using Found = absl::FunctionRef<bool(const KeyVersions&, const KeyVersions::State&)>;
   Step visit(std::string& from, std::string_view end, int64_t at, Found found) const;
-  // The same, but adds the number of all keys to `count`, alive or not.
+  // Takes one step like visit(), but only adds the number of keys to `count`, including deleted keys.
   Step count(std::string& from, std::string_view end, uint64_t& count) const;
 
-  // Adds up a range in logarithmic time. It doesn't wait for scans.
+  // Returns the total Usage of the keys in [from, end), in logarithmic time. It doesn't wait for scans.
   Usage usage(std::string_view from, std::string_view end) const;
-  // The bytes of all changes since the index was restored. No range has grown by more.
+  // The sum of revision_bytes() over all put() and tombstone() calls. Its increase between two moments is an upper
+  // bound for the growth of any range's usage.
   int64_t written_bytes() const { return written_bytes_.load(std::memory_order_acquire); }
-  // Both take one step, like visit(). The first finds the rows of a UsageQuery, and the second the keys with more than
-  // `revisions`. `from` must begin within the prefix.
+  // Receives the usage of a sub-prefix or of a single key.
   using FoundUsage = absl::FunctionRef<void(std::string_view name, const Usage&)>;
+  // Takes one step like visit(), and reports each sub-prefix `depth` levels below `prefix` (see UsageQuery), and each
+  // key that is in no such sub-prefix. `from` must start with `prefix`.
   Step visit_prefixes(std::string& from, std::string_view prefix, size_t depth, FoundUsage found) const;
+  // Takes one step like visit(), and reports each key that has more than `revisions` revisions.
   Step visit_revised(std::string& from, std::string_view end, int64_t revisions, FoundUsage found) const;
 
   // One step of a compaction: removes the revisions that aren't needed at `at` or later, and appends those <= `at` that

@@ -1,4 +1,4 @@
-// An ordered map from keys to their revisions: a B+tree of KeyVersions. PURE; not thread-safe.
+// An ordered map from keys to their revisions: a B+tree of KeyVersions. No I/O; not thread-safe.
 //
 // With ten million keys, most of the time is spent on cache misses, and a plain tree follows a pointer for every key
 // that it compares. This tree avoids most of them: a node knows how many leading bytes all its keys share, and stores
@@ -42,11 +42,12 @@ class KeyTree {
   // Visits keys >= from, ascending, until `visit` returns false.
   using Visitor = absl::FunctionRef<bool(const KeyVersions&)>;
   void visit(std::string_view from, Visitor visit) const;
-  // The same, for a visitor that reads usage(). It may skip keys with at most `revisions`.
+  // Like visit(), but may skip keys that have at most `revisions` revisions, and prefetches what KeyVersions::usage()
+  // reads.
   void visit_above(std::string_view from, int64_t revisions, Visitor visit) const;
-  // The same, but `change` may change the entries.
+  // Like visit(), but `change` may change the entries.
   void update_from(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> change);
-  // Adds up the keys in [from, end), in logarithmic time. An empty `end` means none.
+  // Returns the total Usage of the keys in [from, end), in logarithmic time. An empty `end` means no upper bound.
   Usage usage(std::string_view from, std::string_view end) const { return usage_below(root_, from, end); }
 
   // For tests: aborts the process if the tree's invariants don't hold.

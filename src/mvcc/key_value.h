@@ -82,16 +82,17 @@ class KeptRevisions {
 };
 
 // Computes the hash over the records of Bucket::key. Members compare it to find differences between their stores
-// (BKT-13, TRP-57; etcd server/storage/mvcc/hash.go). PURE.
+// (BKT-13, TRP-57; etcd server/storage/mvcc/hash.go). No I/O.
 //
 // Adds records to the hash, in ascending order, up to `revision`. Of the records up to `compact_revision`, only the
 // kept ones are hashed; if none is kept, all of them are, as in etcd. A tombstone exactly at `compact_revision` is
-// never hashed, because older members have deleted it.
+// never hashed, because older etcd releases delete it in the compaction.
 class RevisionHash {
  public:
   RevisionHash(int64_t compact_revision, int64_t revision)
       : compact_revision_(compact_revision), revision_(revision), crc_(crc32c(backend::name(backend::Bucket::key))) {}
 
+  // `is_kept`: the record is among the KeptRevisions of a compaction at `revision`. `nothing_kept`: that list is empty.
   void add(const RevisionKey& key, std::string_view value, bool is_kept, bool nothing_kept) {
     const int64_t main = key.revision.main;
     if (main > revision_) return;

@@ -1,4 +1,4 @@
-// The revisions of one key: an entry of the key index (etcd server/storage/mvcc/key_index.go). PURE.
+// The revisions of one key: an entry of the key index (etcd server/storage/mvcc/key_index.go). No I/O.
 //
 // A key's history is a list of generations. A generation begins when the key is created and ends with a tombstone; the
 // next put begins a new one. Most keys have only one revision, so an entry is a single allocation with the key's bytes
@@ -55,7 +55,7 @@ class KeyVersions {
   void put(RevisionPair revision, size_t value_bytes = 0);
   // Returns false and changes nothing if the key isn't alive.
   bool tombstone(RevisionPair revision);
-  // For the first record of a key that is read from the backend. Earlier ones may have been compacted.
+  // Initialise a new entry from the key's oldest record in the backend. Earlier revisions may have been compacted.
   void restore(RevisionPair modified, int64_t created, int64_t version, size_t value_bytes = 0);
   void restore_tombstone(RevisionPair modified);
 

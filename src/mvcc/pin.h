@@ -23,11 +23,12 @@
 
 namespace holdfast::mvcc {
 
-// A response that reads through a pin.
+// A response that is encoded piece by piece (base/pieces.h), and reads its data through a pin.
 class PinnedPieces : public Pieces {
  public:
-  // Saves about one piece of what a compaction at `at` would take from the response. After the last one, it releases or
-  // advances its pin. Returns false if there is nothing to save, or no memory for it.
+  // Copies about one more piece of the response to memory, charged to `memory`, so that a compaction at `at` can delete
+  // the records behind it. After the last such piece, the response releases or advances its pin. Returns false if there
+  // is nothing to save, or no memory for it.
   virtual bool save(Revision at, limits::MemoryBudget& memory) = 0;
 };
 
@@ -40,13 +41,15 @@ class Pin {
   // Gives up the revisions before `revision`. The records that exist at it stay readable.
   void advance(Revision revision) { revision_ = revision; }
 
-  // Returns the same bytes as `response`, and lets compactions call its save(). `response` must read through this pin.
+  // Registers `response`, so that compactions call its save(), and returns a wrapper that produces the same bytes.
+  // `response` must read through this pin.
   std::unique_ptr<Pieces> protect(std::unique_ptr<PinnedPieces> response);
 
   // Reads through a pin. It locks the pin, so it must be short-lived unless the pin's transaction is still open.
   class Reader {
    public:
-    // A compaction waits longer for a pin whose client reads.
+    // Why the data is read: to send it to the client, or for PinnedPieces::save(). Only `client` counts as activity,
+    // and a compaction waits longer before it revokes an active pin.
     enum class For : uint8_t { client, saving };
     explicit Reader(Pin& pin, For purpose = For::client);
     // UNAVAILABLE if the pin was revoked. No other method may be called then. backend::corrupt_read_error() after
@@ -64,9 +67,9 @@ class Pin {
     // Returns the record of a key at revision `at`, if it existed.
     std::optional<RevisionPair> find(std::string_view key, Revision at) const;
 
-    // Visits one index step of keys of [from, end) at revision `at`; see RangeOptions. The pairs are those of
-    // RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the end of
-    // the range; otherwise `from` is where to continue.
+    // Visits up to Thresholds::index_step_keys keys of [from, end) at revision `at`; see RangeOptions. The pairs are
+    // those of RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the
+    // end of the range; otherwise `from` is where to continue.
     using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
     bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit);
     // Visits the changes from `from` to the end of revision `to`, until `visit` returns false.
@@ -105,13 +108,14 @@ class Pins {
   std::shared_ptr<Pin> add(StoreCore& core, Revision revision);
   enum class CompactionClearance : uint8_t {
     clear,    // the compaction may start to delete
-    saving,   // it must call again, after other tasks
-    waiting,  // it must call again later
+    saving,   // responses are being saved: call clear_below() again without a delay
+    waiting,  // clients still have time to read: call clear_below() again after a delay
   };
-  // For a compaction at `at` that has waited this long: saves some pieces of older responses, and revokes the pins for
-  // which it waits no longer.
+  // Works towards removing the pins below `at`, for a compaction that was requested `waited` ago. After a grace period,
+  // it saves some pieces of their responses. It revokes a pin after options.compaction_delay_ms, or after a third of
+  // that time if the client has stopped reading.
   CompactionClearance clear_below(Revision at, env::Duration waited, env::Instant now, const StoreOptions& options);
-  bool any();  // without waiting for a reader
+  bool any();  // true if any pin exists; doesn't wait for a Pin::Reader
   void revoke_all();
 
  private:

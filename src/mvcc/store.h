@@ -1,9 +1,9 @@
 // Store keeps keys with their past versions. Every put and delete adds a record to Bucket::key under a new revision,
 // and an index in memory maps each key to its revisions (KV-01..31, BKT-11..13; etcd server/storage/mvcc).
 //
-// There is one writer (the apply owner); any thread may read. A read transaction is a snapshot: it sees the store at
-// its revision, whatever is written or compacted meanwhile. Readers and the writer block each other only for short,
-// bounded steps (Thresholds::index_step_keys).
+// There is one writer (the *apply owner*: the executor that applies Raft entries); any thread may read. A read
+// transaction is a snapshot: it sees the store at its revision, whatever is written or compacted meanwhile. Readers and
+// the writer block each other only for short, bounded steps (Thresholds::index_step_keys).
 //
 // Errors that clients see are those of base/errors.h: `compacted`, `future_rev`. A read that its StopToken has
 // ended returns the token's status. A read that needs a corrupt record returns backend::corrupt_read_error().
@@ -84,8 +84,9 @@ struct RangeOptions {
   int64_t limit = 0;  // maximum number of pairs; <= 0: no limit
   RangeKind kind = RangeKind::pairs;
   Count count = Count::total;
-  // If not null: gets a step before each pair, after each kSkippedKeysPerStep keys that are counted but not returned,
-  // and after each kBytesPerStep bytes of a large value. If it stops, the read ends with its status (KV-15).
+  // Lets the caller cancel a long read; may be null. The read counts one StopToken::step() for each pair, for every
+  // kSkippedKeysPerStep keys that are counted but not returned, and for every kBytesPerStep bytes of a large value. If
+  // the token says to stop, the read fails with the token's status (KV-15).
   limits::StopToken* stop = nullptr;
 };
 
@@ -114,6 +115,7 @@ class TxnRead {
   virtual Revision revision() const = 0;
   // The revision of the last compaction, or -1 if there was none. Reading exactly at it is allowed.
   virtual Revision compacted_revision() const = 0;
+  // Reads a range (see RangeOptions) and passes each pair to `visit` without copying it. range() returns copies.
   virtual absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& options,
                                              PairVisitor visit) = 0;
   // The revision that visit() reads by default: revision(), or revision() + 1 once the transaction has changes.
@@ -125,7 +127,8 @@ class TxnRead {
   absl::StatusOr<RangeResult> range(std::string_view key, std::string_view end, const RangeOptions& options);
   // Returns the pair as this transaction sees it. A write transaction sees its own changes.
   std::optional<KeyValue> get(std::string_view key);
-  // True if a read of this transaction has failed because of corruption. For callers that pass no errors on.
+  // True if a read of this transaction has failed because of corruption. Check it after get(), which returns nullopt
+  // for a corrupt record too.
   bool has_seen_corruption() const { return has_seen_corruption_; }
 
  protected:
@@ -241,17 +244,20 @@ struct StoreOptions {
   int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
   Thresholds thresholds = {};
-  // For large responses that a compaction saves (see Pin); null: none are saved. It must outlive the responses.
+  // The budget for copying unread parts of large responses to memory before a compaction deletes their records (see
+  // Pin). If null, nothing is copied. It must outlive the responses.
   limits::MemoryBudget* response_memory = nullptr;
+  // The longest time that a compaction waits for clients to read such responses. It then aborts the responses.
   limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
-  // How often new records are added to the index snapshot. Startup must be able to read the value of every record that
-  // the snapshot doesn't cover. 0: only when many have accumulated.
+  // How often new records are added to the index snapshot, from which startup builds the key index (index_snapshot.h).
+  // Startup reads the records that it doesn't cover in full, and fails if one is corrupt. 0: add them only when
+  // Thresholds::index_snapshot_bytes have accumulated.
   env::Duration index_snapshot_interval = env::Duration(0);
   bool paces_compaction = false;  // steps grow beyond compaction_batch_limit with the rate of writes
 };
 
 struct StoreEnvironment {
-  env::Executor& background;  // runs compactions; must not be the apply owner's executor
+  env::Executor& background;  // the "bulk executor", which runs compactions; must not be the apply owner's executor
   env::Metrics& metrics;
   Logger& log;
 };
@@ -272,7 +278,8 @@ class Store {
 
   // True if closing the store would abort responses that clients haven't read yet (mvcc/pin.h). Any thread.
   bool has_unread_responses() const;
-  // Stops all background work, for a store that is only kept for such responses.
+  // Permanently stops compactions and other background work; reads still work. Call it when a snapshot has replaced
+  // this store, but it stays open so that clients can finish reading their responses.
   void retire();
 
   ReadTxn read();
@@ -284,7 +291,7 @@ class Store {
   // For the usage of prefixes (mvcc/usage.h). It also has the changes of a write transaction that hasn't ended.
   const KeyIndex& index() const;
 
-  // Returns the key that this record has put, if that version is still in the index. Looks at all keys.
+  // Returns the key that was written at revision `record`, if that version is still in the index. Looks at all keys.
   std::optional<std::string> find_key(RevisionPair record) const;
 
   // Computes HashKV (BKT-13, MNT-07). Revision 0 means the current one. Scans the whole bucket: don't call it on the
@@ -320,11 +327,11 @@ class Store {
 };
 
 // Adds the records that an import has written since the last call to the index snapshot, so that the first start
-// needn't read them. Does nothing while they are few. `bytes` must be 0 at first. Only for the thread that commits to
-// `engine`.
+// needn't read them. Does nothing until the database has grown by Thresholds::index_snapshot_bytes. `bytes` carries the
+// database size from call to call, and must be 0 at first. Only for the thread that commits to `engine`.
 absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds = {});
 
-// Adds the last records to the index snapshot. For Backend::close().
+// Adds the records that the index snapshot doesn't cover yet (up to 64 MiB) to it. Pass it to Backend::close().
 void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side);
 // Visits the records that a value of Bucket::index lists, with the keys that they put or delete. Visits nothing if it
 // is corrupt.

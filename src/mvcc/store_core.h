@@ -1,6 +1,8 @@
 // StoreCore holds the state that the store's transactions, its compactor and its background tasks share. ReaderGate
 // tracks active readers, so that a compaction can wait for those that started before it. StoreMetrics holds the store's
 // metrics. Private to mvcc/.
+//
+// The apply owner is the executor that applies Raft entries. The bulk executor is StoreEnvironment::background.
 #pragma once
 
 #include <array>
@@ -105,6 +107,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   // Builds the index from the backend and resumes an interrupted compaction.
   absl::Status restore();
   absl::Status compact(Revision revision, Task physically_done);
+  // Implements TxnRead::visit(). `now` and `oldest` are the current and the compacted revision that the transaction
+  // sees.
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& range, int64_t now,
                                      int64_t oldest, PairVisitor visit);
   // Reads a record that the index names. If it returns false, the view's status says why.
@@ -114,10 +118,11 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<HashResult> hash_kv(Revision revision);
   void add_hash(const CompactionHash& hash);
   std::vector<CompactionHash> hashes();
-  // Counts bytes that the index snapshot doesn't cover, and has it extended if they are many. Apply owner only.
+  // Counts newly written bytes, and requests an extension of the index snapshot (index_snapshot.h) each time they reach
+  // Thresholds::index_snapshot_bytes. Apply owner only.
   void add_uncovered_bytes(uint64_t bytes);
-  // Unmaps the database after a background scan, unless there were many reads since the last call: they would all
-  // fault.
+  // Unmaps the database's pages after a background scan, to reduce resident memory. Does nothing if there were many
+  // reads since the last call, because further reads would cause page faults.
   void release_unused_pages();
 
   // Run a compactor step on the bulk executor. No step runs after stop() has returned.
@@ -131,7 +136,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
       if (!self->stopped_) call(self->compactor);
     });
   }
+  // Calls stop_compactions() and revokes all pins.
   void stop();
+  // Waits for the running compactor step and prevents further steps. Unfinished jobs never run their `done`.
   void stop_compactions();
 
   backend::Backend& backend;

@@ -42,14 +42,17 @@ struct NamedUsage {
 
 struct UsageQuery {
   std::string prefix;
-  size_t depth = 1;                   // slashes after the prefix that end a row's name; ignores a key's first byte
-  size_t rows = 0, revised_keys = 0;  // the lengths of the report's lists, at most
+  // Keys are grouped into rows by their next `depth` path components. With the prefix "/a/", the key "/a/b/c/d" belongs
+  // to the row "/a/b/" at depth 1, and to "/a/b/c/" at depth 2. A key with too few slashes is a row of its own. A slash
+  // at the very start of a key isn't counted.
+  size_t depth = 1;
+  size_t rows = 0, revised_keys = 0;  // maximum lengths of UsageReport::rows and UsageReport::most_revised
 };
 
 struct UsageReport {
   Usage total;
   std::vector<NamedUsage> rows;          // the largest first
-  int64_t other_rows = 0;                // that were left out; 0 if none were requested
+  int64_t other_rows = 0;                // number of rows that were left out; 0 if UsageQuery::rows is 0
   std::vector<NamedUsage> most_revised;  // keys with several revisions, those with most first
 };
 

@@ -7,7 +7,8 @@
 
 namespace holdfast::net {
 
-// Returns the IPv4 address for its IPv6 form, in which a socket for both families reports it.
+// Converts an IPv4-mapped address (::ffff:10.0.0.1), as a dual-stack socket reports it, to plain IPv4 (10.0.0.1).
+// Returns other addresses unchanged.
 inline boost::asio::ip::address unmapped(const boost::asio::ip::address& address) {
   if (!address.is_v6() || !address.to_v6().is_v4_mapped()) return address;
   return boost::asio::ip::make_address_v4(boost::asio::ip::v4_mapped, address.to_v6());

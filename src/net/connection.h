@@ -41,10 +41,12 @@ class Protocol {
   // Called when the peer has half-closed the connection and all our output is written, and again after each flush.
   // Return true to keep the connection for later output.
   virtual bool on_end_of_input() { return false; }
-  // Returns the bytes of payload in the output since the last call, without acknowledgements and the like. SIZE_MAX:
-  // all.
+  // Returns how many bytes of response data were produced since the last call, without control frames such as ping
+  // acknowledgements. SIZE_MAX means that all output counts. When memory is exhausted, the connection uses this to
+  // detect a client that makes no progress.
   virtual size_t take_payload_bytes() { return SIZE_MAX; }
-  // Calls Connection::set_protocol_memory(). Needed while the socket is full, when produce() isn't called.
+  // Must report the protocol's memory usage with Connection::set_protocol_memory(). This keeps the figure current while
+  // the socket is full and produce() isn't called.
   virtual void publish_memory() {}
   // Graceful stop: accept no new work, and become finished() when the current work is done.
   virtual void drain() = 0;
@@ -74,7 +76,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
     TrafficCounters& counters;
     std::function<void(Connection&)> on_gone;
     std::function<void(const TlsRefusal&)> on_refused = {};
-    limits::MemoryBudget* memory = nullptr;  // must outlive the connection; null: see MemoryShare
+    limits::MemoryBudget* memory = nullptr;  // must outlive the connection; null: only its own input limit applies
   };
   Connection(Parts parts, StreamSocket socket);
   ~Connection() override;
@@ -87,8 +89,8 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   void start(std::unique_ptr<Protocol> protocol);
   // Closes the connection if the socket accepts no output for this long (0: never).
   void set_write_timeout(env::Duration timeout) { write_timeout_ = timeout; }
-  // Must be called from the current protocol's on_input(), which is destroyed when that returns. `next` gets `bytes` as
-  // input.
+  // Switches to the protocol `next`, which gets `bytes` as its first input. Must be called from the current protocol's
+  // on_input(). The old protocol is destroyed after that method returns.
   void replace_protocol(std::unique_ptr<Protocol> next, std::string bytes);
   // Calls the protocol's on_input() without new bytes, so that it can process what it has kept.
   void resume_protocol() {
@@ -103,6 +105,7 @@ class Connection final : public Flushable, public Pollable, public std::enable_s
   // Closes the connection at once. Must not be called from a protocol's method. Keeps the connection alive until it
   // returns.
   void close_now();
+  // Begins a graceful stop: the connection closes once the protocol has finished its current work.
   void drain() {
     if (protocol_) protocol_->drain();
     flush_soon();

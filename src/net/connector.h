@@ -22,7 +22,7 @@ namespace holdfast::net {
 class ClientLink {
  public:
   struct Server {
-    std::string address;  // as in DialTarget
+    std::string address;  // this and the next three fields are passed to dial(); see DialTarget
     uint16_t port;
     std::string unix_path;
     std::string local_address;
@@ -34,8 +34,8 @@ class ClientLink {
   ClientLink(IoThread& thread, Server server) : thread_(thread), server_(std::move(server)) {}
 
   // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first. With OK,
-  // connection() is new and start() must be called on it. `owner` must own this link; it is kept alive until then. Must
-  // not be called while opening().
+  // connection() is new and start() must be called on it. `owner` is the object that contains this link; the attempt
+  // and the resulting connection keep it alive. Must not be called while opening().
   void open(std::shared_ptr<void> owner, UniqueFunction<void(const absl::Status&)> opened);
   bool opening() const { return opening_; }
   Connection& connection() { return *connection_; }
@@ -58,7 +58,9 @@ class ClientLink {
   bool shut_ = false;
 };
 
-// Calls core->shut() on the core's thread. If that thread has exited, shut() runs when the task is destroyed.
+// For the destructors of clients, which may run on any thread. `core` is the client's internal state, such as
+// GrpcClient::Core. Calls core->shut() on core->thread(): at once if that is the current thread, otherwise in a posted
+// task. If that thread has exited, shut() runs when the task is destroyed.
 template <class Core>
 void shut_on_its_thread(std::shared_ptr<Core> core) {  // shared with the connection until that has closed
   class Shut {

@@ -27,8 +27,8 @@ struct DialTarget {
   env::Duration timeout;            // for all steps together
 };
 
-// Must be called on the thread that runs `io`. `done` runs there once, never inside the call, with the connected socket
-// or with UNAVAILABLE and the system's error text.
+// Must be called on the thread that runs `io`. `done` runs once on that thread, after dial() has returned, with the
+// connected socket or with UNAVAILABLE and the system's error text.
 void dial(boost::asio::io_context& io, DialTarget target, std::function<void(const absl::Status&, StreamSocket)> done);
 
 // True if dial() failed because the host refused the connection: no process listens on the port.

@@ -13,17 +13,18 @@ struct HttpsProxy {
   std::string host;  // a name, or an IP address without brackets
   uint16_t port = 0;
   std::string credentials;    // "user:password"; may be empty
-  bool is_plain_http = true;  // no other kind can be used
+  bool is_plain_http = true;  // false if the proxy's URL has a scheme other than http://; dial() then fails
 
   // Returns the CONNECT request for a tunnel to `host_and_port`.
   std::string connect_request(std::string_view host_and_port) const;
 };
 
-// `url` and `exceptions` are the values of HTTPS_PROXY and NO_PROXY. Returns nothing for a direct connection, even if
-// `url` can't be parsed. Localhost is always reached directly.
+// `url` and `exceptions` are the values of HTTPS_PROXY and NO_PROXY. Returns the proxy for reaching `host`:`port`, or
+// nothing if the connection should be direct. A `url` that can't be parsed also means a direct connection. Localhost is
+// always reached directly.
 std::optional<HttpsProxy> find_https_proxy(std::string_view url, std::string_view exceptions, const std::string& host,
                                            uint16_t port);
-// The same with the process's environment. The variables' names may be in lower case.
+// Like the above, but reads HTTPS_PROXY and NO_PROXY from the environment. The variables' names may be in lower case.
 std::optional<HttpsProxy> find_https_proxy(const std::string& host, uint16_t port);
 
 }  // namespace holdfast::net

@@ -58,8 +58,11 @@ class IoThread final : public env::Executor {
 
   // env::Executor. post() wakes the loop at most once per round.
   void post(Task task) override;
-  // If the loop sleeps, runs `task` and writes its output on the caller's thread. All other work stays with the loop.
+  // If the loop sleeps, runs `task` and writes its output on the caller's thread. This saves a thread switch. If the
+  // loop is busy, posts `task`.
   void dispatch(Task task) override;
+  // Passes `task` to `target`. On this thread, it first handles the input that is ready and then uses
+  // target.dispatch(); on other threads it uses target.post().
   void relay(env::Executor& target, Task task) override;
   env::TimerId post_at(env::Instant when, Task task) override;
   void cancel(env::TimerId id) override;
@@ -70,18 +73,20 @@ class IoThread final : public env::Executor {
   // the loop, and before this object is destroyed.
   void set_tls_helpers(std::vector<env::Executor*> helpers) { tls_helpers_ = std::move(helpers); }
 
-  // For use inside net/, on this thread only (or before run()).
-  // For rare work: connecting and name resolution. Start operations in the same task, or in the handler of an earlier
-  // one.
+  // The methods from here to scratch() are for the network code, on this thread only. context() returns the Boost.Asio
+  // context, for connecting and name resolution, and makes the loop poll it while it has work. So start operations in
+  // the task that called context(), or in the completion handler of an earlier operation.
   boost::asio::io_context& context();
   SocketPoller& sockets() { return sockets_; }
   // Returns the helpers in round-robin order, or null if there is none.
   env::Executor* next_tls_helper() {
     return tls_helpers_.empty() ? nullptr : tls_helpers_[tls_turn_++ % tls_helpers_.size()];
   }
+  // The current time slice. Long work should check it, and continue in a later task once it has passed.
   limits::TurnDeadline& turn() { return turn_; }
   // Calls flush() once before the loop waits again. If called from within flush(), this happens in the next round.
   void flush_later(Flushable& connection);
+  // Cancels a pending flush_later().
   void forget_flush(Flushable& connection);
   // Buffers that all connections of the thread share, so that an idle connection needs none. Valid until the current
   // event handler returns.
@@ -94,7 +99,8 @@ class IoThread final : public env::Executor {
   };
   Scratch& scratch() { return scratch_; }
 
-  // Thread-safe. For sockets that start no asynchronous operation.
+  // Thread-safe. Returns the Boost.Asio context without making the loop poll it. Only for constructing sockets that
+  // start no asynchronous operation.
   boost::asio::io_context& passive_context() { return *context_; }
   // Thread-safe. Number of connections assigned to this thread.
   size_t connections() const { return connections_.load(std::memory_order_relaxed); }

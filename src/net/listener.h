@@ -28,8 +28,9 @@ inline constexpr size_t kReservedFiles = 150;
 class Connection;
 class Protocol;
 
-// Returns the protocol for a connection that has begun with these bytes, null to refuse it, or nothing if it can't tell
-// yet. Called on the connection's I/O thread. It lives as long as the protocols that it has returned.
+// Returns the protocol for a connection that has begun with these bytes, a null pointer to refuse the connection, or
+// std::nullopt if it can't tell yet. Called on the connection's I/O thread. The listener keeps this callback alive as
+// long as the protocols that it has returned.
 using ChooseProtocol =
     std::function<std::optional<std::unique_ptr<Protocol>>(Connection& connection, std::string_view first_bytes)>;
 
@@ -45,8 +46,8 @@ struct ListenerOptions {
   PlainText plain_text_on_tls_port = PlainText::refused;
   bool reuse_port = false;
   bool reuse_address = true;
-  // Further connections wait in the kernel's backlog. 0: the process's file limit minus kReservedFiles, or only
-  // `connections` if that is set.
+  // Limit for this listener's open connections. Further ones wait in the kernel's backlog. If 0, only the `connections`
+  // quota applies or, without a quota, the process's file limit minus kReservedFiles.
   size_t max_connections = 0;
   std::string refusal_message;                                     // log message when TLS rejects a client; empty: none
   env::Duration tls_handshake_timeout = std::chrono::seconds(10);  // TLS-08
@@ -55,9 +56,11 @@ struct ListenerOptions {
   env::Duration write_timeout{};
   // Closes a connection whose protocol is still unknown after this time (HTTP-03).
   env::Duration first_bytes_timeout = std::chrono::minutes(5);
-  // Shared by listeners, and must outlive them. Null: no limit for all connections.
+  // Limits the memory of all connections together. Listeners may share it, and it must outlive them. Null: no total
+  // limit.
   limits::MemoryBudget* memory = nullptr;
-  limits::ClientQuota* connections = nullptr;  // likewise
+  // Limits the number of connections. Listeners may share it, and it must outlive them. Null: no quota.
+  limits::ClientQuota* connections = nullptr;
   // If the `connections` quota is exhausted, a new connection waits briefly for a free slot before it is closed.
   bool waits_at_limit = false;
 };

@@ -23,14 +23,15 @@ struct SocketEvents {
   bool ended = false;
 };
 
+// What wakes an I/O thread besides its sockets: another thread, or an expired timer. Unrelated to etcd's alarms.
 enum class Alarm : uint8_t { wake, timer };
 
 class Pollable {
  public:
   virtual ~Pollable() = default;
-  // Called for changes only. A handler that stops reading before the socket is empty must therefore call
-  // SocketPoller::again(). The socket is empty after EAGAIN, or after a read that returned fewer bytes than requested,
-  // unless `ended` was reported.
+  // Called only when the socket's state changes (edge-triggered). A handler that stops reading before the socket is
+  // empty must therefore call SocketPoller::again(). The socket is empty after EAGAIN, or after a read that returned
+  // fewer bytes than requested, unless `ended` was reported.
   virtual void on_ready(SocketEvents events) = 0;
 
  private:
@@ -54,7 +55,8 @@ class SocketPoller {
   SocketPoller(const SocketPoller&) = delete;
   SocketPoller& operator=(const SocketPoller&) = delete;
 
-  // `socket` must be non-blocking and stay open until remove(). Returns false and sets errno if the kernel refuses.
+  // Reports the events of `socket` to `who`. `host` is the remote host, for the round robin. `socket` must be
+  // non-blocking and stay open until remove(). Returns false and sets errno if the kernel refuses.
   bool add(int socket, Pollable& who, limits::HostId host = {});
   // Makes wait() return whenever `descriptor`, an eventfd or a timerfd, is signalled. It needn't be read.
   void add_alarm(Alarm alarm, int descriptor);
@@ -67,8 +69,9 @@ class SocketPoller {
   // Sleeps until there are events, and keeps them for poll(). Meanwhile, one other thread may call add(), remove(),
   // again() and has_work().
   void wait() { event_count_ = ::epoll_wait(descriptor_, events_.data(), kEventsMax, -1); }
-  // Calls on_ready() for some sockets, until the turn is over. Never blocks.
+  // Calls on_ready() for ready sockets, until the time slice `turn` is used up. Never blocks.
   void poll(limits::TurnDeadline& turn);
+  // True if ready sockets may be left, so the loop must call poll() again instead of sleeping.
   bool has_work() const { return more_ || !turns_.empty(); }
   // A descriptor that is readable when poll() has events, for the loop to wait on.
   int descriptor() const { return descriptor_; }

@@ -23,7 +23,8 @@ void release_free_pages();
 // for threads that allocate.
 void release_old_free_pages();
 
-// From now on, records the stack of one allocation in 512 KiB. Returns Unimplemented if the allocator can't.
+// From now on, records the stack of about one allocation for every 512 KiB allocated. Returns Unimplemented if the
+// allocator can't.
 absl::Status start_heap_sampling();
 // Estimates from these samples where the memory in use was allocated. Blocks for some milliseconds.
 absl::StatusOr<Profile> read_heap_profile();

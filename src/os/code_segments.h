@@ -27,13 +27,14 @@ struct CodeSegment {
 // Returns the binary's segments, and then those of the shared libraries.
 std::vector<CodeSegment> code_segments();
 
-// Returns where a signal has interrupted its thread. Safe in the handler.
+// Returns the program counter at which a signal interrupted its thread. Unlike the other functions, it is safe in a
+// signal handler.
 uintptr_t interrupted_address(const ucontext_t& context);
 
-// These set only `begin` and `end`.
+// Returns the address ranges of jemalloc's code. Rely only on `begin` and `end` in the result.
 std::vector<CodeSegment> allocator_code();
-// A stack walk that starts there may crash: OpenSSL's assembly has handwritten unwind tables, and libgcc rewrites the
-// stack while it throws an exception.
+// Returns the address ranges of code from which a stack walk may crash: OpenSSL's assembly has handwritten unwind
+// tables, and libgcc rewrites the stack while it throws an exception. Rely only on `begin` and `end` in the result.
 std::vector<CodeSegment> code_without_safe_unwinding();
 
 }  // namespace holdfast::os

@@ -13,10 +13,12 @@
 
 namespace holdfast::os {
 
-// Writes `bytes`, and removes from them what has been written. Waits for a descriptor that is non-blocking, but
-// fails if it takes nothing for `timeout_ms` (-1: no limit).
+// Writes all of `bytes` and advances the view, so that after an error it holds the unwritten rest. If a non-blocking
+// descriptor is full, waits for it, and fails after `timeout_ms` without progress (-1: no limit). `name` identifies the
+// file in error messages.
 absl::Status write_all(int descriptor, std::string_view& bytes, std::string_view name, int timeout_ms = -1);
 
+// When to rotate the log file, and how long to keep the rotated files ("backups").
 struct RotationSettings {
   uint64_t size_bytes_max = 100 << 20;
   int64_t age_days_max = 0;  // 0: no limit
@@ -27,8 +29,8 @@ struct RotationSettings {
 
 class LogFile {
  public:
-  // Creates the file if it is missing, and gives it the mode 0600 if it is ours. With `rotation`, also creates its
-  // directory, and renames the file before a line would make it too large: name.log becomes
+  // Creates the file if it is missing, and gives it the mode 0600 if this user owns it. With `rotation`, also creates
+  // its directory, and renames the file before a line would make it too large: name.log becomes
   // name-2006-01-02T15-04-05.000.log. Pipes and devices are never renamed. `clock` must outlive the result.
   static absl::StatusOr<std::unique_ptr<LogFile>> open(std::string path, std::optional<RotationSettings> rotation,
                                                        const env::Clock& clock);
@@ -37,8 +39,8 @@ class LogFile {
   LogFile& operator=(const LogFile&) = delete;
 
   // Writes whole lines, and removes from `lines` what has been written. After an error, the caller may pass the rest
-  // again. A failed rotation is an error too, although all is written. If another process has moved the file away,
-  // continues in a new one. `timeout_ms` is for a pipe, as in write_all().
+  // again. If only the rotation fails, all lines are still written, but the error is returned. If another process has
+  // moved the file away, continues in a new one. `timeout_ms` is for a pipe, as in write_all().
   absl::Status append(std::string_view& lines, int timeout_ms = -1);
   // Does nothing for pipes and devices.
   absl::Status sync();

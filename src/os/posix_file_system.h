@@ -32,13 +32,15 @@ class PosixFileSystem final : public env::FileSystem {
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;
 };
 
-// True for paths such as /dev/stdout, whose file belongs to whoever has opened it.
+// True for paths such as /dev/stdout or /dev/fd/3, which refer to an already open descriptor. Callers must not rename,
+// replace or chmod the file behind such a path.
 inline bool names_a_descriptor(std::string_view path) {
   return path.starts_with("/dev/std") || path.starts_with("/dev/fd/") || path.starts_with("/proc/");
 }
 
 // Writes a file with mode 0600 and makes it durable. It replaces an earlier file atomically, so readers see either
-// version, and access to the old file gives no access to the new one. Pipes and devices are written as they are.
+// version, and access to the old file gives no access to the new one. If `path` is a pipe, a device or an open
+// descriptor, it is written directly, without replacement or fsync.
 absl::Status write_private_file(const std::string& path, std::string_view bytes);
 
 // Returns the Status for errno `error`, with the codes that env/file_system.h lists. Its message looks like "fdatasync

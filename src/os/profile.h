@@ -23,7 +23,7 @@ struct Profile {
   int64_t period = 0;  // between two samples
   int64_t unix_nanoseconds = 0;
   env::Duration duration{};
-  bool hides_allocator = false;                   // its frames are left out
+  bool hides_allocator = false;                   // omit the memory allocator's stack frames
   std::map<Stack, std::vector<int64_t>> samples;  // one value for each sample type
 };
 
@@ -40,7 +40,8 @@ class CpuSampler {
   CpuSampler(const CpuSampler&) = delete;
   CpuSampler& operator=(const CpuSampler&) = delete;
 
-  // Adds the new samples to the profile and returns it. Call it at this interval; otherwise samples may be dropped.
+  // Adds the new samples to the profile and returns it. Call collect() every kCollectInterval; otherwise samples may be
+  // dropped.
   static constexpr env::Duration kCollectInterval = std::chrono::milliseconds(100);
   const Profile& collect();
 

@@ -41,8 +41,8 @@ class PrometheusMetrics final : public env::Metrics {
   // may call the methods above. Must be called before the first render().
   void before_render(std::function<void()> refresh);
 
-  // Clients choose some labels, such as the member of an alarm. Series of a name beyond `limit` are merged into one
-  // with the label overflow="true".
+  // Limits the number of series per metric name, because clients control some label values, such as the member of an
+  // alarm. Series beyond `limit` are merged into one with the label overflow="true".
   void limit_series(limits::Limit limit);
 
   // Returns the whole page.
@@ -79,8 +79,7 @@ class PrometheusMetrics final : public env::Metrics {
 // Formats a number as Go's strconv does with 'g' and the fewest digits: "0", "0.001", "1.572864e+06", "+Inf".
 std::string go_number(double value);
 
-// Adds the metrics of the process to GET /metrics (MET-33, MET-35): process_*, os_fd_*, promhttp_*, and the go_* names
-// that etcd dashboards use, filled with the nearest equivalent.
+// The resource usage of this process.
 struct ProcessUsage {
   double cpu_seconds = 0;
   uint64_t resident_bytes = 0;
@@ -99,7 +98,8 @@ ProcessUsage read_process_usage();
 // Returns how many files the process may open; UINT64_MAX if there is no limit.
 uint64_t descriptor_limit();
 
-// Adds the series to `metrics` and refreshes them before each page. Must be called once only.
+// Adds the metrics of the process to GET /metrics (MET-33, MET-35): process_*, os_fd_*, promhttp_*, and the go_* names
+// that etcd dashboards use, filled with the nearest equivalent. They are refreshed before each page. Call it only once.
 void add_process_metrics(PrometheusMetrics& metrics);
 
 }  // namespace holdfast::os

@@ -21,7 +21,8 @@ std::optional<size_t> cgroup_cpu_quota(const std::string& root = "");
 // Returns the bytes of the machine's memory or cgroup_memory_limit(), whichever is lower.
 uint64_t available_memory();
 
-// Like cgroup_cpu_quota(), for the limit of memory in bytes. Version 1 has a huge number instead of none.
+// Like cgroup_cpu_quota(), but returns the memory limit in bytes. Under cgroup version 1, "no limit" is reported as a
+// huge number instead of nullopt.
 std::optional<uint64_t> cgroup_memory_limit(const std::string& root = "");
 
 }  // namespace holdfast::os

@@ -46,8 +46,8 @@ class ProcessExit final : public env::Process {
   explicit ProcessExit(Logger& logger, std::function<void()> flush = {}) : logger_(logger), flush_(std::move(flush)) {}
   [[noreturn]] void die(std::string_view message) override;
   [[noreturn]] void restart(std::string_view message) override;
-  // Sets what restart() calls after it has logged the message. If that returns, the process exits. Call it before other
-  // threads use this object.
+  // Sets the function that restart() calls, after logging, to start the server again. If `start_again` returns or was
+  // never set, the process exits with code 1. Call restart_with() before other threads use this object.
   void restart_with(std::function<void()> start_again) { start_again_ = std::move(start_again); }
 
  private:

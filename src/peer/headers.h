@@ -20,14 +20,17 @@ namespace holdfast::peer {
 inline constexpr std::string_view kIncompatibleVersion = "incompatible version";
 inline constexpr std::string_view kClusterIdMismatch = "cluster ID mismatch";
 inline constexpr std::string_view kRemovedMember = "removed member";
-// In the response to /version. etcd members don't send them.
+// Holdfast adds the next five headers to its response to /version; etcd sends none of them. kHoldfastField identifies a
+// Holdfast member.
 inline constexpr std::string_view kHoldfastField = "X-Holdfast";
 // The next four are only for rolling upgrades from 0.1.0. Later releases use cluster::MemberStatus.
 inline constexpr std::string_view kAppliedField = "X-Holdfast-Applied";     // the applied index, in hexadecimal
 inline constexpr std::string_view kSlowDiskField = "X-Holdfast-Slow-Disk";  // "true" or "false"
-inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // the same
+inline constexpr std::string_view kFullDiskField = "X-Holdfast-Full-Disk";  // "true" or "false"
+// The server version without the cap of --max-cluster-version.
 inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Version";
-// In the response that opens a stream; see consensus::PeerListener::rules_version().
+// Sent in the response that opens a stream: the etcd release whose behaviour the member matches when it applies
+// entries.
 inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";
 
 // This member, as its headers describe it.
@@ -56,8 +59,9 @@ struct SenderInfo {
   MemberId from;
   std::vector<std::string> peer_urls;
 };
-// Returns nothing if the request lacks the id or the URLs.
+// Reads the sender's id and peer URLs from the headers that introduction() wrote. Returns nothing if either is missing.
 std::optional<SenderInfo> introduced(const http::HttpRequest& request);
+// Returns the URLs in the X-Peerurls header.
 std::vector<std::string> peer_urls_of(const http::HttpRequest& request);
 
 // Builds the peer port's HTTP responses in the format of Go's net/http and etcd's handlers.
@@ -71,7 +75,7 @@ http::HttpFields error_fields(const Identity& self);
 // Responds like Go's http.Error: text/plain, nosniff, and a newline after `text`.
 void reply_plain_error(http::HttpExchange& exchange, int status, std::string_view text);
 
-// The same with the cluster's id and the headers in `more`.
+// Like reply_plain_error(), but adds the cluster's id and the headers in `more`.
 void reply_error(http::HttpExchange& exchange, const Identity& self, int status, std::string_view text,
                  http::HttpFields more = {});
 

@@ -59,7 +59,8 @@ std::optional<LookupResponse> decode_lookup_response(std::string_view bytes);
 // any thread. Requests run on the transport's I/O thread.
 class LeaseForwarder final : public server::LeaderLessor {
  public:
-  // `descriptors` supplies the file descriptors for connections beyond the first few, and must outlive the forwarder.
+  // `connections` limits the connections to each leader URL; each carries one request at a time. Connections beyond the
+  // first 16 borrow a file descriptor from `descriptors`, which must outlive the forwarder.
   LeaseForwarder(net::IoThread& thread, TransportSettings settings, limits::Limit connections,
                  limits::ClientQuota& descriptors);
   // Must run after the thread has exited, or after stop().

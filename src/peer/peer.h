@@ -54,7 +54,8 @@ class Pipeline {
 absl::Status check_post_response(const TransportEnvironment& environment, MemberId remote,
                                  const http::HttpResponse& response, const std::string& url);
 
-// Used on the transport's thread only.
+// The connections to one other member: its streams, pipeline, snapshot uploads and probes. Used on the transport's
+// thread only.
 class Peer {
  public:
   // `status` must outlive the peer.
@@ -67,6 +68,7 @@ class Peer {
   void send(raft::Message& message);
   void flush();
   void send_snapshot(consensus::OutgoingSnapshot snapshot) { snapshots_.send(std::move(snapshot)); }
+  // Replaces the member's peer URLs.
   void update(const std::vector<std::string>& urls);
   // The peer has opened a stream of this type; messages are now written to it.
   void attach(StreamType type, http::HttpExchangeRef exchange);

@@ -45,13 +45,14 @@ std::optional<mvcc::HashResult> parse_hash_response(std::string_view json);
 class PeerEndpoints final : public http::HttpHandler {
  public:
   using Handler = std::function<void(http::HttpExchangeRef)>;
+  // `posted_bytes_max` limits the total size of the raft messages that are being received by HTTP POST at one time.
   PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max = kMessageBytesMax);
 
   struct Parts {
     const consensus::MemberInfo& member;
     consensus::MemberOperations& operations;
     consensus::LinearizableReader& reader;
-    std::string max_cluster_version = {};
+    std::string max_cluster_version = {};  // --max-cluster-version, which caps the server version in /version
   };
   // Sets the member that serves the requests. Must be called before the port is served, and after
   // RaftTransport::start().
@@ -95,18 +96,20 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
                                         IdentifyToken identify, Logger& log);
 
 inline constexpr const char* kStatusPath = "/holdfast/status";
-// Returns the handler for PeerEndpoints::add(kStatusPath, ...).
+// Returns the handler for PeerEndpoints::add(kStatusPath, ...), which responds with the result of `status` as JSON.
 PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status);
 
-// WaitingEndpoints serves the peer port while a member waits for its cluster. It serves the member's status, and
-// reports requests from running members. Thread-safe.
+// WaitingEndpoints serves the peer port while startup::AutoFinder is still looking for a cluster to bootstrap or join.
+// It serves kStatusPath, and tells the finder when a running member sends a request, because that proves that a cluster
+// exists. Thread-safe.
 class WaitingEndpoints final : public http::HttpHandler {
  public:
   // `finder` must outlive the listeners.
   WaitingEndpoints(startup::AutoFinder& finder, http::HttpOptions options) : finder_(finder), options_(options) {
     options_.keep_alive = false;  // the next request may be for the member
   }
-  // For Listener::start_early(). Other requests wait until the member runs.
+  // Returns the callback for Listener::start_early(). It accepts status requests, and raft stream requests, which get a
+  // 503. Other connections wait until the member has started.
   net::ChooseProtocol choose_protocol();
 
  private:

@@ -74,9 +74,10 @@ class PeerStatus {
 
   // The next four methods run on the transport's thread.
   void activate();
-  // Activates the peer unless something failed in the last second, as it does all the time in a one-way partition.
+  // Call this when data arrives from the peer. Marks the peer active unless deactivate() was called in the last second,
+  // so that a peer that can send but not receive stays inactive.
   void on_heard();
-  // Logs "failed to <action> <peer> on <source> (<reason>)".
+  // Marks the peer inactive, and logs "failed to <action> <peer> on <source> (<reason>)".
   void deactivate(std::string_view source, std::string_view action, std::string_view reason);
   // The peer was removed: marks it inactive without counting a lost connection.
   void forget();

@@ -17,9 +17,9 @@ inline constexpr std::string_view kStreamPrefix = "/raft/stream/";
 // Used on the transport's thread only.
 class RaftEndpoints final : public http::HttpHandler {
  public:
-  // `posted_bytes_max` limits the bytes of all messages that are being received by post, including those that precede
-  // snapshots. A peer sends at most four posts at a time, of about 1 MiB each, so the default (one message of maximum
-  // size) is enough.
+  // `posted_bytes_max` limits the bytes of all messages that are being received by HTTP POST, including those that
+  // precede snapshots. A peer sends at most four posts at a time, of about 1 MiB each, so the default (one message of
+  // maximum size) is enough.
   explicit RaftEndpoints(RaftTransport& transport, size_t posted_bytes_max = kMessageBytesMax)
       : transport_(transport), posted_{posted_bytes_max} {}
 

@@ -29,7 +29,8 @@ class RaftTransport final : public consensus::Peers {
   // Must run after the thread has exited, or after stop() has finished.
   ~RaftTransport() override;
 
-  // Sets this member and its identity. Must be called before anything else, and before the peer port is served.
+  // Sets the local member's identity, and the listener that gets incoming messages and delivery reports. Must be called
+  // before anything else, and before the peer port is served.
   void start(Identity self, consensus::PeerListener& member);
   // Closes all connections. Nothing is sent afterwards. Any thread; `stopped` runs on the I/O thread.
   void stop(Task stopped);
@@ -46,10 +47,12 @@ class RaftTransport final : public consensus::Peers {
 
   // For the handlers of the peer port, on the I/O thread.
   const TransportEnvironment& environment() const { return *environment_; }
-  Peer* find(MemberId id);
+  Peer* find(MemberId id);  // null if `id` isn't a peer
   // Returns the metrics label for the sender of a message: its id if it is a known member, otherwise "unknown". Series
   // are never removed, so an unknown sender with changing ids must not create new ones.
   std::string series_name(MemberId from) const;
+  // Like add_remote(), but takes effect at once: lets raft send to a member that isn't in the local member list yet.
+  // Does nothing if `id` is already known, or if there are 64 such members.
   void add_remote_now(MemberId id, const std::vector<std::string>& urls);
 
  private:

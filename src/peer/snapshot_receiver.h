@@ -56,7 +56,7 @@ class BufferedBytes {
 // Used on the transport's thread only. It must outlive the peer port's connections and the transport's tasks.
 class SnapshotReceiver {
  public:
-  // A snapshot's raft message counts against `posted`.
+  // The MsgSnap at the start of a request is buffered in memory, and counts against the limit `posted`.
   SnapshotReceiver(const RaftTransport& transport, BufferedBytesLimit& posted)
       : transport_(transport), posted_(posted) {}
 

@@ -21,6 +21,7 @@ class SnapshotUpload {
   // Reports unfinished snapshots as failed.
   ~SnapshotUpload();
 
+  // Starts the upload. Its success or failure is reported to raft through PeerListener::report_snapshot().
   void send(consensus::OutgoingSnapshot snapshot);
 
  private:

@@ -28,8 +28,10 @@ class Inbox {
   Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series);
   ~Inbox();
 
-  // Drops link heartbeats and messages that aren't for this member (RAFT-12, RAFT-21).
+  // Passes `messages` to raft. Drops the stream's keep-alives (link heartbeats), messages from removed members and
+  // messages for another member (RAFT-12, RAFT-21).
   void deliver(std::vector<raft::Message> messages);
+  // True while raft has too many unprocessed messages. The caller should then stop reading and call on_capacity().
   bool full() const;
   // Runs `resume` once, on the transport's thread, when raft has processed some messages. full() may still be true:
   // check it again.
@@ -65,7 +67,7 @@ class StreamWriter {
   // True while a stream is attached.
   bool working() const { return connection_ != nullptr; }
   // Queues `message`. Returns false and leaves it unchanged if the queue is full. Must only be called while working().
-  // flush() sends the queued messages, or a later flush if the connection is slow.
+  // Call flush() to send the queued messages. On a slow connection, the rest follows as the connection drains.
   bool send(raft::Message& message);
   void flush();
 

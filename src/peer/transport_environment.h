@@ -30,8 +30,8 @@ struct TransportSettings {
   // For peers with https URLs. If server_name is empty, each peer's certificate must match the host name in its URL.
   tls::TlsClientOptions tls;
   std::string local_address;  // source address of connections; empty: the system's choice
-  std::string snap_dir;
-  limits::Limit received_snapshots = limits::Limits().received_snapshots;
+  std::string snap_dir;       // where incoming snapshots are written
+  limits::Limit received_snapshots = limits::Limits().received_snapshots;  // total bytes of snapshots being received
 };
 
 // Dependencies of the transport's parts. Everything in it must outlive them.
@@ -43,7 +43,7 @@ struct TransportEnvironment {
   Logger& log;
   const TransportSettings& settings;
   const Identity& self;
-  consensus::PeerListener& member;
+  consensus::PeerListener& member;  // the local member; gets incoming messages and delivery reports
 };
 
 // Returns the reason to reject a message that was sent to this member, and logs it; nothing if raft may have the

@@ -1,5 +1,5 @@
-// Forwarder passes unary calls and server streams on to the cluster. It applies the namespace, serves serializable
-// reads from the cache, and invalidates cache entries on writes (PRX-05, PRX-11).
+// Forwarder passes unary calls and server streams on to the cluster. It prepends the --namespace prefix to keys, serves
+// serializable reads from the cache, and invalidates cache entries on writes (PRX-05, PRX-11).
 #pragma once
 
 #include <memory>
@@ -23,7 +23,8 @@ class Forwarder {
   // `upstream` and `leasing` must outlive the forwarder, which must outlive the server's calls.
   Forwarder(const Upstream& upstream, Options options);
 
-  // Registers all methods of etcd's API that the server doesn't have yet. Those with a stream of requests must exist.
+  // Registers a forwarding handler for each method of etcd's API that has no handler on `server` yet. Client-streaming
+  // methods (Watch, LeaseKeepAlive) can't be forwarded, so their handlers must be registered first.
   void register_on(grpc::GrpcServer& server);
 
  private:

@@ -28,25 +28,34 @@ class GrpcProxy {
     std::function<std::string()> metrics_text;
   };
   struct Options {
-    // Without a user: calls have their clients' tokens.
+    // The connection to the cluster. Don't set a user: each forwarded call carries its own client's auth token.
     client::Options cluster{.connect_timeout = {}, .keep_alive_time = {}};
     grpc::GrpcOptions server;
+    // --namespace: prepended to all keys, invisibly to clients.
     std::string key_prefix;
-    std::string leasing_prefix;     // empty: no leasing
-    env::Duration sync_interval{};  // for reading the members' endpoints; 0: never
-    std::string name;               // in MemberList
-    std::string advertised_url;     // empty: MemberList is forwarded
-    std::string resolver_prefix;    // empty: the proxy doesn't register
+    // Enables client::Leasing, a cache for linearizable reads, with its ownership keys under this prefix. Empty: off.
+    std::string leasing_prefix;
+    // How often to refresh the cluster's endpoints from its member list. 0: never.
+    env::Duration sync_interval{};
+    // This proxy's name in MemberList responses.
+    std::string name;
+    // This proxy's client URL. If set, MemberList returns proxies instead of the cluster's members.
+    std::string advertised_url;
+    // The key prefix under which proxies register their URLs in the cluster, each with a lease of
+    // `resolver_ttl_seconds`. Empty: this proxy doesn't register.
+    std::string resolver_prefix;
     int64_t resolver_ttl_seconds = 0;
     bool log_messages = false;
   };
   GrpcProxy(const Parts& parts, const Options& options);
   ~GrpcProxy();
 
-  // `ready` gets OK when clients may be served, or INVALID_ARGUMENT if an endpoint or a TLS file can't be used. With
-  // monotonic reads, it waits for the cluster.
+  // `ready` gets OK when clients may be served, or INVALID_ARGUMENT if an endpoint or a TLS file can't be used. If
+  // Options::cluster has monotonic_reads set, the proxy first waits for a linearizable read, to learn the current
+  // revision.
   void start(std::function<void(const absl::Status&)> ready);
-  // Releases the registration and the leased keys. `stopped` runs within four seconds.
+  // Removes the proxy's keys under `resolver_prefix` and `leasing_prefix` from the cluster. `stopped` runs within four
+  // seconds.
   void stop(Task stopped);
 
   const grpc::GrpcServer& grpc() const;

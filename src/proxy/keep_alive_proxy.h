@@ -14,7 +14,8 @@ namespace holdfast::proxy {
 
 class KeepAliveProxy {
  public:
-  // Registers the method. `upstream` must outlive the proxy, which must outlive the server's calls.
+  // Registers the LeaseKeepAlive handler on `server`. `upstream` must outlive the proxy, which must outlive the
+  // server's calls.
   KeepAliveProxy(const Upstream& upstream, grpc::GrpcServer& server);
 
  private:

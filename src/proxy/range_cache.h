@@ -1,7 +1,7 @@
 // RangeCache keeps recent Range responses for serializable reads, and evicts the least recently used (PRX-05).
 //
-// A response is only returned for the token that it was read with. It expires after a few seconds, because the proxy
-// doesn't see writes and changes of permissions that reach the cluster another way. Not thread-safe.
+// A response is only returned for the auth token that it was read with. It expires after a few seconds, because the
+// proxy doesn't see writes and changes of permissions that reach the cluster another way. Not thread-safe.
 #pragma once
 
 #include <chrono>
@@ -31,13 +31,15 @@ class RangeCache {
   // Returns the encoded response, or nil.
   SharedBytes find(const std::string& token, const etcdserverpb::RangeRequest& request);
 
-  // A read must take the generation before it is sent, and pass it to add().
+  // Counts the calls of clear(). Read it before sending a Range request, and pass the value to add().
   uint64_t generation() const { return generation_; }
-  // Keeps a response with the header's `revision`, unless a write or clear() has overtaken it.
+  // Caches `response`, whose header has `revision`. Drops it instead if it exceeds kEntryBytesMax or may be stale: if
+  // clear() was called since `generation` was read, or if invalidate() or clear() was given a later revision.
   void add(const std::string& token, const etcdserverpb::RangeRequest& request, uint64_t generation, int64_t revision,
            SharedBytes response);
 
-  // Removes the responses that overlap the keys which a write has changed. `range_end` has its usual meaning.
+  // Removes the responses that overlap the keys which a write changed at `revision`. `key` and `range_end` are as in a
+  // RangeRequest.
   void invalidate(std::string_view key, std::string_view range_end, int64_t revision);
   // Removes all responses. Those from before `revision` won't be added any more.
   void clear(int64_t revision = 0);

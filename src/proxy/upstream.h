@@ -27,14 +27,15 @@ struct ClientIdentity {
   bool require_leader;
 };
 
-// Returns the options for forwarding one call: its caller, its deadline and its trace context.
+// Returns the options for forwarding one call: its ClientIdentity, its deadline and its trace context.
 client::CallOptions forwarding_options(const grpc::Call& call);
 
 // True if the cluster has refused a call because authentication is on, and the proxy itself has no user.
 bool needs_user(const absl::Status& status);
 
 struct Upstream {
-  // Log a client's request, and send it a response.
+  // received() logs a client's request. finish() and write() log a response and send it to the client, on a unary call
+  // and a stream respectively. Nothing is logged unless `logs_messages` is set.
   void received(const grpc::Call& call, std::string_view request) const;
   void finish(grpc::UnaryCall& call, grpc::OutMessage response) const;
   void write(grpc::StreamCall& call, grpc::OutMessage response) const;

@@ -54,8 +54,8 @@ class WatchGroups {
 
     // The cluster has accepted the watcher. May be called again later.
     virtual void on_created(const pb::ResponseHeader& header) = 0;
-    // Returns false to leave the group without these events, and continue after the next add(). Unlike the other
-    // methods, it mustn't remove subscribers.
+    // Delivers events. Return false if the subscriber can't take them now: it then leaves its group, and gets these
+    // events again after it is passed to add(). Unlike the other callbacks, this one must not remove subscribers.
     virtual bool on_events(EventBatch& events) = 0;
     // The subscriber has all events up to the header's revision.
     enum class Progress : uint8_t { periodic, requested };

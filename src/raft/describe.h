@@ -1,4 +1,4 @@
-// Formats raft's data as text for logs and transcripts, exactly as etcd's raft does.
+// Formats raft's data as text for logs and test output, exactly as etcd's raft does.
 #pragma once
 
 #include <string>

@@ -83,7 +83,7 @@ class Invariants {
 };
 
 // Checks all members of a cluster together: Election Safety, Leader Completeness and State Machine Safety (Raft figure
-// 3). A member that leads a term, loses that in a crash and is elected in the same term again counts as two leaders:
+// 3). A member that leads a term, forgets this in a crash and is elected in the same term again counts as two leaders:
 // its new proposals would get the indices and the term of its earlier ones.
 class ClusterInvariants {
  public:

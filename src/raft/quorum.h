@@ -63,7 +63,7 @@ class MajorityConfig : public MemberSet {
   Index committed_index(AckedIndex acked) const;
   // Returns the result of an election. Without voters it is `won`.
   VoteResult vote_result(CastVote vote) const;
-  // Returns a table with one bar per voter, for transcripts.
+  // Returns a text bar chart of the index that each voter has acknowledged, for test output.
   std::string describe_progress(AckedIndex acked) const;
 };
 

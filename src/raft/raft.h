@@ -61,7 +61,8 @@ class Raft {
   // Processes a message from another member, from the node's own storage threads, or from the node itself.
   StepResult step(Message message);
   void tick();
-  // See RawNode.
+  // Switches to the configuration that results from `change`, the committed entry at index `at`, and returns it.
+  // Ignores a change that a restored snapshot already contains. An invalid change terminates the process.
   ConfState apply_conf_change(const ConfChangeV2& change, Index at);
 
   MemberId id() const { return id_; }
@@ -78,6 +79,7 @@ class Raft {
   const ProgressTracker& tracker() const { return tracker_; }
   // Index of the entry or snapshot that brought the current configuration; 0 if it hasn't changed since the start.
   Index configured_at() const { return configured_at_; }
+  // Index of the last snapshot restored from a leader. Its configuration contains all changes up to that index.
   Index configured_by_snapshot() const { return configured_by_snapshot_; }
   HardState hard_state() const { return {term_, vote_, log_.committed()}; }
   SoftState soft_state() const { return {lead_, state_}; }

@@ -63,7 +63,7 @@ enum class ReadOnlyOption : uint8_t {
 
 // Settings of one raft node.
 struct Config {
-  MemberId id;  // not zero and not a local target (raftpb.h)
+  MemberId id;  // must not be 0, kLocalAppendThread or kLocalApplyThread
 
   // Both in ticks. A follower starts an election if it hasn't heard from a leader for a random time in [election_tick,
   // 2 * election_tick) (RAL-03).
@@ -83,7 +83,8 @@ struct Config {
   // one storage thread in order and must not lose any.
   bool async_storage_writes = false;
   // With asynchronous writes: committed entries are applied even if this node is still writing them, except for conf
-  // changes. The caller must not make their effects durable before the entries. etcd's raft has no such setting.
+  // changes. The caller must not persist the results of applying an entry until the entry itself is durable. etcd's
+  // raft has no such setting.
   bool apply_unstable_entries = false;
 
   // Maximum bytes of entries in one MsgApp, which contains at least one entry. 0: one entry per message. etcd: 1 MiB

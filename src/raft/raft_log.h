@@ -86,6 +86,7 @@ class Unstable {
   Index offset_in_progress_;
 };
 
+// Whether committed entries may be applied before this node has persisted them.
 enum class AllowUnstable : bool { no, yes };
 
 // The raft log of one node: the entries in Storage, the unstable entries after them, and the commit and applied
@@ -95,6 +96,7 @@ class Log {
   // max_applying_size: maximum bytes of committed entries that were returned for applying and are not yet applied.
   Log(Storage& storage, TextLogger& logger, uint64_t max_applying_size);
 
+  // applying() is the last index that was handed out for applying, and applied() the last one reported as done.
   // Invariant: applied <= applying <= committed <= last_index.
   Index committed() const { return committed_; }
   Index applying() const { return applying_; }
@@ -132,12 +134,17 @@ class Log {
   // Sets the commit index without any check. Only at startup.
   void set_committed(Index index) { committed_ = index; }
 
+  // The committed entries after applying(). There are none while a snapshot waits to be persisted, or while
+  // max_applying_size is used up.
   bool has_next_committed(AllowUnstable allow) const;
   Entries next_committed(AllowUnstable allow) const;
   // Marks the entries up to `index` as returned for applying. `size`: their encoded bytes.
   void accept_applying(Index index, uint64_t size, AllowUnstable allow);
+  // Records that the entries up to `index` are applied. Their `size` no longer counts against max_applying_size.
   void applied_to(Index index, uint64_t size);
 
+  // The next_* methods return the entries and the snapshot whose write hasn't started. accept_unstable() records that
+  // the write has started, and stable_*() that it has finished.
   bool has_next_unstable() const { return unstable_.has_next_entries(); }
   Entries next_unstable() const { return unstable_.next_entries(); }
   std::shared_ptr<const Snapshot> next_unstable_snapshot() const {

@@ -32,7 +32,8 @@ struct Entry {
   Index index;
   EntryType type = EntryType::normal;
   // True if the encoding contains the type although it is the default, `normal`. That is so in all entries of etcd 3.4
-  // to 3.6 and in entries that replace a rejected conf change. These two bytes count where entries are cut into pages.
+  // to 3.6 and in entries that replace a rejected conf change. The two extra bytes count in encoded_size(), and so
+  // affect how many entries fit within a size limit.
   bool type_is_encoded = false;
   SharedBytes data;  // nil in a new leader's first entry
 
@@ -264,8 +265,8 @@ bool is_response_message(MessageType type);
 
 // Messages of the raft protocol: those that members exchange, and those between a node and its own storage threads.
 //
-// A message is one flat struct, as on the wire (docs/decisions/0003). The table below says which fields each type uses.
-// Unused fields are zero.
+// A message is one flat struct, as on the wire (docs/decisions/0003). The table at MessageType says which fields each
+// type uses. Unused fields are zero.
 struct Message {
   MessageType type = MessageType::hup;
   bool reject = false;

@@ -36,7 +36,8 @@ class Kubernetes {
                                                        const client::CallOptions& options = {});
   [[nodiscard]] absl::StatusOr<int64_t> count(const std::string& prefix, const client::CallOptions& options = {});
 
-  // Writes if the key's last change is `expected_revision`, or if it doesn't exist and that is 0.
+  // The result of put() and erase(). They succeed only if the key's mod revision equals `expected_revision`; 0 means
+  // that the key must not exist.
   struct Written {
     bool succeeded = false;
     int64_t revision = 0;                     // of the store

@@ -37,9 +37,9 @@ struct SessionOptions {
 
 // A lease that is kept alive until the session is closed. Thread-safe, apart from close().
 //
-// A process always learns of a loss late: of an expiry by up to a round trip and half a second, and of a revocation by
-// up to a third of the TTL. A pause of the process adds to that. Another one may have the lock by then. Protect writes
-// with Mutex::is_owner(), or pass Mutex::revision() to other systems.
+// A process always learns late that its lease is lost: of an expiry by up to a round trip and half a second, and of a
+// revocation by up to a third of the TTL. A pause of the process adds to that. Another process may have the lock by
+// then. Protect writes with Mutex::is_owner(), or pass Mutex::revision() to other systems.
 class Session {
  public:
   // Returns after the first renewal. `client` must outlive the session, and must not be moved. Assigning to a session
@@ -51,7 +51,7 @@ class Session {
   int64_t lease() const { return lease_; }
   // Blocks until the lease can't be kept alive, and returns the reason. All locks of the session may be lost then.
   [[nodiscard]] absl::Status wait_for_loss();
-  // Returns that reason if it is known already, and otherwise OK. Doesn't block.
+  // Returns why the lease was lost, or OK if no loss is known yet. Doesn't block.
   [[nodiscard]] absl::Status check();
   // Revokes the lease, which releases all locks. Without close(), they are released when the lease expires.
   [[nodiscard]] absl::Status close(const client::CallOptions& options = {});
@@ -77,10 +77,13 @@ class Candidacy {
   Candidacy(const Candidacy&) = delete;
   ~Candidacy() { give_up_claim(); }
 
+  // Puts the key and blocks until it holds the lock or the leadership; Goal::try_lock fails instead of waiting. `value`
+  // is what a leader announces.
   [[nodiscard]] absl::Status compete(Goal goal, const std::string& value, const client::CallOptions& options);
   // Deletes the key. Returns false if there was nothing to delete.
   [[nodiscard]] absl::StatusOr<bool> withdraw(const client::CallOptions& options);
-  // Must be called when the key turns out to be gone.
+  // Resets revision() to 0 and lets other objects use the key, without contacting the server. Must be called when the
+  // key turns out to be deleted.
   void forget();
 
   Session& session() const { return session_; }
@@ -117,12 +120,14 @@ class Mutex {
   Mutex(Session& session, std::string name) : candidacy_(session, std::move(name)) {}
 
   // Waits until this session has the lock. If that fails, the session doesn't have it, and stops waiting for it. When
-  // the servers can't be reached, its key may remain, or appear later, and block others. release() deletes a key that
-  // is there; only the end of the session is certain to.
+  // the servers can't be reached, its key may remain, or appear later, and block others. release() deletes the key if
+  // it exists by then; only ending the session guarantees that the key is gone.
   [[nodiscard]] absl::Status acquire(const client::CallOptions& options = {});
-  // Returns FAILED_PRECONDITION "mutex: Locked by another session" at once if that is so.
+  // Like acquire(), but doesn't wait: returns FAILED_PRECONDITION "mutex: Locked by another session" if the lock is
+  // held.
   [[nodiscard]] absl::Status try_acquire(const client::CallOptions& options = {});
-  // If it fails, the lock must count as released, but may block others until a further call succeeds.
+  // Releases the lock. After an error, the caller must assume that it no longer holds the lock, but the key may block
+  // others until another release() succeeds.
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
   // The key that represents the lock, and its create revision; 0 without the lock.

@@ -26,7 +26,7 @@ class Mirror {
 
   // Returns the next keys, at most 1000. No keys mean that all have been read.
   [[nodiscard]] absl::StatusOr<pb::RangeResponse> next_page(const client::CallOptions& options = {});
-  // Must be called after the last page.
+  // Watches the prefix for all changes after revision(). Must be called after the last page.
   client::Stream<pb::WatchResponse> changes(const client::CallOptions& options = {});
   // The revision of all pages; 0 before the first one.
   int64_t revision() const { return revision_; }

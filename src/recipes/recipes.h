@@ -22,7 +22,7 @@ namespace holdfast::recipes {
 class Barrier {
  public:
   Barrier(client::Client& client, std::string key) : client_(client), key_(std::move(key)) {}
-  // Returns ALREADY_EXISTS if the barrier is held.
+  // Creates the key, so that wait() blocks until release() deletes it. Returns ALREADY_EXISTS if the barrier is held.
   [[nodiscard]] absl::Status hold(const client::CallOptions& options = {});
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {}) {
     return client_.erase(key_, options).status();
@@ -47,7 +47,7 @@ class Queue {
   const std::string name_;
 };
 
-// A Queue in which values with a lower number come first. Writers also need permission for the prefix "__NAME/".
+// A Queue in which values with a lower `priority` come first. Writers also need permission for the prefix "__NAME/".
 class PriorityQueue {
  public:
   PriorityQueue(client::Client& client, std::string name) : client_(client), name_(std::move(name)) {}
@@ -70,7 +70,8 @@ class SharedMutex {
   [[nodiscard]] absl::Status acquire_shared(const client::CallOptions& options = {}) {
     return wait_for_turn("/read", "/write", options);
   }
-  // Releases either kind. It is also needed after a failed attempt that couldn't delete its key.
+  // Releases an exclusive or a shared lock. Also call it after a failed attempt to acquire the lock that couldn't
+  // delete its key.
   [[nodiscard]] absl::Status release(const client::CallOptions& options = {});
 
  private:

@@ -24,6 +24,8 @@ namespace holdfast::recipes {
 
 namespace pb = etcdserverpb;
 
+// What must hold for an attempt to commit; otherwise the function is retried. serializable_snapshot checks the keys
+// that were read or written. read_committed checks nothing.
 enum class Isolation : uint8_t {
   serializable_snapshot,  // all reads are of one revision, and no key has changed since
   serializable,           // all reads are of one revision, and no key that was read has changed since
@@ -36,7 +38,8 @@ struct StmOptions {
   client::CallOptions call;  // the timeout is for all attempts together
 };
 
-// One attempt of the function. Used on its thread only.
+// The function's view of the keys during one attempt. Writes are buffered until the commit, and get() sees them. Use it
+// only on the thread that runs the function.
 class Stm {
  public:
   // Returns the value, or "" if the key doesn't exist. After an error, nothing is committed.

@@ -16,7 +16,8 @@ namespace holdfast::recovery {
 // it must be higher than the database's. The WAL is written last, because it makes the directory valid.
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision);
-// The same for members whose IDs don't follow from the flags.
+// Like the overload above, but takes the members and their IDs from `members`, which must not be empty, instead of
+// deriving them from --initial-cluster and --initial-cluster-token.
 absl::Status create_cluster(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                             backend::Engine& database, Revision revision,
                             const std::vector<membership::MemberRecord>& members);

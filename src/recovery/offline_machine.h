@@ -12,7 +12,8 @@ namespace holdfast::recovery {
 
 class OfflineMachine {
  public:
-  // Postponed compactions are left to the member that gets the database.
+  // When the records that a Compact entry makes obsolete are deleted. `at_once`: before apply() returns. `postponed`:
+  // when a member is later started on the database.
   enum class Compactions : uint8_t { postponed, at_once };
   // `environment` and `process` must outlive the result. Errors: those of apply::StateMachine::open().
   static absl::StatusOr<std::unique_ptr<OfflineMachine>> open(const wal::WalEnvironment& environment,

@@ -19,17 +19,17 @@ struct Survivor {
   cluster::MemberConfig paths;  // only data_dir and wal_dir
   datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
-  bool lacks_entries = false;             // it has Marker::lacks_entries, so its member doesn't vote
-  // Null unless the database can only be read with examine_corrupt(). Shared with `open_backend`.
+  bool lacks_entries = false;             // its WAL has lost acknowledged entries, so the member must not vote
+  // The records that `open_backend` has replaced or dropped. Null unless the survivor comes from examine_corrupt().
   std::shared_ptr<CorruptionHandling> corruption = nullptr;
-  // Set by compare_copies(): records of keys that differ from another copy's. They are outvoted if more copies, or as
-  // many with checksums, say otherwise.
+  // Set by compare_copies(), in which the databases vote on each record. `outvoted` counts the records where this
+  // database's version lost the vote, and `disputed` those where it tied with a different version.
   uint64_t outvoted = 0, disputed = 0;
-  Revision first_difference = {};
+  Revision first_difference = {};  // of the first outvoted or disputed record
 };
 
-// Corruption is reported in `data`. Errors: NotFound if there is neither a WAL nor a database, Unavailable if the
-// member is running, PermissionDenied.
+// Reads and checks one data directory. Corruption isn't an error, but is reported in Survivor::data. Errors: NotFound
+// if there is neither a WAL nor a database, Unavailable if the member is running, PermissionDenied.
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend);
 
@@ -37,11 +37,12 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
 absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                          CorruptionOptions options);
 
-// Compares the records of keys that several usable databases have. One that can't be read gets its error. Returns the
-// number of records that were compared.
+// Compares the key-value records of the survivors' intact databases, and sets `outvoted`, `disputed` and
+// `first_difference`. A record with a checksum (Holdfast's format) has 3 votes; an etcd record or a missing record has
+// 2. A read error is stored in the survivor's data.database. Returns the number of records that were compared.
 uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors);
 
-// Says what would happen if the old members were started again. Points to the survivors that it was made from.
+// What would happen if the old members were simply restarted. Points into the vector passed to evaluate_restart().
 struct Restart {
   // The newest directory of each member, if it can start and vote there.
   std::map<MemberId, const Survivor*> usable;
@@ -56,10 +57,12 @@ struct DroppedEntry {
   raft::Entry entry;
 };
 
-// Points to the survivors that it was made from.
+// Which database to start from, and which entries to apply to it. Points into the vector passed to make_plan().
 struct Plan {
+  // The survivor whose WAL is used. If no WAL is used, the same as `database`.
   const Survivor* best = nullptr;
-  // Usually `best`; another one if its database is corrupt. Null if the entries start with the cluster's first one.
+  // The survivor whose database is used. Usually `best`, but may differ, for example if the database of `best` is
+  // corrupt. Null if the data is rebuilt from the WAL alone, starting with the cluster's first entry.
   const Survivor* database = nullptr;
   std::vector<raft::Entry> entries;  // of `best`, to be applied to the database
   Index last;                        // the last entry that is kept
@@ -70,8 +73,9 @@ struct Plan {
   std::vector<DroppedEntry> dropped;
 };
 
-// Errors: InvalidArgument unless all survivors are known to be of one cluster and one history, DataLoss if none can be
-// used.
+// Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs have different
+// entries with the same index and term (a cluster was bootstrapped twice with one ID); DataLoss if no survivor has
+// usable data.
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 
 // Describes a log entry in one line, without values and passwords.

@@ -1,4 +1,4 @@
-// Builds the database that a recovery plan describes: copies the chosen one, and applies the log entries to the copy
+// Builds the database that a recovery plan describes: copies Plan::database, and applies the log entries to the copy
 // with the member's own state machine. Runs on the caller's thread and blocks on the disk.
 #pragma once
 
@@ -22,10 +22,10 @@ struct Salvage {
   };
   Revision confirmed;               // the old cluster is known to have had the same data at this revision
   std::vector<Change> unconfirmed;  // all changes after it; the old cluster may or may not have committed them
-  Revision revision;                // the last one
+  Revision revision;                // the current revision, including the unconfirmed changes
   int64_t keys = 0;
   bool has_auth = false;
-  membership::RaftCluster cluster;  // the old one
+  membership::RaftCluster cluster;  // the membership of the old cluster
   std::vector<apply::Alarm> alarms;
 };
 

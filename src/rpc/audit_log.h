@@ -24,7 +24,8 @@ namespace holdfast::rpc {
 
 class AuditLog final : public api::Auditor {
  public:
-  // Refusals have a lower buffer limit, so that they can't crowd out changes.
+  // Limits for the buffer of unwritten lines. Lines about refused requests are dropped at the lower limit, so that they
+  // can't crowd out lines about changes.
   static constexpr size_t kWaitingRefusalBytesMax = 4 << 20, kWaitingBytesMax = 32 << 20;
 
   // Appends to the file and fsyncs it. Removes from `lines` what it has written, even if it fails.
@@ -44,7 +45,8 @@ class AuditLog final : public api::Auditor {
   void on_snapshot_installed(Index applied, Index snapshot) override;
   void on_allowed(const Event& event) override;
   void on_refused(const Event& event) override;
-  // The same for a gRPC call. Parses its request only if it gets a line.
+  // Records that a gRPC call was refused with `status`. Parses the call's request only if the refusal is within the
+  // rate limit, and so is logged.
   void on_refused(const grpc::Call& call, std::string_view user, const absl::Status& status);
 
  private:

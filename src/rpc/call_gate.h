@@ -76,20 +76,23 @@ class CallGate {
            CommonName common_name);
 
   // Returns an error if the call must be rejected: on a learner, with an invalid client version, without a leader if
-  // the client requires one, or while its host has abandoned too many requests. Also counts the client's version.
+  // the client requires one, or while its host has too many cancelled requests that are still queued. Also counts the
+  // client's version.
   absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
   absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
   // Returns the context for the method, or invalid_auth_token.
   absl::StatusOr<api::CallContext> context(const grpc::Call& call) const;
-  // The same for a method that needs no user.
+  // Returns a context without a user, for a method that needs none. Ignores the call's credentials.
   api::CallContext anonymous_context(const grpc::Call& call) const;
 
-  // Rejects a call for which context() failed. If its token may become valid soon, runs the method again a little
-  // later.
+  // Rejects a call with `status`, the error of context(). But if the call's token comes from a login that this member
+  // hasn't applied yet, retries the method instead, for about five seconds.
   void refuse_or_retry(const grpc::GrpcServer& server, const Replies& replies, grpc::UnaryCallRef call,
                        const absl::Status& status) const;
 
-  // Wraps the handler of a stream, so that it runs only when this member has applied the login of the caller's token.
+  // Wraps the stream handler `open`. If the caller's token comes from a login that this member hasn't applied yet, the
+  // wrapper delays `open` until it has, or for about five seconds. The wrapper rejects nothing: `open` must still check
+  // the token.
   grpc::StreamHandler after_login(grpc::StreamHandler open) const;
 
   // True if the client requires that the cluster has a leader (GEN-09).

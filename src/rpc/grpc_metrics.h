@@ -22,8 +22,9 @@ class StreamFailures {
  public:
   StreamFailures(env::Metrics& metrics, Logger& log) : metrics_(metrics), log_(log) {}
 
-  // `api` is "watch" or "lease-keepalive"; `request` is the name of its messages in the server log. Ignores streams
-  // that were cancelled, passed their deadline or lost their connection.
+  // Records that receiving on a stream failed with `reason`. `api` is "watch" or "lease-keepalive"; `request` is the
+  // name of its messages in the server log. Ignores streams that were cancelled, passed their deadline or lost their
+  // connection.
   void on_receive(std::string_view api, std::string_view request, const absl::Status& reason) const;
 
  private:
@@ -37,11 +38,14 @@ class GrpcMetrics : public grpc::GrpcObserver {
  public:
   GrpcMetrics(env::Metrics& metrics, Histograms histograms);
 
-  // Must be called after all methods are registered and before the first call.
+  // Creates the metric series for each method of `server`. Must be called after all methods are registered and before
+  // the first call.
   void prepare(const grpc::GrpcServer& server);
-  // Also counts requests by prefix and client. Must be called before prepare().
+  // Makes this object also count requests by key prefix and by client, in `traffic`. `user_of` returns the name of a
+  // call's user. Must be called before prepare().
   void count_traffic(monitor::Traffic& traffic, std::function<std::string(const grpc::Call&)> user_of);
-  // Counts a request that is a message of a stream. Unary calls are counted by call_handled().
+  // Counts one request message of a stream in the Traffic given to count_traffic(), if any. Unary calls are counted by
+  // call_handled().
   void count_message(const grpc::Call& call, monitor::RequestKind kind, std::string_view key, size_t bytes) const;
 
   void call_started(const grpc::MethodInfo& method) override;

@@ -51,9 +51,11 @@ class GrpcServices {
   grpc::GrpcObserver& observer() { return metrics_; }
   // Registers every method of etcd's client port. Must be called once.
   void register_all(grpc::GrpcServer& server);
+  // Starts the LeaderMonitor, which ends the streams that require a leader when the cluster has none.
   void start() { leader_.start(); }
   GrpcHealth& health() { return health_; }
-  // For services that are registered separately (watch, auth, ...). Register them before register_all().
+  // Returns the shared objects, for services that are registered separately, such as WatchService and MonitorService.
+  // Register those services before register_all().
   const Rpc& rpc() const { return rpc_; }
 
  private:

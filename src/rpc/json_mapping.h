@@ -16,8 +16,10 @@ namespace holdfast::rpc {
 // protojson's error text ("proto: (line 1:8): invalid value for bytes field key: ..."); `message` is then incomplete.
 std::optional<std::string> from_json(std::string_view json, google::protobuf::Message& message);
 
-// etcd uses Html::escaped for the messages of a stream.
+// Appends `message` to `out` as JSON. Html::escaped also escapes '<', '>', '&', U+2028 and U+2029 in strings, as etcd
+// does for the messages of a stream.
 void append_json(std::string& out, const google::protobuf::Message& message, Html html);
+// Appends the quoted name of the value `number` of the enum `field`, or the bare number if it has no name.
 void append_json_enum(std::string& out, const google::protobuf::FieldDescriptor& field, int number);
 
 }  // namespace holdfast::rpc

@@ -36,7 +36,8 @@ class LeaderMonitor {
     std::shared_ptr<Core> core_;  // shared with the monitor, which may be destroyed first
     uint64_t id_ = 0;
   };
-  // Registers a stream. Without a leader, it is finished on its own thread with `no_leader`. Thread-safe.
+  // Monitors a stream while the returned ticket exists. After three election timeouts without a leader, the stream is
+  // finished with the error `no_leader`, on the stream's own thread. Thread-safe.
   Ticket watch(grpc::StreamCallRef call);
 
  private:

@@ -40,7 +40,9 @@ class MonitorService {
     const auth::Permissions& permissions;
     WatchService& watch;
     monitor::Traffic& traffic;
-    env::Executor& first_thread;  // one of Traffic's
+    // The first of the I/O threads that `traffic` counts on. It also does the work that is needed only once for each
+    // member, such as querying the other members.
+    env::Executor& first_thread;
     cluster::RemoteCluster& remote;
     Logger& log;
     // Describes the process and its machine. Runs on `inspector`, and may block.
@@ -48,13 +50,18 @@ class MonitorService {
     env::Executor& inspector;
     consensus::LinearizableReader& reader;
     consensus::MemberOperations& operations;
+    // Returns this member's status.
     std::function<cluster::MemberStatus()> status;
+    // Returns the store's revision at a wall-clock time, or 0 if it is unknown.
     std::function<Revision(int64_t unix_nanoseconds)> revision_at;
+    // Returns the timeline that the cluster's continuous backup is writing; empty if there is none.
     std::function<std::string()> backup_history;
     server::LongReads& readers;
     const jobs::PrefixQuotas& quotas;
-    monitor::ClusterHistory& history;              // on `first_thread`
-    std::function<std::string()> console_metrics;  // see OverviewResponse
+    // Must be used only on `first_thread`.
+    monitor::ClusterHistory& history;
+    // Returns the metrics for the web console as text, for the field `metrics` of OverviewResponse.
+    std::function<std::string()> console_metrics;
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
@@ -97,8 +104,8 @@ class MonitorService {
   bool querying_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
-// Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. Names come and go, so `metrics` must be a new
-// registry for each page.
+// Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. The reported prefixes and clients change over
+// time, so `metrics` must be a new registry for each scrape.
 void export_traffic(const monitor::Traffic::Report& report, env::Metrics& metrics);
 
 }  // namespace holdfast::rpc

@@ -67,23 +67,27 @@ class Replies {
     call.finish(grpc::OutMessage{.head = *std::move(response), .repeatable = true});
   }
 
-  // Responds with an error, or retries a read that was held back.
+  // Responds with the error `status`. But if the error says that a read was held back (stopped because its client has
+  // too many unread responses), runs the method again once the client has read more.
   void respond_or_retry(grpc::UnaryCall& call, const absl::Status& status) const {
     if (!limits::is_held_back(status) || !call.repeat_if_held_back()) respond(call, status);
   }
 
-  // Returns a callback for the services that responds to `call`.
+  // The of_*() functions return a completion callback, to pass to a method of api::Services, that sends the method's
+  // response or error to `call`. This callback takes a serialized response.
   auto of_bytes(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       if (!response.ok()) return respond_or_retry(*call, response.status());
       respond(*call, *std::move(response));
     };
   }
+  // Like of_bytes(), for a read-only call, which respond_to_read() may run again later.
   auto of_read(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<std::string> response) {
       respond_to_read(*call, std::move(response));
     };
   }
+  // Like of_bytes(), but the callback takes an api::EncodedResponse, which is sent piece by piece if it is large.
   auto of_response(grpc::UnaryCallRef call) const {
     return [this, call = std::move(call)](absl::StatusOr<api::EncodedResponse>&& response) {
       if (!response.ok()) return respond_or_retry(*call, response.status());

@@ -19,6 +19,7 @@ namespace holdfast::rpc {
 // Feature gate StopGRPCServiceOnDefrag: what the health service reports during a defragmentation (MNT-05).
 enum class HealthDuringDefragment : uint8_t { serving, not_serving };
 
+// The objects that the handlers of all gRPC services share. GrpcServices creates it.
 struct Rpc {
   api::Services services;
   CallGate& gate;
@@ -27,7 +28,9 @@ struct Rpc {
   GrpcHealth& health;
   HealthDuringDefragment during_defragment;
   const StreamFailures& stream_failures;
-  const grpc::ErrorHook& on_error;  // for errors that end no call; may be empty
+  // Reports errors that don't end their call, such as a refused watcher on a Watch stream, for the audit log. May be
+  // empty.
+  const grpc::ErrorHook& on_error;
   const GrpcMetrics& metrics;
 };
 
@@ -52,11 +55,12 @@ void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view p
   });
 }
 
+// Each of these functions registers the methods of one gRPC service on `server`.
 void register_kv(grpc::GrpcServer& server, const Rpc& rpc);
 void register_lease(grpc::GrpcServer& server, const Rpc& rpc);
 void register_cluster(grpc::GrpcServer& server, const Rpc& rpc);
 void register_maintenance(grpc::GrpcServer& server, const Rpc& rpc);
-// These two call other methods of `server`.
+// The Lock and Election services work by calling other methods of `server`.
 void register_lock(grpc::GrpcServer& server, const Rpc& rpc);
 void register_election(grpc::GrpcServer& server, const Rpc& rpc);
 void register_auth(grpc::GrpcServer& server, const Rpc& rpc);

@@ -1,5 +1,6 @@
-// WatchService serves etcdserverpb.Watch, with one watch hub for each I/O thread. WatchRequests validates the requests
-// of one stream, checks their permissions and passes them to the hub.
+// WatchService serves etcdserverpb.Watch, with one watch::WatchHub for each I/O thread. A hub delivers events to the
+// watchers of its thread. WatchRequests validates the requests of one stream, checks their permissions and passes them
+// to the hub.
 #pragma once
 
 #include <functional>
@@ -36,7 +37,8 @@ class WatchRequests {
     Logger& log;
     Identify identify;
   };
-  // `sink` must outlive this object.
+  // `sink` receives the stream's responses, and must outlive this object. `progress_jitter` is added to the interval of
+  // progress notifications, so that streams don't all send them at the same time.
   WatchRequests(Parts parts, watch::WatchSink& sink, env::Duration progress_jitter);
   ~WatchRequests();
   WatchRequests(const WatchRequests&) = delete;
@@ -64,10 +66,12 @@ class WatchService {
     uint64_t max_request_bytes = 1'572'864;  // --max-request-bytes
     env::Duration progress_interval{};       // --watch-progress-notify-interval; 0: 10 minutes
     uint64_t random_seed = 0;
-    // watch_outbox_bytes must be above the transports' low water marks, because they report no draining below them.
+    // thresholds.watch_outbox_bytes, the unsent bytes at which a stream pauses, must be above the low water marks of
+    // the gRPC and HTTP transports. A stream that paused below them would get no on_drained() call to resume it.
     Thresholds thresholds = {};
   };
-  // `feed` belongs to the member, which shares it. `rpc`, `metrics` and `log` must outlive the service and its streams.
+  // `feed` supplies the store's changes to the hubs. `rpc`, `metrics` and `log` must outlive the service and its
+  // streams.
   WatchService(const Rpc& rpc, std::shared_ptr<watch::WatchFeed> feed, env::Metrics& metrics, Logger& log,
                Options options);
   ~WatchService();

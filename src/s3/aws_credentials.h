@@ -16,11 +16,14 @@ namespace holdfast::s3 {
 
 // Returns an environment variable, or an empty string.
 using ReadVariable = std::function<std::string(const char* name)>;
+// The ReadVariable for this process's environment. Trims white space from the value.
 std::string process_variable(const char* name);
 
 class AwsSettings {
  public:
-  // Errors: a file or profile that a variable names can't be read.
+  // Reads the profile AWS_PROFILE, or "default", from ~/.aws/config and ~/.aws/credentials. AWS_CONFIG_FILE and
+  // AWS_SHARED_CREDENTIALS_FILE override the paths. Fails only if a file or profile named by one of these environment
+  // variables can't be read.
   static absl::StatusOr<AwsSettings> load(env::FileSystem& files, const ReadVariable& variable);
   // Returns the setting of the chosen profile, or an empty string.
   std::string operator[](const std::string& name) const;
@@ -30,12 +33,13 @@ class AwsSettings {
   std::map<std::string, std::string> values_;
 };
 
-// Returns "SERVICE.REGION.amazonaws.com", or the name in China.
+// Returns "SERVICE.REGION.amazonaws.com", with ".cn" appended for regions in China.
 std::string aws_host(std::string_view service, const std::string& region);
 
 class CredentialChain {
  public:
-  // `s3_endpoint` is empty for AWS.
+  // `s3_endpoint` is the URL of an S3-compatible server, or empty for AWS. By default, a web identity token is
+  // exchanged for a key at that server instead of at AWS STS.
   CredentialChain(env::FileSystem& files, const env::Clock& clock, ReadVariable variable, BlockingHttp& http,
                   std::string s3_endpoint)
       : files_(files),
@@ -44,9 +48,10 @@ class CredentialChain {
         http_(http),
         s3_endpoint_(std::move(s3_endpoint)) {}
 
-  // Reads the source again every few minutes, and keeps the last key while that fails. Unavailable if a retry may help.
+  // Returns the access key, which is cached for four minutes. If a refresh fails, returns the previous key. Without a
+  // key, fails with Unavailable if a retry may help.
   absl::StatusOr<AccessKey> get(const std::string& region);
-  // Must be called when the key was refused.
+  // Drops the cached key. Must be called when the server has rejected it.
   void forget() { key_ = {}; }
 
  private:

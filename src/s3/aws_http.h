@@ -20,7 +20,7 @@ struct ServiceUrl {
   uint16_t port = 443;
   std::string path = {};  // without a slash at its end
 
-  std::string authority() const;  // without a default port
+  std::string authority() const;  // "host:port", or "host" if the port is the scheme's default
 };
 // InvalidArgument unless it is http[s]://HOST[:PORT][/PATH].
 absl::StatusOr<ServiceUrl> parse_service_url(std::string_view text);
@@ -52,10 +52,11 @@ class BlockingHttp {
 
   // The request must have a timeout. Errors: those of http::HttpClient, and Cancelled.
   absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request);
+  // Sleeps for `time`, or until cancel() is called.
   void wait(env::Duration time);
   // Any thread. Aborts the running call and all later ones.
   void cancel();
-  // After cancel(), lets one more request take up to a second.
+  // After cancel(), lets one more request take up to a second, for example to abort a multipart upload.
   void allow_last_request();
 
  private:

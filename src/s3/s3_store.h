@@ -19,7 +19,8 @@ struct BucketUrl {
 // InvalidArgument if it is malformed, or has an unknown parameter.
 absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text);
 
-// Returns an empty string unless the value of --backup-url names a directory.
+// Returns the local path if `url` (the value of --backup-url) is a file:// URL, is ".", or starts with "/", "./" or
+// "../". Otherwise returns an empty string.
 std::string directory_of(const std::string& url);
 
 // All must outlive the store.

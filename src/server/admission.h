@@ -1,6 +1,7 @@
-// Admission validates a client's write against this member's state before it is proposed. That state may be stale, so a
-// rejection is final only if it still holds after a linearizable read barrier (a read index). recheck() performs that
-// second check; handlers with checks of their own use it too (docs/decisions/0114). Thread-safe.
+// Admission validates a client's write against this member's state before it is proposed: it is a Proposer that runs
+// AuthPrecheck and MixedClusterCheck, and passes accepted writes on to Parts::proposer. The member's state may be
+// stale, so a rejection is final only if it still holds after a linearizable read barrier (a read index). recheck()
+// performs that second check; handlers with checks of their own use it too (docs/decisions/0114). Thread-safe.
 #pragma once
 
 #include <string_view>
@@ -11,11 +12,14 @@
 
 namespace holdfast::server {
 
-// A larger request without a user is rejected at once, so that unauthenticated writes can't tie up the memory budget.
+// recheck() gives an unauthenticated request above this size no second check, so that such requests can't tie up memory
+// while they wait for a read index.
 inline constexpr size_t kUnauthenticatedRecheckBytesMax = 64 << 10;
 
 // Waits until this member's state is current, and passes the result of `check`, or the error of the wait, to `done`.
-// `first` is the result of the first check. Both callbacks run on context.reply_on, never inside the call.
+// `first` is the result of the caller's earlier check. If it is an error, and the request is unauthenticated and above
+// kUnauthenticatedRecheckBytesMax, `done` gets `first` without the wait. Both callbacks run on context.reply_on, never
+// inside the call.
 void recheck(consensus::LinearizableReader& reader, const auth::Permissions& permissions,
              const api::CallContext& context, absl::Status first, UniqueFunction<absl::Status()> check,
              UniqueFunction<void(absl::Status)> done);

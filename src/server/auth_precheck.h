@@ -18,14 +18,16 @@ class AuthPrecheck {
  public:
   AuthPrecheck(const auth::AuthStore& auth, const apply::AlarmStore& alarms) : auth_(auth), alarms_(alarms) {}
 
-  // Returns the error that apply would return, judging by this member's state, which may lag.
+  // Returns OK if the serialized `request` may be proposed. Otherwise returns the error that applying it would give,
+  // judging by this member's state, which may lag.
   absl::Status check(const auth::Caller& caller, api::Command command, std::string_view request) const;
-  // The same decision for a Put, without parsing it again.
+  // Returns true if check() would accept a Put of `key`. Avoids parsing the request again.
   bool allows_put(const auth::Caller& caller, std::string_view key) const {
     return !is_unauthenticated(caller) && (!checks_permissions_ || auth_.may_put(caller, key).ok());
   }
   const auth::Permissions& permissions() const { return auth_; }
 
+  // Turns the check of key permissions on or off. It is turned on while there are prefix quota rules.
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:

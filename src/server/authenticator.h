@@ -50,17 +50,19 @@ class Authenticator {
   // How a client identifies itself. The token takes precedence (TRP-31).
   struct Credentials {
     std::optional<std::string_view> token;
-    // Of the verified client certificate, if --client-cert-auth is set and the call didn't come through the gateway.
+    // The common name (CN) of the verified client certificate, if --client-cert-auth is set and the call didn't come
+    // through the gateway.
     std::optional<std::string_view> common_name;
   };
   bool enabled() const { return parts_.users.enabled(); }
-  // Returns the user, or nobody if there are no credentials or auth is off. Errors: invalid_auth_token.
+  // Returns the user, or an empty Caller if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
   const auth::Permissions& permissions() const { return parts_.users; }
-  // Returns true if the empty password logs in a user with the root role. Takes a run of bcrypt for each of them, and
+  // Returns true if the empty password logs in a user with the root role. Takes a run of bcrypt for each such user, and
   // so tries only the root user and the first 15 others.
   bool has_administrator_without_password() const;
-  // Returns true if this member hasn't applied the login that created the token. identify() may accept it soon.
+  // Returns true if the token refers to a login whose Raft log entry this member hasn't applied yet. identify() may
+  // accept the token once the member has caught up.
   bool is_early(std::string_view token) const { return parts_.tokens.entry_of(token) > parts_.member.applied().value; }
 
  private:

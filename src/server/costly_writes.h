@@ -45,11 +45,13 @@ class CostlyWrites {
   };
   CostlyWrites(Parts parts, const limits::Limits& limits, int max_txn_ops);
 
-  // True if the txn must be proposed here. It must have passed api::check_txn_request().
+  // Returns true if the txn needs the three steps above, and so must go through propose_txn() instead of directly to
+  // the proposer. The txn must have passed api::check_txn_request().
   bool is_costly(const etcdserverpb::TxnRequest& txn) const;
 
-  // `done` runs on context.reply_on, perhaps inside the call. Errors: those of the proposal and of the permissions,
-  // too_many_ops from step 2, and timeout or too_many_requests from step 3.
+  // Both run the three steps and then propose the write. `bytes` is `txn` in serialized form. `done` runs on
+  // context.reply_on, perhaps inside the call. Errors: those of the proposal and of the permissions, too_many_ops from
+  // step 2, and timeout or too_many_requests from step 3.
   void propose_put(const api::CallContext& context, const api::PutView& put, consensus::ProposalDone done);
   void propose_txn(const api::CallContext& context, std::unique_ptr<etcdserverpb::TxnRequest> txn,
                    std::string_view bytes, const limits::Requester& client, consensus::ProposalDone done);

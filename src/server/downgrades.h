@@ -26,11 +26,14 @@ class Downgrades {
   };
   explicit Downgrades(Parts parts) : parts_(parts) {}
 
-  // Must be called on context.reply_on. `done` runs there exactly once, possibly inside the call, with the cluster
-  // version as "X.Y". Has no state, so several threads may call at once.
+  // The methods below must be called on the executor context.reply_on, and need the root role. `done` runs on that
+  // executor exactly once, possibly inside the call, with the current cluster version as "X.Y". Thread-safe.
   using Done = UniqueFunction<void(absl::StatusOr<std::string>)>;
+  // Checks that the cluster can be downgraded to the version `target` now. Changes nothing.
   void validate(const consensus::CallContext& context, const std::string& target, Done done);
+  // Checks like validate(), and then starts the downgrade through the Raft log.
   void enable(const consensus::CallContext& context, const std::string& target, Done done);
+  // Cancels the downgrade. After the permission check, a failure to cancel is only logged (MNT-11).
   void cancel(const consensus::CallContext& context, Done done);
 
  private:

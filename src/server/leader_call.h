@@ -1,6 +1,6 @@
 // LeaderCall forwards a request that only the leader can serve to the leader's peer URLs, one after the other, until
 // there is a final response or the deadline has passed (LEA-10, FWD-02). It waits while there is no leader, and follows
-// a change of the leader.
+// a change of the leader. To use it, fill in the fields and call run(). T is the type of the response.
 #pragma once
 
 #include <algorithm>
@@ -26,15 +26,17 @@ struct LeaderCall {
 
   const consensus::MemberInfo& member;
   const limits::Requester& client;  // must exist until `done` runs
-  env::Executor& executor;          // runs everything
+  // Runs the retries and the callbacks.
+  env::Executor& executor;
   env::Instant deadline;
+  // While there is no leader, the call looks for one at this interval, but at least once a second.
   env::Duration election_timeout;
   // Called before each request. An error ends the call. May be empty.
   std::function<absl::Status()> check;
   // Sends the request to one URL.
   std::function<void(const std::string& url, env::Duration timeout, Done done)> send_request;
-  // Returns true if the error is the leader's response. Any other error means that the leader couldn't be reached or
-  // didn't know, and the request is sent again.
+  // Returns true if the error is the leader's response. Such an error ends the call. After any other error, such as a
+  // failed connection, the request is sent again.
   std::function<bool(const absl::Status&)> is_final;
   // Called if this member is the leader. Takes `done` and returns true if it can serve the request. If it isn't ready
   // yet, it returns false, and is called again after a pause.

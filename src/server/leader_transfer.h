@@ -1,5 +1,6 @@
 // LeaderTransfer moves leadership to another member, for MoveLeader or because this member wants to step down (MNT-09,
-// OPS-11). Raft doesn't report the end of a transfer, so it polls the leader once per heartbeat interval. Thread-safe.
+// OPS-11). Raft doesn't report the end of a transfer, so this class checks who is the leader once per heartbeat
+// interval. Thread-safe.
 #pragma once
 
 #include <functional>
@@ -24,9 +25,11 @@ class LeaderTransfer {
     const consensus::MemberInfo& member;
     const auth::Permissions& permissions;
     const consensus::Peers& peers;
-    cluster::RemoteCluster* remote;  // null: no member responds
+    // step_down() uses it to ask the other voters for their status. If null, it chooses without their statuses.
+    cluster::RemoteCluster* remote;
     Logger& log;
-    api::Auditor* auditor = nullptr;  // null: none
+    // Records MoveLeader requests in the audit log. May be null.
+    api::Auditor* auditor = nullptr;
   };
   struct Options {
     env::Duration heartbeat_interval;
@@ -37,16 +40,20 @@ class LeaderTransfer {
 
   // Runs exactly once on the caller's executor, possibly inside the call.
   using Done = UniqueFunction<void(absl::Status)>;
-  // Transfers leadership to `to`. Errors: not_leader, bad_leader_transferee, those of auth::Permissions, and
-  // leader_transfer_timeout at the caller's deadline or after ReqTimeout, whichever is earlier.
+  // Serves MoveLeader: transfers leadership to the voter `to`. The caller needs the root role. Errors: not_leader,
+  // bad_leader_transferee, those of auth::Permissions, and leader_transfer_timeout at the caller's deadline or after
+  // Options::request_timeout, whichever is earlier.
   void move(const consensus::CallContext& context, MemberId to, Done done);
-  // Transfers leadership to the voter that cluster::choose_successor() picks. Returns OK without a transfer if this
-  // member isn't the leader, was removed, or is the only voter. Errors: `unhealthy` if there is no suitable successor
-  // or it disconnects, and leader_transfer_timeout after the request timeout.
+  // Gives up leadership: asks the connected voters for their status, lets cluster::choose_successor() pick the next
+  // leader (the successor), and calls transfer_to(). Succeeds without a transfer if this member isn't the leader, was
+  // removed, or is the only voter. Errors: `unhealthy` if no voter is suitable, and those of transfer_to().
   void step_down(env::Executor& executor, cluster::StepDownReason reason, Done done);
-  // The same for a caller that has the statuses, and has called choose_successor() itself.
+  // Gives up leadership in favour of `to`, another member that the caller has already chosen. Succeeds as soon as any
+  // other member is the leader. Errors: bad_leader_transferee if `to` isn't a voter, `unhealthy` if it is disconnected
+  // for 500 ms, and leader_transfer_timeout after Options::request_timeout.
   void transfer_to(env::Executor& executor, MemberId to, Done done);
-  // The members to which step_down() or transfer_to() has failed in this term.
+  // Returns the members to which step_down() or transfer_to() has failed in this Raft term, so that the next attempt
+  // can prefer others. When a member fails a second time, the set is reset to only that member.
   std::set<MemberId> failed_successors() const;
 
  private:

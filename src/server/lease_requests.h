@@ -1,11 +1,11 @@
 // Serves keep-alive, time-to-live and list requests for leases (etcd v3_server.go LeaseRenew, LeaseTimeToLive,
 // LeaseLeases; LEA-05..12). Only the leader's lessor knows the remaining time of a lease. Other members forward
-// keep-alive and time-to-live requests to it through a LeaderLessor, with retries until ReqTimeout. On the leader, the
-// peer port passes them to renew_for_peer() and time_to_live_for_peer(). NoLeaderLessor is for a member without peers,
-// and fails every call.
+// keep-alive and time-to-live requests to it through a LeaderLessor, with retries until Options::request_timeout has
+// passed. On the leader, the peer port passes them to renew_for_peer() and time_to_live_for_peer(). NoLeaderLessor is
+// for a member without peers, and fails every call.
 //
-// Methods must be called on context.reply_on; `done` runs there exactly once, possibly inside the call. Thread-safe:
-// the class has no state, and several I/O threads call it at once.
+// Methods must be called on the executor context.reply_on; `done` runs on that executor exactly once, possibly inside
+// the call. Thread-safe: the class has no state, and several I/O threads call it at once.
 #pragma once
 
 #include <cstdint>
@@ -46,7 +46,7 @@ class LeaderLessor {
 
   // `url` is one of the leader's peer URLs, `call_timeout` the timeout. Both methods call `done` exactly once, on
   // `reply_on`, never inside the call. The error lease_not_found is the leader's response. Any other error means that
-  // the leader couldn't be reached or didn't know; a retry may help.
+  // the leader couldn't be reached or couldn't serve the request; a retry may help.
   struct Question {
     std::string url;
     LeaseId id;
@@ -87,7 +87,8 @@ class LeaseRequests {
     consensus::Proposer& proposer;
     const auth::Permissions& permissions;
     LeaderLessor& leader;
-    LongReads* readers = nullptr;  // for listing a lease's keys; null: the caller's thread
+    // The threads that list a lease's keys. If null, the keys are listed on the caller's thread.
+    LongReads* readers = nullptr;
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 

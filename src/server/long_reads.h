@@ -1,8 +1,8 @@
 // LongReads moves long reads from the I/O threads to reader threads. A read starts on the I/O thread that received the
 // request, which is fastest for a key or a page of keys. A read of a million keys would block the other connections of
-// that thread, so each read has a budget. When the budget is used up, the read stops and starts again on a reader
-// thread, with a larger budget, and then once more without one. Repeated work is only a small part of such a read. A
-// read also moves when it needs a page that isn't in the page cache.
+// that thread, so each read has a budget of work, counted in steps of a limits::StopToken. When the budget is used up,
+// the read stops and starts again on a reader thread, with a larger budget, and then once more without one. Repeated
+// work is only a small part of such a read. A read also moves when it needs a page that isn't in the page cache.
 //
 // The reader threads are shared fairly between clients. One thread is reserved for reads with a budget, so that a read
 // of a few thousand keys doesn't wait behind unbounded ones.
@@ -24,13 +24,14 @@ namespace holdfast::server {
 class LongReads {
  public:
   // If `executors` is empty, all reads run on the calling thread. The executors must outlive this object, and must be
-  // stopped before the store is closed. Reads that wait then are dropped.
+  // stopped before the store is closed. Reads that are still queued when the executors stop are dropped.
   explicit LongReads(const std::vector<env::Executor*>& executors, const Thresholds& thresholds = {});
   ~LongReads();
 
-  // Runs `finish(*waiting, read(*waiting, stop_token))`. `read` runs on the calling thread and, while it exceeds the
-  // budget, again on a reader thread. `finish` always runs on the calling thread's executor,
-  // `waiting->context.reply_on`. `Waiting` must have the members `CallContext context` and `Requester& client`.
+  // Runs `finish(*waiting, read(*waiting, stop_token))`. `waiting` holds the request's state. `read` must be
+  // repeatable: it runs on the calling thread and, each time it exceeds the budget, again on a reader thread. `finish`
+  // always runs on the calling thread's executor, `waiting->context.reply_on`. `Waiting` must have the members
+  // `CallContext context` and `Requester& client`.
   template <class Waiting, class Read, class Finish>
   void execute(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     // A client may send hundreds of long reads at once. Only the first few get time on its I/O thread.
@@ -44,7 +45,8 @@ class LongReads {
     if (stop.reason() != limits::StopReason::budget_spent) return finish(*waiting, std::move(response));
     execute_on_reader(std::move(waiting), read, finish);
   }
-  // The same for a read that has stopped on the calling thread already. Only if has_threads().
+  // Like execute(), but starts on a reader thread, because the caller has already tried the read on its own thread.
+  // Requires has_threads().
   template <class Waiting, class Read, class Finish>
   void execute_on_reader(std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
     coverage_probe<"server.read_moves_to_reader">();
@@ -52,7 +54,8 @@ class LongReads {
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().
   void post(const limits::Requester& client, Task task) { post(Length::medium, client, std::move(task)); }
-  // The same for `read`; then runs `done` with its result on `reply_on`. Without threads, both run inside the call.
+  // Runs `read()` on a reader thread when it is the client's turn, and then `done(result)` on `reply_on`. Without
+  // reader threads, both run inside the call.
   void run(const limits::Requester& client, auto read, env::Executor& reply_on, auto done) {
     if (!has_threads()) return done(read());
     post(client, [read = std::move(read), &reply_on, done = std::move(done)]() mutable {

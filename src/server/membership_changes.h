@@ -3,8 +3,8 @@
 // CLU-01..09, CLU-11, OPS-07, OPS-08, FWD-01, FWD-02). Only the leader knows how much of the log a learner has, so
 // other members forward a promotion to the leader.
 //
-// Call the methods on context.reply_on. `done` runs exactly once there, perhaps inside the call. Thread-safe: the class
-// has no mutable state.
+// Call the methods on the executor context.reply_on. `done` runs exactly once on that executor, perhaps inside the
+// call. Thread-safe: the class has no mutable state.
 //
 // ClusterServices bundles MembershipChanges with the services for leader transfer and downgrades.
 #pragma once
@@ -37,7 +37,8 @@ class MembershipChanges {
     consensus::RaftControl& raft;
     consensus::AppliedWaits& applied;
     const consensus::Peers& peers;
-    cluster::RemoteCluster* remote;  // null in a single-member cluster
+    // Forwards promotions to the leader. Null in a single-member cluster.
+    cluster::RemoteCluster* remote;
     const env::Clock& clock;
     env::Metrics& metrics;
     Logger& log;

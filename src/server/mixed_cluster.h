@@ -28,9 +28,11 @@ class MixedClusterCheck {
     absl::Status status;
     bool needs_current_state = false;  // even an OK status must be confirmed after a read index
   };
-  // Decides from this member's state, which may be stale.
+  // Returns OK in `status` if the serialized `request` may be proposed, or else the error for the client. Decides from
+  // this member's state, which may be stale.
   Verdict check(const auth::Caller& caller, api::Command command, std::string_view request) const;
-  // False in a cluster of the newest version.
+  // False if no member can behave like an older etcd release than the one that Holdfast implements (api::kOwnRelease).
+  // The caller can then skip check().
   bool is_needed() const { return parts_.releases.oldest_possible() != api::kOwnRelease; }
 
  private:

@@ -16,26 +16,30 @@
 
 namespace holdfast::server {
 
-// append_pairs() encodes a RangeResponse directly from the store's records. A stored record is already the wire form of
-// its KeyValue, so each pair is copied only once. It supports ranges in key order without revision filters;
-// apply/range.h handles the others.
+// The result of append_pairs().
 struct EncodedRange {
-  int64_t pairs = 0;     // number of pairs written
-  int64_t count = 0;     // RangeResponse.count
-  bool more = false;     // the range has more pairs than the limit
-  Revision revision;     // the store's current one, for the header
-  bool cut = false;      // bytes_max ended the read; `more` is set, `count` isn't
-  std::string next_key;  // if `more`: of the first pair that wasn't written
+  int64_t pairs = 0;  // number of pairs written
+  int64_t count = 0;  // RangeResponse.count
+  bool more = false;  // the range has more pairs than the limit
+  Revision revision;  // the store's current one, for the header
+  // True if the read ended early at RangeEncoding::bytes_max. `more` is then set, but `count` isn't.
+  bool cut = false;
+  // If `more` is set: the key of the first pair that wasn't written.
+  std::string next_key;
 };
 
+// The options of append_pairs().
 struct RangeEncoding {
   mvcc::Count count = mvcc::Count::total;
   size_t bytes_max = SIZE_MAX;  // about how long `out` may get; the first pair is always appended
   limits::StopToken* stop = nullptr;
 };
 
-// Appends each pair as field 2 (kvs) of the response. The caller adds `more` and `count` with append_more_and_count(),
-// because a stream sends them only in its last message.
+// Reads `range` and appends each key-value pair to `out`, as field 2 (kvs) of a serialized RangeResponse. A stored
+// record is already the wire form of its KeyValue, so each pair is copied only once. Supports only ranges in key order
+// without revision filters; apply/range.h handles the others.
+// The caller adds `more` and `count` with append_more_and_count(), because a stream sends them only in its last
+// message.
 absl::StatusOr<EncodedRange> append_pairs(std::string& out, mvcc::TxnRead& txn, const api::RangeView& range,
                                           const RangeEncoding& encoding);
 void append_more_and_count(std::string& out, bool more, int64_t count);

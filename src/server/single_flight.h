@@ -20,7 +20,8 @@ namespace holdfast::server {
 // SingleFlight executes a long operation for clients, such as HashKV. Identical calls share a run: a call joins the
 // next run with its key that hasn't begun yet, so that its response isn't older than the call. Runs are executed one
 // after the other, and are scheduled fairly between clients. A run for which no client waits any more is skipped. So a
-// thousand calls cost as much as two. Thread-safe. `Response` must be copyable, and constructible from an error.
+// thousand simultaneous identical calls cause two runs: the first call starts one, and all others share the next.
+// Thread-safe. `Response` must be copyable, and constructible from an error.
 template <class Response>
 class SingleFlight {
  public:
@@ -29,7 +30,9 @@ class SingleFlight {
   // `start` starts a run. It must call `done` once, on `reply_on`, not inside the call.
   explicit SingleFlight(Start start) : start_(std::move(start)) {}
 
-  // `done` runs on context.reply_on, never inside the call.
+  // Requests a run, and passes its response to `done`. Calls with the same `key` count as identical; the key is passed
+  // to `start`, and is for example the revision to hash. `client` must exist until `done` runs, which happens on
+  // context.reply_on, never inside the call.
   void join(int64_t key, const consensus::CallContext& context, const limits::Requester& client, Done done) {
     Caller caller{context.reply_on, &client, std::move(done)};
     {

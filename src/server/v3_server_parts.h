@@ -13,6 +13,7 @@
 
 namespace holdfast::server {
 
+// Completes a request by calling `done` with a Result that contains only the error `status`.
 inline void fail(consensus::ProposalDone& done, absl::Status status) {
   auto result = std::make_unique<apply::Result>();
   result->status = std::move(status);

@@ -26,18 +26,20 @@ namespace holdfast::startup {
 
 // The statuses that the other machines reported in one round, by name.
 using NamedStatuses = std::map<std::string, absl::StatusOr<cluster::MemberStatus>>;
+// Requests the status of each of `machines` at its peer URLs, and passes the responses to `done`.
 void query_by_name(const cluster::StatusSurvey& survey, membership::InitialCluster machines,
                    UniqueFunction<void(NamedStatuses)> done);
 
 // What a waiting member concludes from one round.
 struct BootstrapDecision {
-  std::optional<cluster::ClusterOrigin> origin = {};
-  bool is_first = false;        // nobody has bootstrapped `origin` yet
-  bool needs_new_id = false;    // a cluster has removed the member's ID, or has seen it run
+  std::optional<cluster::ClusterOrigin> origin = {};  // the cluster to bootstrap or join; unset: keep waiting
+  bool is_first = false;                              // nobody has bootstrapped `origin` yet
+  bool needs_new_id = false;                          // a cluster has removed the member's ID, or has seen it run
   bool is_own_cluster = false;  // the cluster that responds is that of the member's data, if it has any
-  std::string waits_for = {};
+  std::string waits_for = {};   // the reason for waiting, for the operator
 };
-// `self` is the member's own status, and `owner` the cluster identity of its unusable data. Pure.
+// Decides whether to bootstrap, join or wait. `self` is this member's status. If it has unusable data, `owner`
+// identifies the cluster that the data came from. No I/O.
 BootstrapDecision decide_bootstrap(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
                                    const NamedStatuses& others);
 
@@ -49,12 +51,14 @@ class AutoFinder {
     env::NameResolver& names;
     env::FileSystem& files;
     env::RandomSource& random;
-    env::Process& process;  // restarted while no peer can help, in case the data has become readable
+    // Restarted if the data is unusable and no peer has reported a leader for 30 s, in case the disk has recovered.
+    env::Process& process;
     Logger& log;
-    std::function<void(const std::string&)> on_wait = {};  // gets each new reason, on the executor
+    std::function<void(const std::string&)> on_wait = {};  // gets each new reason for waiting, on the executor
   };
-  // `unusable` is OK for an empty directory, and otherwise an error for which datadir::needs_new_id() is true. Unusable
-  // data is quarantined only if the cluster matches `owner`, the identity of that data.
+  // `unusable` says why the existing data can't be used: an error for which datadir::needs_new_id() is true, or OK for
+  // an empty directory. `owner` identifies the cluster that the data came from. The data is quarantined (moved to
+  // another directory) only when the member joins a cluster that matches `owner`.
   AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::Status unusable, datadir::ClusterIdentity owner);
 
   // Must be called once, on any thread. `done` runs on the executor, after unusable data has been quarantined; the
@@ -65,7 +69,7 @@ class AutoFinder {
   // confirm after a long restore.
   void confirm_empty(UniqueFunction<void(absl::Status)> done);
 
-  // Any thread.
+  // Returns the status that this member reports to its peers while it waits. Any thread.
   cluster::MemberStatus status() const;
   // Reports that a running member with these peer URLs has sent a request, which shows that a cluster exists. Any
   // thread.

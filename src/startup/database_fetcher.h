@@ -27,11 +27,12 @@ std::string advice_without_peers(const cluster::MemberConfig& config);
 
 // The inputs of a repair, as read from the WAL.
 struct RepairSources {
-  wal::Metadata self;
-  Index needed;                        // index of the WAL's last snapshot
+  wal::Metadata self;  // this member's ID and cluster ID
+  Index needed;        // index of the WAL's last snapshot; the fetched database must be at least this recent
   std::vector<std::string> urls = {};  // of the other members
 };
-// Changes nothing. Fails if the WAL can't be read.
+// Finds the members to fetch a database from, using the WAL, the flags and any readable data. Changes nothing. Fails if
+// the WAL can't be read.
 absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
                                                   const cluster::MemberConfig& config);
 

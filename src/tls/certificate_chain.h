@@ -16,8 +16,9 @@ enum class CertificateUse : uint8_t { server, client };
 // names.
 int verify_chain(X509* leaf, const STACK_OF(X509) * sent, X509_STORE_CTX* store, CertificateUse use);
 
-// With TLS 1.2, OpenSSL itself refuses a server's ECDSA certificate whose key usage lacks digitalSignature. This
-// changes the usage in the parsed copy of a leaf. It must be called before OpenSSL has looked at the extensions.
+// With TLS 1.2, OpenSSL itself refuses a server's ECDSA certificate whose key usage lacks digitalSignature. To accept
+// such a leaf, this enables all key usages in the parsed `certificate`; its signed encoding stays unchanged. It must be
+// called before OpenSSL has looked at the extensions.
 void allow_signing(X509* certificate);
 
 }  // namespace holdfast::tls

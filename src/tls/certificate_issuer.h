@@ -28,8 +28,9 @@ struct CertificateContent {
   int64_t not_before = 0, not_after = 0;
 };
 
-// Both create an ECDSA P-256 key and its certificate. A CA can sign no further CAs, and a certificate expires no later
-// than its CA. Errors: InvalidArgument for the common name, or if `authority` can't be used.
+// Both create an ECDSA P-256 key and its certificate: make_authority() for a new CA, issue_certificate() signed by the
+// CA `authority`. A CA can sign no further CAs, and a certificate expires no later than its CA. Errors: InvalidArgument
+// if the common name is invalid, or if `authority` can't be used.
 absl::StatusOr<PemPair> make_authority(const CertificateContent& content);
 absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemPair& authority);
 

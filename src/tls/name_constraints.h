@@ -7,12 +7,13 @@
 
 namespace holdfast::tls {
 
-// True for the kinds of names that Go knows. It ignores the others.
+// True for the kinds of names that Go checks: DNS name, IP address, email address and URI.
 bool is_known(const GENERAL_NAME& name);
-// True if all subtrees are of such kinds.
+// True if all permitted and excluded subtrees of `constraints` are of those four kinds.
 bool is_known(const NAME_CONSTRAINTS& constraints);
 
-// `names` may be null.
+// True if each of `names` is well-formed, in no excluded subtree, and in a permitted subtree if there is any of its
+// kind. Names of unknown kinds are ignored. Null `names` (no alternative names) gives true.
 bool satisfies(const GENERAL_NAMES* names, const NAME_CONSTRAINTS& constraints);
 
 }  // namespace holdfast::tls

@@ -27,7 +27,7 @@ struct TlsRestrictions {
   // Its certificate must have one of these names (TLS-04); empty: any.
   std::vector<std::string> allowed_common_names;
   std::vector<std::string> allowed_hostnames;  // names or IP addresses
-  std::string revocation_file;                 // DER; its certificates' serial numbers must not be in it
+  std::string revocation_file;                 // CRL in DER form; certificates that it lists are rejected
   enum class Version : uint8_t { tls12, tls13 };
   Version min_version = Version::tls12;
   Version max_version = Version::tls13;
@@ -43,7 +43,8 @@ struct TlsServerOptions {
   std::string trusted_ca_file;   // PEM; for client certificates; empty: the system's
   enum class ClientCertificate : uint8_t { ignored, verified_if_given, required };
   ClientCertificate client_certificate = ClientCertificate::ignored;
-  // TLS-05: `named` accepts a certificate with alternative names only from addresses that match them.
+  // With `named`, a client whose certificate has subject alternative names must connect from an IP address that matches
+  // one of them, directly or through DNS (TLS-05).
   enum class ClientAddress : uint8_t { any, named };
   ClientAddress client_address = ClientAddress::any;
   TlsRestrictions restrictions;

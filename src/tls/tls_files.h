@@ -21,8 +21,8 @@ typedef struct ssl_st SSL;
 
 namespace holdfast::tls {
 
-// Translates OpenSSL's errors into the texts of Go's crypto/tls and crypto/x509, which people and etcd's tests look for
-// in etcd's server log. Errors that Go doesn't have keep OpenSSL's text.
+// The next three functions translate OpenSSL's errors into the texts of Go's crypto/tls and crypto/x509, which people
+// and etcd's tests look for in etcd's server log. Errors that Go doesn't have keep OpenSSL's text.
 
 // Empties OpenSSL's error queue and returns its error, for example "remote error: tls: bad certificate".
 std::string take_tls_error();
@@ -34,18 +34,21 @@ enum class TlsSide : uint8_t { server, client };
 std::string_view verification_error(int code);
 int alert_code(int code, TlsSide verifier);
 
-// Both return INVALID_ARGUMENT with the name of the file.
+// Loads a PEM certificate chain and its private key into `context`. This function and load_authorities() fail with
+// INVALID_ARGUMENT and the name of the file.
 absl::Status load_pair(SSL_CTX* context, const std::string& certificate_file, const std::string& key_file);
 // Loads the CAs of `file`, or the system's if it is empty.
 absl::Status load_authorities(SSL_CTX* context, const std::string& file);
-// Returns INVALID_ARGUMENT with OpenSSL's last error, or "open FILE: no such file or directory" as in Go.
+// Builds the INVALID_ARGUMENT error after OpenSSL has failed to load `file`: "tls: WHAT FILE: OpenSSL's error", or for
+// a system error Go's text, such as "open FILE: no such file or directory".
 absl::Status unusable(std::string_view what, const std::string& file);
 
 // Caches an OpenSSL context that was made from files, until one of the files changes. If the changed files can't be
 // used, the earlier context stays in use. Thread-safe.
 class TlsFileCache {
  public:
-  // Ignores empty names. Logs a warning when changed files can't be used.
+  // `files` are the paths to check for changes; empty ones are ignored. Logs a warning when changed files can't be
+  // used.
   explicit TlsFileCache(std::vector<std::string> files, Logger* log = nullptr);
   ~TlsFileCache();
   TlsFileCache(const TlsFileCache&) = delete;
@@ -55,8 +58,8 @@ class TlsFileCache {
     absl::Status status;
     SSL_CTX* context = nullptr;
   };
-  // Returns a reference that the caller must free. Calls `make` if nothing is cached or a file has changed. Returns an
-  // error only if `make` has never succeeded.
+  // Returns the context, which the caller must release with SSL_CTX_free(). Calls `make` to build a new context from
+  // the files if nothing is cached or a file has changed. Returns an error only if `make` has never succeeded.
   Made get(absl::FunctionRef<Made()> make);
   uint64_t times_made() const;  // for tests
 

@@ -19,12 +19,13 @@ class CallTracer final : public grpc::GrpcObserver {
  public:
   // All must outlive the tracer, which must outlive the server's calls.
   struct Parts {
-    grpc::GrpcObserver& next;  // gets all events
-    consensus::ProposalTimer& proposals;
+    grpc::GrpcObserver& next;             // the tracer forwards all observer events to it
+    consensus::ProposalTimer& proposals;  // times the Raft proposal of a traced write
     SpanExporter& exporter;
     env::RandomSource& random;
   };
-  // `samples_per_million` applies to calls without a valid `traceparent`. For the others, the caller decides.
+  // `samples_per_million` applies to calls without a valid W3C `traceparent` header. A call with that header is traced
+  // if the client has set its "sampled" flag.
   CallTracer(Parts parts, uint64_t samples_per_million) : parts_(parts), samples_per_million_(samples_per_million) {}
 
   // Traces the methods that are registered now. The tracer must be the server's observer.

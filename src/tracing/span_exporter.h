@@ -27,8 +27,8 @@ class SpanExporter {
   SpanExporter(client::Transport& transport, env::Metrics& metrics, Logger& log, const Options& options);
 
   void add(otlp::Span span);
-  // Sends the queued spans for at most two seconds, closes the connection and calls `stopped`. The exporter may be
-  // destroyed once the executor has stopped, too.
+  // Sends the queued spans for at most two seconds, closes the connection and calls `stopped`. Don't destroy the
+  // exporter until the transport's executor has also stopped, because timers there still refer to it.
   void stop(Task stopped);
 
  private:

@@ -37,8 +37,9 @@ class SpanAttributes {
   google::protobuf::RepeatedPtrField<otlp::KeyValue>& list_;
 };
 
-// Returns a span with the name and the attributes of a request to the gRPC method `path`. It has keys, but no values.
-// Returns nothing if the request is malformed, or has no span besides that of its call.
+// Returns a span with the name and the attributes of a request to the gRPC method `path`. `request` is the serialized
+// message. The attributes include etcd keys, but never their values. Returns nothing if the request is malformed, or of
+// a kind that gets no span of its own: only KV, watch, and lease grant, revoke and keep-alive requests do.
 std::optional<otlp::Span> describe_request(std::string_view path, std::string_view request);
 
 }  // namespace holdfast::tracing

@@ -31,9 +31,10 @@ class CommittedEntries {
     Term previous_term;
     std::vector<raft::Entry> entries;
   };
-  // Returns the next entries: at least one if there are any, and then as many as fit into `bytes`. The entry at
-  // `known_index` must be committed and durable with `known_term`. Without entries, the piece means nothing, and all up
-  // to that one have been returned. NotFound if the files lack the next entry; otherwise errors of the WAL or the disk.
+  // Returns the next committed entries: as many as fit into `bytes`, but at least one if there are any. `known_index`
+  // and `known_term` must identify an entry that the caller knows to be committed and durable. If Piece::entries is
+  // empty, all entries up to `known_index` have been returned, and the piece's other fields are unset. Errors: NotFound
+  // if the files lack the next entry; otherwise those of the WAL or the disk.
   absl::StatusOr<Piece> next(size_t bytes, Index known_index, Term known_term);
 
  private:

@@ -3,7 +3,7 @@
 //
 // A torn tail is what an interrupted write leaves at the end of the last segment (WAL-10): a record that is longer than
 // the rest of the file, or an invalid record that covers a 512-byte sector of zeros. Disks write whole sectors, so the
-// interrupted write didn't reach that one. The decoder reports three cases as corruption that etcd accepts as a torn
+// interrupted write didn't reach that sector. The decoder reports three cases as corruption that etcd accepts as a torn
 // tail or as the end of the WAL. No interrupted write produces them, and truncating the WAL there would lose
 // acknowledged entries:
 //  - a wrong length field before a valid record, or one above 4 GiB, which no Protobuf message has;
@@ -90,11 +90,12 @@ struct WalEnvironment;
 
 struct TornTail {
   std::string path;
-  env::File& file;  // must be open for writing, and locked
-  uint64_t offset;  // just past the last valid record
-  absl::Status tear;
+  env::File& file;    // must be open for writing, and locked
+  uint64_t offset;    // just past the last valid record
+  absl::Status tear;  // the decoder's Fault::torn_tail error, for the server log
 };
-// Truncates the segment at the torn record and syncs it. A copy of the whole segment is kept as "{path}.broken".
+// Truncates the segment at the torn record and syncs it. If there is enough free space, a copy of the whole segment is
+// kept as "{path}.broken".
 absl::Status cut_tail_off(const WalEnvironment& environment, const std::string& directory, const TornTail& tail);
 
 }  // namespace holdfast::wal

@@ -5,8 +5,8 @@
 //   frame    = length:8 (little endian) record pad
 //              length: bits 0..55 size of record; bits 56..63: 0, or 0x80 | bytes of pad (0 to 7)
 //   record   = 08 type  10 crc  [1a size data]   proto2 walpb.Record
-//   crc      = CRC-32C over the data of this and all earlier records of the log, so it covers these too.
-//              A crc record has no data. It is the first record of a segment and carries the value on.
+//   crc      = CRC-32C over the data of this and all earlier records of the WAL.
+//              A crc record has no data. It is the first record of a segment and holds the previous segment's last crc.
 //
 // The payloads of state and snapshot records include their zero fields, as in etcd 3.4 to 3.7. Entries omit type 0, as
 // in 3.7.
@@ -83,6 +83,7 @@ struct Frame {
   uint64_t record_bytes = 0;
   uint64_t pad_bytes = 0;
 };
+// Returns the length field for a record of this size, including the bits that describe its padding.
 uint64_t encode_frame(uint64_t record_bytes);
 // Returns nullopt if no writer produces this length field, that is, if it is corrupt.
 std::optional<Frame> decode_frame(uint64_t field);

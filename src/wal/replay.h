@@ -27,7 +27,8 @@ class Tail {
   bool is_of(const SnapshotRecord& snapshot) const {
     return snapshot.index == from_.index && snapshot.term == from_.term;
   }
-  // Call it when a record of the snapshot from() is read.
+  // Call it when the WAL's record of the snapshot from() is read. Drops the entries collected so far unless the log
+  // contains the snapshot's last entry, because a snapshot from the leader replaces a log that doesn't match it.
   void on_snapshot();
   // Returns the entries after `snapshot`, a later snapshot whose record was read.
   Tail behind(const SnapshotRecord& snapshot) const;
@@ -56,6 +57,8 @@ class NewestTail {
   // `first`: first_index of the first segment whose entries are passed to append().
   explicit NewestTail(Index first);
 
+  // Call these four in the order of the WAL's records: for an entry, an entry that can't be decoded, a snapshot record,
+  // and a hard state. `committed` is the commit index of the latest hard state.
   void append(raft::Entry entry, const Decoder& decoder);
   void on_malformed_entry();
   void on_snapshot(const SnapshotRecord& snapshot, Index committed);
@@ -83,10 +86,11 @@ class Replay {
  public:
   enum class Entries : uint8_t { kept, skipped };
 
+  // Replays from the snapshot `from`. With Entries::skipped, the entries aren't collected.
   Replay(const SnapshotRecord& from, Entries entries) : keep_(entries), tail_(from) {}
-  // Replays from the newest committed snapshot, which is only known at the end. Call scan() with a decoder for `run`,
-  // then valid_snapshots() and take_entries_after(). `guess`: the probable index of that snapshot. Entries in segments
-  // before the last one that may contain this index are skipped.
+  // Replays from the newest committed snapshot, which is only known at the end. `run` lists consecutive segments
+  // (newest_run()). Call scan() with a decoder for them, then valid_snapshots() and take_entries_after(). `guess`: the
+  // probable index of that snapshot. Entries in segments before the last one that may contain this index are skipped.
   Replay(const std::vector<SegmentName>& run, Index guess);
 
   // Reads the whole WAL. Faults: those of Decoder, corrupt, metadata_conflict, snapshot_mismatch, snapshot_not_found,

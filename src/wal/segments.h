@@ -49,8 +49,8 @@ absl::StatusOr<std::vector<SegmentName>> segments_from(env::FileSystem& files, L
 // Fault::file_not_found if there are no segments.
 absl::Status settle_tail(env::FileSystem& files, Logger& logger, const std::string& directory);
 
-// True if space that a file releases may not be available again: another process may take it, or it may be reserved for
-// root.
+// True if the disk is nearly full (less than twice DiskSpace::low_bytes() is free). Files should then be reused instead
+// of deleted or truncated: another process may take the released space, or it may be reserved for root.
 bool is_short_of_space(env::FileSystem& files, const std::string& directory);
 // Overwrites everything from `offset` on with zeros. The file keeps its space. Doesn't sync.
 absl::Status zero_from(env::File& file, uint64_t offset);
@@ -65,19 +65,20 @@ class SegmentPreparer {
 
   // Creates the file unless it exists already. After an error the next call tries again.
   absl::Status prepare();
+  // True if there is no need to call prepare(): the file exists or is being created, or close() was called.
   bool ready() const;
-  // Unlike ready(), false while prepare() runs.
+  // True if a prepared file is available right now. Unlike ready(), false while prepare() runs.
   bool has_file() const;
 
   struct Prepared {
     std::unique_ptr<env::File> file;
     std::string path;
-    uint64_t reserved_bytes = 0;
+    uint64_t reserved_bytes = 0;  // preallocated disk space; 0 if the disk had too little for a whole segment
   };
   // Returns the prepared file, or creates it if there is none, even if the disk has too little free space for all of
   // it. Waits if prepare() is running.
   absl::StatusOr<Prepared> take();
-  // Removes the prepared file, unless the disk is full. Later calls of prepare() do nothing.
+  // Removes the prepared file, unless is_short_of_space(). Later calls of prepare() do nothing.
   void close();
 
  private:

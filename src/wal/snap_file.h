@@ -65,15 +65,16 @@ class Snapshotter {
   const std::unique_ptr<Instruments> instruments_;
 };
 
-// Deletes the oldest files named {16 hex digits}-{16 hex digits}{suffix} until `keep` are left (DIR-04). 0 keeps all.
-// Unless locks are ignored, it stops at the first locked file, with a warning if that isn't expected. Returns the
-// number of deleted files. After an error the member must stop, as in etcd.
+// What purge() does at a locked file. `respected`: stops and logs a warning. `expected`: stops silently. `ignored`:
+// deletes the file anyway.
 enum class Locks : uint8_t { respected, expected, ignored };
 struct PurgeRule {
   std::string_view suffix;  // ".wal" or ".snap"
   size_t keep = 0;
   Locks locks = Locks::ignored;
 };
+// Deletes the oldest files named {16 hex digits}-{16 hex digits}{suffix} until rule.keep are left (DIR-04); 0 keeps
+// all. Returns the number of deleted files. After an error the member must stop, as in etcd.
 absl::StatusOr<size_t> purge(env::FileSystem& files, Logger& logger, const std::string& directory,
                              const PurgeRule& rule);
 

@@ -57,6 +57,7 @@ struct WalOptions {
   size_t buffered_bytes_max = Thresholds().wal_buffered_bytes;
 };
 
+// When save() calls fsync.
 enum class Sync : uint8_t {
   by_rule,  // if there are entries, or term or vote has changed (RAL-16)
   always
@@ -123,7 +124,8 @@ class Wal {
   // that the WAL's thread needn't create files. Without it, save() creates the next segment itself.
   const std::shared_ptr<SegmentPreparer>& preparer() const { return preparer_; }
   bool wants_segment() const { return !is_small_ && !preparer_->ready(); }
-  // Returns the bytes that are left if the WAL has no spare segment and its disk is low on space; otherwise nothing.
+  // If the disk is low on space and the WAL couldn't preallocate ahead, estimates how many more bytes it can write: the
+  // rest of the tail's preallocated space plus half of the free disk space. Otherwise returns nullopt.
   std::optional<uint64_t> free_space_if_low();
 
   Index last_index() const { return last_index_; }  // index of the last written entry or snapshot
@@ -178,7 +180,7 @@ class Wal {
 
 struct Wal::Opened {
   std::unique_ptr<Wal> wal;
-  SnapshotRecord from;  // no configuration
+  SnapshotRecord from;  // the snapshot that the WAL was opened from; its conf_state is not set
   Contents contents;
 };
 
@@ -188,7 +190,7 @@ absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& directory
 // Returns the committed snapshot records, in the order of the log (WAL-14). Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshot_entries(const WalEnvironment& environment,
                                                                    const std::string& directory);
-// Returns the newest of them (newest_of() in replay.h).
+// Returns the committed snapshot record with the highest index, without conf_state, or {0, 0} if there is none.
 absl::StatusOr<SnapshotRecord> newest_snapshot_entry(const WalEnvironment& environment, const std::string& directory);
 // Checks the WAL from `from` on and returns the last hard state. Takes no locks and accepts a torn tail.
 absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const std::string& directory,

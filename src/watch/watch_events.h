@@ -54,7 +54,7 @@ class WatchEvents {
     const size_t begin = events_[first].body - events_[first].frame_size;
     return {bytes_.get() + begin, events_[last].body + events_[last].body_size - begin};
   }
-  // Appends event `i` as field 11, with the encoded previous pair unless that is empty.
+  // Appends event `i` as field 11, with `previous` (an encoded KeyValue) as its prev_kv unless that is empty.
   void append_to(std::string& out, size_t i, std::string_view previous) const;
   std::string_view key(const Event& e) const { return {bytes_.get() + e.body + e.key_offset, e.key_size}; }
   const std::vector<OfRevision>& revisions() const { return revisions_; }
@@ -120,6 +120,7 @@ inline constexpr uint32_t kWatchId = 2, kCreated = 3, kCanceled = 4, kCompactRev
 inline constexpr std::string_view kMoreFragments = "\x38\x01";
 static_assert(kMoreFragments[0] == watch_field::kFragment << 3);
 
+// Whether events include prev_kv: the key-value pair as it was before the change.
 enum class PreviousPairs : uint8_t { no, yes };
 
 // Builds serialized etcdserverpb.WatchResponse messages with events, once for all watchers that receive the same
@@ -129,7 +130,7 @@ class WatchResponses {
  public:
   // Returns the encoded pair of a key at a revision, or an empty string if it isn't available any more (WAT-13).
   using FindPair = std::function<absl::StatusOr<std::string>(std::string_view key, Revision at)>;
-  // Appends the response header (field 1) for these events. Must outlive this object.
+  // Appends the response header (field 1) for the events whose indices are in `list`. Must outlive this object.
   using Header = absl::FunctionRef<void(std::string& out, std::span<const uint32_t> list)>;
   // For `count` events from index `first` on. `events` and `thresholds` must outlive this object.
   WatchResponses(const WatchEvents& events, size_t first, size_t count, Header header, FindPair find_pair,
@@ -138,12 +139,12 @@ class WatchResponses {
   const WatchEvents& events() const { return events_; }
   // Returns an error if a previous pair was corrupt. The bodies with previous pairs must then not be sent.
   const absl::Status& status() const { return status_; }
-  // True if a response with these events would take too much memory; see LargeWatchResponse.
+  // True if a response with these events would take too much memory, and should be streamed by a LargeWatchResponse.
   bool is_large(std::span<const uint32_t> list, PreviousPairs previous);
   // Returns a response with these events (ascending indices), without the watch id.
   SharedBytes body(std::span<const uint32_t> list, PreviousPairs previous);
-  // The same, split into fragments as etcd's sendFragments does: a fragment with more than one event is smaller than
-  // `bytes_max`, including the `id_size` bytes of the watch id.
+  // Like body(), but passes the response to `send`, split into fragments as etcd's sendFragments does: a fragment with
+  // more than one event is smaller than `bytes_max`, including the `id_size` bytes of the watch id.
   void fragments(std::span<const uint32_t> list, PreviousPairs previous, size_t id_size, size_t bytes_max,
                  absl::FunctionRef<void(SharedBytes)> send);
 

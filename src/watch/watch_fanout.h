@@ -1,6 +1,9 @@
-// A WatchFanout sends events that match very many watchers of a group, over several turns of the event loop. A list of
-// all matches could have billions of entries, so each watcher looks up its own events instead (docs/decisions/0082). No
-// watcher may join the group meanwhile, unless it starts after these events. Private to watch/.
+// A WatchFanout delivers a batch of events that matches too many watchers for one turn of the event loop. A list of all
+// matches could have billions of entries, so it visits the watchers over several turns, and looks up each one's events
+// (docs/decisions/0082).
+//
+// It serves one WatcherTable group: the synced watchers, or those that catch up in one scan of the store. Until it has
+// finished, no watcher may join that group, unless the watcher starts after these events. Private to watch/.
 #pragma once
 
 #include <cstdint>
@@ -21,8 +24,9 @@ class WatchFanout {
   WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options,
               std::shared_ptr<const WatchEvents> events, size_t first, size_t count);
 
-  // Serves the group's next watchers for one turn. Returns true after the last.
+  // Sends their events to as many watchers of `group` as fit into one turn. Returns true when all have been served.
   bool serve_some(uint8_t group);
+  // `watcher` is an index in the WatcherTable.
   bool has_served(uint32_t watcher) const { return watcher < next_watcher_; }
   Revision first_revision() const { return from_; }
 

@@ -1,7 +1,8 @@
-// WatchFeed distributes the store's changes from the apply owner to the watch hubs (one hub for each I/O thread), which
-// match them against their watchers. The apply owner copies each change once and wakes each hub once for each batch of
-// entries. Without watchers it does almost nothing. Each hub has a bounded queue, its WatchInbox. If a hub is too slow,
-// its queue is dropped, and the hub must read the missed changes from the store.
+// WatchFeed distributes the store's changes from the apply owner (the executor that applies committed entries) to the
+// watch hubs (one hub for each I/O thread), which match them against their watchers. The apply owner copies each change
+// once and wakes each hub once for each batch of entries. Without watchers it does almost nothing. Each hub has a
+// bounded queue, its WatchInbox. If a hub is too slow, its queue is dropped, and the hub must read the missed changes
+// from the store.
 #pragma once
 
 #include <cstdint>

@@ -7,11 +7,12 @@
 //   behind     It starts in the past, or its stream's outbox was full. The hub reads the missed changes from the store.
 //              The watcher waits for a scan, is parked until its stream has drained, or takes part in a scan. Up to
 //              kWatchScansMax scans run at the same time, in small slices. One scan serves many watchers.
-// A stream's outbox is limited to Thresholds::watch_outbox_bytes plus one response, except for new events while its
-// sink has spare capacity. Events that don't fit aren't stored: their watcher falls behind and reads them later. So a
-// slow client doesn't delay others, and its memory is bounded.
-// A response of megabytes is encoded while the client reads it. Its watcher is behind until its size is known.
-// If events match too many watchers for one turn of the event loop, the hub serves those one by one in later turns.
+// A stream's outbox (the responses that its connection hasn't accepted yet) is limited to
+// Thresholds::watch_outbox_bytes plus one response, except for new events while WatchSink::has_spare_space() is true.
+// Events that don't fit aren't stored: their watcher falls behind and reads them later. So a slow client doesn't delay
+// others, and its memory is bounded. A response of megabytes is encoded while the client reads it. Its watcher is
+// behind until its size is known. If events match too many watchers for one turn of the event loop, the hub serves
+// those one by one in later turns.
 //
 // Guarantees: a watcher gets its events in order, without gaps or duplicates. All events of one revision are in one
 // response (unless the client requested fragments). The `created` response comes before all events. A progress response
@@ -59,7 +60,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void refuse(Stream& stream, std::string_view reason);
   void cancel(Stream& stream, int64_t id);
   void request_progress(Stream& stream);
-  // Call this when the stream's outbox has drained; see WatchSink::waiting_bytes.
+  // Call this when WatchSink::waiting_bytes() has dropped. Resumes the watchers that were parked on the full outbox.
   void on_drained(Stream& stream) { table_.on_drained(stream); }
 
   // Synced watchers have received all events up to this revision, or are receiving them.

@@ -99,9 +99,10 @@ class WatchMatcher {
  public:
   using Item = uint32_t;
   struct Place {
-    uint32_t group = 0;
+    uint32_t group = 0;  // identifies the watched key or range
     uint32_t index = 0;  // in the group's items
   };
+  // The result of remove(). If `any` is true, `item` has filled the gap, and the caller must update its stored Place.
   struct Moved {
     bool any = false;
     Item item = 0;

@@ -20,17 +20,21 @@ class LargeWatchResponse {
  public:
   // Which events the response has.
   struct Selection {
-    std::shared_ptr<mvcc::Pin> pin;  // at `from`, or at the revision before it; shared with the store
-    Revision from, to;               // both included
-    std::string key, end;            // as in WatchOptions
+    // Keeps the store readable from revision `from` - 1, or from `from` if that is the compact revision. Shared with
+    // the store.
+    std::shared_ptr<mvcc::Pin> pin;
+    Revision from, to;     // both included
+    std::string key, end;  // as in WatchOptions
     bool no_put = false;
     bool no_delete = false;
     PreviousPairs previous = PreviousPairs::no;
   };
-  // `head` has the header and the watch id. Fragments are as in WatchResponses::fragments(); SIZE_MAX: none.
+  // `head` is the encoded response header and watch id. The response is split into fragments smaller than
+  // `fragment_bytes_max`, each with at least one event; SIZE_MAX disables splitting.
   LargeWatchResponse(Selection selection, std::string head, size_t fragment_bytes_max);
 
-  // Measures for about a millisecond. Returns true when it is done. Errors: those of Pin::Reader.
+  // Reads events for about a millisecond to compute the response's size. Call it until it returns true. Errors: those
+  // of Pin::Reader.
   absl::StatusOr<bool> measure();
   // Passes the serialized WatchResponse to `send`, or its fragments. Only after measure() has returned true.
   void send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const;

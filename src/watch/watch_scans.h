@@ -20,14 +20,16 @@ class WatchScans {
   WatchScans(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options)
       : table_(table), sender_(sender), options_(options) {}
 
-  // Whether a scan that has caught up may add its watchers to the synced ones. It may not during their fan-out.
+  // Whether a scan that has caught up may add its watchers to the synced (up-to-date) ones. Pass `later` while a
+  // WatchFanout is delivering events to the synced watchers.
   enum class Joining : uint8_t { allowed, later };
-  // Starts scans for waiting watchers, and runs one slice of each scan. Returns false if there was none.
+  // Starts scans for waiting watchers, and runs one slice of each scan. Returns false if no scan is running.
   bool run(mvcc::Store& store, Joining joining);
-  // Makes the synced watchers read the changes after the table's position, up to `to`, from the store.
+  // Call this when the WatchFeed has dropped the changes after WatcherTable::position(), up to `to`. The synced
+  // watchers fall behind, and get those changes from a scan.
   void take_over_synced(Revision to);
-  // True while a scan's fan-out ends at the table's position. Live events must wait for it, or the scan might never
-  // catch up.
+  // True while a scan has read up to WatcherTable::position(), but its WatchFanout is still delivering the events. The
+  // hub must hold back new events meanwhile, or the scan might never catch up.
   bool is_finishing() const;
   // Ends all scans. There must be no watchers.
   void clear() {

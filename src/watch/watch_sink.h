@@ -39,13 +39,15 @@ class WatchSink {
   virtual ~WatchSink() = default;
   // Must not call the hub.
   virtual void send(std::string head, SharedBytes tail) = 0;
-  // A sink that returns true gets large responses through send_pieces(). If they fail, it must end the stream.
+  // A sink that returns true gets large responses through send_pieces(). Such a response is encoded piece by piece as
+  // the sink reads it. If reading a piece fails, the sink must end the stream.
   virtual bool takes_pieces() const { return false; }
   virtual void send_pieces(std::unique_ptr<Pieces> response) {}
   // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
   // call WatchHub::on_drained.
   virtual size_t waiting_bytes() const = 0;
-  // True if the stream counts as full although less than Thresholds::watch_outbox_bytes wait. on_drained must follow.
+  // A stream is normally full when waiting_bytes() reaches Thresholds::watch_outbox_bytes. While this returns true, it
+  // is full as soon as any bytes wait. The owner must call WatchHub::on_drained() later.
   virtual bool is_short_of_memory() const { return false; }
   // True if the sink accepts new events even when full, so that a paused client doesn't lose them to a compaction.
   virtual bool has_spare_space() const { return false; }
@@ -65,6 +67,7 @@ struct WatchOptions {
   bool no_delete = false;
 };
 
+// Maximum number of concurrent scans in a hub. A scan reads past changes from the store for watchers that are behind.
 inline constexpr int kWatchScansMax = 4;
 
 struct WatchHubOptions {

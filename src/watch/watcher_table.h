@@ -1,6 +1,10 @@
-// WatcherTable stores the watchers and streams of one WatchHub, and knows where each watcher is: in the group of the
-// synced watchers, in the group of a scan, or idle. An idle watcher waits for a scan, is parked until its stream has
-// drained, or gets a large response. Watchers and streams are named by their indices. Private to watch/.
+// WatcherTable stores the watchers and streams of one WatchHub, and identifies them by their indices. Private to
+// watch/.
+//
+// Each active watcher is in one group. The synced group is up to date, and gets new events as they happen. A scan's
+// group catches up by reading past changes from the store (WatchScans). The idle group isn't matched against events:
+// its watchers wait for a scan, are parked (paused until their client has read the pending responses), or wait for a
+// LargeWatchResponse.
 #pragma once
 
 #include <array>
@@ -27,7 +31,7 @@ enum WatcherFlag : uint16_t {
   kPrevKv = 1,
   kFragment = 2,
   kProgressNotify = 4,
-  kProgressDue = 8,
+  kProgressDue = 8,  // it has had no events since the last progress interval ended
   kNoPut = 16,
   kNoDelete = 32,
   kStartsAt = 64,    // the request had a start revision
@@ -75,13 +79,13 @@ struct WatchStream {
   int64_t next_id = 0;
   // Number of this stream's watchers in each group.
   std::array<uint32_t, kGroups> in_group{};
-  uint32_t compacted = 0;
+  uint32_t compacted = 0;  // number of watchers with kCompacted
   // Watchers whose start revision lies ahead, or did at the last progress request.
   absl::btree_set<uint32_t> starting_later;
   // Watchers that wait for the outbox to drain, by min_revision.
   absl::btree_set<std::pair<int64_t, uint32_t>> parked;
-  bool in_drained = false;
-  bool measuring = false;  // one of its watchers has a large response that is being measured
+  bool in_drained = false;  // the stream is queued for WatcherTable::unpark_some()
+  bool measuring = false;   // one of its watchers has a large response that is being measured
 
   // Time of the next progress notification. The timer runs only while a watcher wants notifications.
   env::Instant next_tick{};
@@ -115,6 +119,7 @@ class WatcherTable {
   }
   // Full, or about to get a large response.
   bool is_busy(const WatchStream& stream) const { return stream.measuring || is_full(stream); }
+  // Queues the stream for unpark_some() and calls `wake`, if the stream has parked watchers and is no longer busy.
   void on_drained(WatchStream& stream);
 
   // --- watchers ---
@@ -145,12 +150,14 @@ class WatcherTable {
   void move(uint32_t watcher, uint8_t group);
 
   // --- idle watchers ---
+  // Makes the watcher idle until a scan reaches its min_revision.
   void wait_for_scan(uint32_t watcher);
   // The watchers that wait for a scan, by min_revision.
   const absl::btree_set<std::pair<int64_t, uint32_t>>& waiting() const { return waiting_; }
-  // Moves those that wait for a revision in [first, last] to a scan's group. Returns false if some are left for the
-  // next turn.
+  // Moves the watchers that wait for a revision in [first, last] to a scan's group. Returns false if some are left for
+  // the next turn.
   bool admit(uint8_t group, int64_t first, int64_t last);
+  // Makes the watcher idle until its stream has drained. It then continues at revision `resume`.
   void park(uint32_t watcher, Revision resume);
   bool has_drained_streams() const { return !drained_.empty(); }
   // Lets parked watchers of drained streams wait for a scan. The streams take turns.
