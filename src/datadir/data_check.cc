@@ -158,7 +158,7 @@ absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database) {
   return Index(number_of(*bytes));
 }
 
-// Entries are fsynced to the WAL before they are applied, so in this case the disk has lost fsynced data. This member
+// The database is committed only after the WAL is fsynced, so in this case the disk has lost fsynced data. This member
 // may have acknowledged entries and given votes that it no longer knows. It would also skip the entries that replace
 // the lost ones, because its database already has their indexes. etcd doesn't check this.
 absl::Status check_log_reaches(Index last, Index consistent_index) {

@@ -68,10 +68,13 @@ absl::Status OfflineMachine::apply(const raft::Entry& entry) {
 absl::Status OfflineMachine::close() {
   CHECK(!is_closed_);
   is_closed_ = true;
-  bool committed = false;
-  backend_->close([&committed] { committed = true; });
+  // Commit first: on a full disk, Backend::close() drops the batches, which a member would replay from its WAL.
+  backend_->force_commit({});
   tasks_.run();
-  return committed ? absl::OkStatus() : out_of_space();
+  if (backend_->waits_for_space()) return out_of_space();
+  backend_->close([] {});
+  tasks_.run();
+  return absl::OkStatus();
 }
 
 }  // namespace holdfast::recovery

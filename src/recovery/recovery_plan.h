@@ -21,6 +21,7 @@ struct Survivor {
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // its WAL has lost acknowledged entries, so the member must not vote
   // The records that `open_backend` has replaced or dropped. Null unless the survivor comes from examine_corrupt().
+  // Shared with `open_backend`.
   std::shared_ptr<CorruptionHandling> corruption = nullptr;
   // Set by compare_copies(), in which the databases vote on each record. `outvoted` counts the records where this
   // database's version lost the vote, and `disputed` those where it tied with a different version.
