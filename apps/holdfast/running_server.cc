@@ -518,6 +518,7 @@ void RunningServer::open_services() {
     };
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
   http.cors_origins = {config_.cors.begin(), config_.cors.end()};
+  http.health.request_timeout = w.settings.request_timeout();
   if (config_.client_tls.client_cert_auth)
     http.common_names_are_users = [&w] { return w.member->authenticator().enabled(); };
   if (config_.enable_grpc_gateway)
