@@ -33,7 +33,7 @@ class RunningServer {
   // returns an error once it is true.
   absl::Status start(const std::function<bool()>& interrupted);
   // Shuts down gracefully: pending calls have the request timeout (5 s plus twice the election timeout) to finish
-  // (OPS-17). Blocks until everything is closed.
+  // (OPS-17), or 1 s if the member was removed. Blocks until everything is closed.
   void stop();
 
  private:

@@ -12,7 +12,7 @@ namespace holdfast::app {
 struct SrvDiscovery {
   std::string domain;  // empty: nothing is found
   std::string service;
-  bool insecure = false;  // also accept endpoints without a valid certificate for the domain
+  bool insecure = false;  // skip the certificate check, and accept plaintext endpoints too
   std::string trusted_ca_file;
 };
 struct SrvEndpoint {

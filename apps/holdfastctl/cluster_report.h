@@ -47,7 +47,7 @@ constexpr holdfast::client::Method<DecodeResponse> method_of(const DecodeRequest
 namespace holdfast::ctl {
 
 // Collects everything that `doctor` analyzes: each member's status, metrics and diagnostics, and hashes that compare
-// the members' data. Takes at most a few times --command-timeout.
+// the members' data. Queries the members concurrently. Takes at most a few times --command-timeout.
 doctor::ClusterReport collect_report(CommandContext& session);
 // Like collect_report(), but skips the data comparison, which reads the entire database.
 doctor::ClusterReport inspect_members(CommandContext& session);

@@ -31,8 +31,8 @@ class ParsedRequest {
   // false if `data` isn't an InternalRaftRequest, or has neither an id nor a header; etcd panics then. The v2 requests
   // by which members before 3.6 set the cluster's version and their attributes are converted to the commands of later
   // versions (MEM-10). Set `may_be_old` if an etcd release before 3.7 may have proposed the entry. An extra pass then
-  // looks for the malformed unknown fields that those releases let through, which C++ protobuf can misread (field 2^29
-  // + 1 as field 1).
+  // looks for the malformed unknown fields that those releases let through, which C++ protobuf can misread
+  // (field 2^29 + 1 as field 1).
   bool parse(std::string_view data, bool may_be_old = true);
 
   uint64_t id() const { return id_; }  // the request id that the proposing member assigned (PUT-05)

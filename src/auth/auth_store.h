@@ -278,7 +278,7 @@ class AuthStore : public Permissions {
   absl::StatusOr<RecordChanges> enable();  // AUT-01
   RecordChanges disable();                 // AUT-02
   // `password_hash` is a bcrypt hash. Pass std::nullopt if the request's hash isn't valid base64; the function then
-  // reports that error, but only after its other checks, as etcd does. Ignored for a user without password.
+  // returns no_password_user, but only after its other checks, as etcd does. Ignored for a user without password.
   absl::StatusOr<RecordChanges> add_user(std::string_view name, std::optional<std::string> password_hash,
                                          bool no_password);  // AUT-10
   absl::StatusOr<RecordChanges> change_password(std::string_view name,

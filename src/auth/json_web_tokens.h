@@ -57,6 +57,7 @@ class JsonWebTokens final : public TokenProvider {
   static absl::StatusOr<std::unique_ptr<JsonWebTokens>> create(const JwtOptions& options, const env::Clock& clock);
   ~JsonWebTokens() override;
 
+  // Returns a newly signed token for `caller`. Ignores `assigned`.
   absl::StatusOr<std::string> complete(std::string assigned, const Caller& caller) const override;
   // Verifies the token and returns its user. The Caller has the auth revision stored in the token, not `revision`.
   std::optional<Caller> identify(std::string_view token, uint64_t revision) override;

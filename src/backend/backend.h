@@ -214,7 +214,8 @@ class Backend : public std::enable_shared_from_this<Backend> {
   // Runs `resume` on the owner's executor once congested() is false. Keeps one callback: a new one replaces the old.
   void when_uncongested(Task resume);
 
-  // Commits everything, then runs `done` on the committer. No put(), erase() or append() is allowed after this call.
+  // Commits everything, then runs `done` on the committer. On a full disk, it drops the batches that don't fit.
+  // No put(), erase() or append() is allowed after this call.
   // Views still work. Later side batches are dropped, and defragmentations fail with Unavailable: jobs on other threads
   // may still be running when a member stops.
   // `last_changes` (may be empty) runs on the committer after the last batch. It reads the final `state` and adds puts

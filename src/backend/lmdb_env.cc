@@ -80,7 +80,7 @@ uint64_t oldest_reader(MDB_env* env) {
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
-  // These two follow from a failed write or fsync, which a repair doesn't help.
+  // MDB_PANIC follows from a failed write or fsync, which a repair doesn't help.
   return absl::IsDataLoss(status) && rc != MDB_PANIC ? as_corruption(std::move(status)) : status;
 }
 

@@ -31,7 +31,8 @@ struct SweepPosition {
 
 class Scrub {
  public:
-  // Call it for each change of a transaction, and then end_transaction().
+  // Call it for each put or erase, and then end_transaction(). `tree` is the index of the LMDB B-tree. `change` is the
+  // new record's digest minus the old one's.
   void on_change(size_t tree, std::string_view key, const lmdb::Digest& change);
   void end_transaction(bool committed);
 

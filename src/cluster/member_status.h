@@ -60,8 +60,8 @@ struct MemberStatus {
   std::string server_version = {};    // of the etcd API, regardless of --max-cluster-version
   std::string cluster_version = {};   // empty: not decided
   bool is_downgrading = false;
-  // --leader-priority; higher values are preferred as leader. Reported as 0 while the member isn't in `wanted`, or any
-  // of the five conditions below is true.
+  // --leader-priority; higher values are preferred as leader. Reported as 0 while --members-file doesn't list the
+  // member, or any of the five conditions below is true.
   uint64_t leader_priority = kDefaultLeaderPriority;
   bool lacks_entries = false;   // its log has lost acknowledged entries, so it doesn't vote
   bool has_slow_disk = false;   // jobs::StallMonitor has recently found its disk slow

@@ -187,7 +187,7 @@ class Call : public limits::Requester {
   env::Instant started_at_;
   absl::Status cancel_reason_;
   Task cancel_hook_;
-  std::unique_ptr<limits::AbandonedCharge> abandoned_;  // from the cancellation on
+  std::unique_ptr<limits::AbandonedCharge> abandoned_;  // set when the call is cancelled or fails
   HeaderFields fields_;
   std::vector<ExtraField> headers_;
   std::vector<ExtraField> trailers_;

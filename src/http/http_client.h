@@ -39,7 +39,7 @@ struct HttpClientRequest {
   std::string target = "/";
   HttpFields fields;  // Host and Content-Length are added
   std::string body;
-  std::optional<env::Duration> timeout;  // from sending (or connecting) to the response's end
+  std::optional<env::Duration> timeout;  // until the response's end, including time in the queue
 };
 
 struct HttpResponse {
@@ -50,14 +50,16 @@ struct HttpResponse {
   std::optional<std::string_view> field(std::string_view name) const { return find_field(fields, name); }
 };
 
+// Except for construction and destruction, use it only on its I/O thread, where the callbacks run too.
 class HttpClient {
  public:
   // `thread` must outlive the client.
   HttpClient(net::IoThread& thread, HttpClientOptions options);
-  // Any thread. Pending and queued requests end without a call of `done`.
+  // Any thread. Pending and queued requests end without a call of `done`. From another thread, the shutdown is only
+  // posted, so callbacks may still run after the destructor has returned.
   ~HttpClient();
 
-  // `done` gets OK with the complete response, whatever its status code, or UNAVAILABLE (connection),
+  // `done` gets OK with the complete response, whatever its status code, or UNAVAILABLE (connection failure or bad response),
   // DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. If a kept-alive connection closes before the first byte of a response, a GET
   // or HEAD is sent once more on a new connection.
   using Done = UniqueFunction<void(const absl::Status&, HttpResponse)>;
@@ -76,7 +78,7 @@ class HttpClient {
   void resume();
 
   // Sends a request with a chunked body, which the caller passes to write() and end(). `request.body` must be empty.
-  // on_open runs when the headers are sent, on_drained each time the queued bytes fall to 64 KiB after having been
+  // on_open runs once write() and end() may be called, on_drained each time the queued bytes fall to 64 KiB after having been
   // above. If the response comes before end(), the connection isn't reused. I/O thread only.
   struct Upload {
     Task on_open;

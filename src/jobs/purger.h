@@ -1,4 +1,4 @@
-// Purger deletes the oldest WAL segments and snapshot files every 30 seconds, except for the configured number to keep
+// Purger deletes the oldest WAL segments and snapshot files periodically, except for the configured number to keep
 // (DIR-04). It keeps more segments while followers or the backup need them, and fewer on a full disk
 // (docs/decisions/0098). Segments that are still in use are locked, and stay. Purger leaves it to wal::Snapshotter to
 // delete received databases. An I/O error terminates the process. Runs on an executor that may block.

@@ -62,7 +62,7 @@ bool is_valid_utf8(std::string_view text);
 // Whether a learner may serve the call (GEN-08).
 enum class OnLearner : uint8_t { refused, served };
 
-// Returns the metadata "token", or else "authorization" without its "Bearer "; nothing if there is neither (GEN-11).
+// Returns the metadata "token", or else "authorization", each without "Bearer "; nothing if there is neither (GEN-11).
 std::optional<std::string_view> token_of(const grpc::Call& call);
 
 // Whether the common name of a verified client certificate identifies the user: --client-cert-auth (AUT-09).
@@ -75,7 +75,7 @@ class CallGate {
   CallGate(const consensus::MemberInfo& member, env::Metrics& metrics, const server::Authenticator* authenticator,
            CommonName common_name);
 
-  // Returns an error if the call must be rejected: on a learner, with an invalid client version, without a leader if
+  // Returns an error if the call must be rejected: on a learner that doesn't serve it, with an invalid client version, without a leader if
   // the client requires one, or while its host has too many cancelled requests that are still queued. Also counts the
   // client's version.
   absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }

@@ -71,7 +71,7 @@ class Member(cluster_harness.Member):
         return super().start()
 
     def send(self, number):
-        """Sterminates a signal that terminates the member. wait_for_exit() must follow."""
+        """Sends a signal that terminates the member. wait_for_exit() must follow."""
         self.should_run = False
         self.process.send_signal(number)
 
