@@ -198,6 +198,7 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
       (rot.corrupted() && message.find("The log can't be used either") != std::string_view::npos)) {
     machine.disk().set_faults({});
     rot.mend(machine.disk());
+    machine.may_lose_id = machine.has_lost_fsyncs;
     restart_later(machine);
     return true;
   }

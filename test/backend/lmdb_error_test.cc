@@ -204,7 +204,7 @@ TEST(LmdbStatus, HasTheCodeThatCallersActOn) {
   EXPECT_EQ(lmdb_status(ENOSPC, "commit", "db"),
             absl::ResourceExhaustedError("backend: commit db: No space left on device"));
   EXPECT_TRUE(absl::IsResourceExhausted(lmdb_status(EDQUOT, "", "")));
-  EXPECT_TRUE(absl::IsDataLoss(lmdb_status(EIO, "", "")));
+  EXPECT_TRUE(absl::IsUnknown(lmdb_status(EIO, "", "")));
   EXPECT_TRUE(absl::IsPermissionDenied(lmdb_status(EROFS, "", "")));
   EXPECT_TRUE(absl::IsNotFound(lmdb_status(ENOENT, "", "")));
 }

@@ -19,9 +19,9 @@ from nemesis import CATCH_UP_ENTRIES, FAULTS, PRODUCTION_FAULTS, SNAPSHOT_COUNT,
 # Makes rare work frequent, and a compaction long.
 SMALL_LIMITS = [f"--snapshot-count={SNAPSHOT_COUNT}", f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}", "--max-wals=2",
                 "--compaction-batch-limit=20", "--backend-batch-limit=20", "--watch-progress-notify-interval=200ms"]
-# The Helm chart's configuration, except that Raft snapshots are frequent enough for a fault to hit one.
+# The Helm chart's configuration, except that faults get a chance to hit backups, Raft snapshots and compactions.
 PRODUCTION = ["--initial-cluster-state=auto", "--backup-interval=1s", f"--snapshot-count={SNAPSHOT_COUNT}",
-              f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}"]
+              f"--snapshot-catchup-entries={CATCH_UP_ENTRIES}", "--compaction-batch-limit=20"]
 # The database is never committed and the WAL never cut, so the power cut leaves files from which a member can start.
 NO_FSYNC = ["--unsafe-no-fsync", "--backend-batch-interval=1h"]
 # Twice through all pairs of faults and activities.

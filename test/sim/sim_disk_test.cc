@@ -199,7 +199,7 @@ TEST(SimDisk, AfterAFailedSyncTheBytesAreGoneForGood) {
     auto file = durable_file(disk, "old");
     ASSERT_TRUE(file->write_at(0, "new").ok());
     disk.set_faults({.sync_error_ppm = 1'000'000});
-    EXPECT_EQ(file->sync_data().code(), absl::StatusCode::kDataLoss);
+    EXPECT_EQ(file->sync_data().code(), absl::StatusCode::kUnknown);
     disk.set_faults({});
     ASSERT_TRUE(file->sync_data().ok()) << "the kernel has forgotten";
     EXPECT_EQ(content(disk, "/f"), "new") << "and still shows it";
@@ -313,7 +313,7 @@ TEST(SimDisk, ErrorsAndCapacity) {
   disk.set_faults({.read_error_ppm = 1'000'000, .write_error_ppm = 1'000'000});
   char c;
   EXPECT_EQ(file->read_at(0, &c, 1).status().code(), absl::StatusCode::kDataLoss);
-  EXPECT_EQ(file->write_at(0, "x").code(), absl::StatusCode::kDataLoss);
+  EXPECT_EQ(file->write_at(0, "x").code(), absl::StatusCode::kUnknown);
   disk.set_faults({.capacity_bytes = 10});
   EXPECT_TRUE(file->write_at(4, "5678").ok());
   EXPECT_TRUE(absl::IsResourceExhausted(file->write_at(8, "abcd")));

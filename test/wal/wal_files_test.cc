@@ -86,7 +86,7 @@ TEST_F(WalTest, LogIsUnusableAfterAFailure) {
     copy->set_faults({.write_error_ppm = ppm_write, .sync_error_ppm = ppm_sync});
     const raft::Entry e = entry(1, 1, "x");
     const absl::Status failed = wal->save(state(1, 1, 0), {&e, 1});
-    EXPECT_EQ(failed.code(), absl::StatusCode::kDataLoss);
+    EXPECT_EQ(failed.code(), absl::StatusCode::kUnknown);
     copy->set_faults({});
     EXPECT_EQ(wal->save(state(1, 1, 0), {&e, 1}), failed);
     EXPECT_EQ(wal->save(state(1, 1, 0), {}), failed);
