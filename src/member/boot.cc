@@ -116,10 +116,15 @@ absl::Status Boot::inspect() {
   const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
   RETURN_IF_ERROR(has_wal.status());
   had_wal_ = *has_wal;
+  RETURN_IF_ERROR(read_database_format());
+  return parts_.environment.files.remove_all(config_.restore_dir());
+}
+
+absl::Status Boot::read_database_format() {
   const auto format = backend::format_of(parts_.environment.files, config_.backend_path());
   if (!absl::IsDataLoss(format.status())) RETURN_IF_ERROR(format.status());  // opening reports corruption
   has_etcd_database_ = format.ok() && *format == backend::FileFormat::bbolt;
-  return parts_.environment.files.remove_all(config_.restore_dir());
+  return absl::OkStatus();
 }
 
 void Boot::find_cluster() {
@@ -234,6 +239,8 @@ void Boot::open_member() {
 }
 
 void Boot::on_open_failed(absl::Status status) {
+  if (has_etcd_database_)  // the takeover may have converted it before the error
+    if (absl::Status read = read_database_format(); !read.ok()) return fail(std::move(read));
   const bool is_repairable = backend::is_corruption(status) && !origin_ && !has_etcd_database_;
   if (!is_repairable) return wait_for_cluster(std::move(status));
   if (fetcher_ != nullptr)

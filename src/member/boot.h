@@ -84,6 +84,7 @@ class Boot {
 
   void wait_for_lock(uint64_t polls);
   absl::Status inspect();
+  absl::Status read_database_format();
   void find_cluster();
   void wait_for_cluster(absl::Status unusable);
   void restore();
