@@ -107,13 +107,21 @@ void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason 
   if (voters.empty()) return done(error(EtcdError::unhealthy));
   const bool is_urgent = reason == cluster::StepDownReason::shutdown || reason == cluster::StepDownReason::slow_disk;
   const cluster::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
-  survey.query_members(voters, [this, &executor, reason, voters, applied = parts_.member.applied(),
+  const Index applied = parts_.member.applied();
+  // A member whose disk has just begun to hang still reports good health, but no longer acknowledges entries.
+  const auto behind = std::make_shared<std::set<MemberId>>();  // shared by the callbacks, which all run on `executor`
+  for (const membership::MemberRecord& voter : voters)
+    parts_.raft.query_match_index(voter.id, executor, [behind, applied, id = voter.id](const auto& match) {
+      if (match.ok() && match->member < applied) behind->insert(id);
+    });
+  survey.query_members(voters, [this, &executor, reason, voters, applied, behind,
                                 done = std::move(done)](const cluster::MemberStatuses& statuses) mutable {
     if (!leads()) return done(absl::OkStatus());
     std::vector<cluster::SuccessorCandidate> candidates;
     candidates.reserve(voters.size());
     for (const membership::MemberRecord& voter : voters)
-      candidates.push_back({voter.id, statuses.at(voter.id), failed_successors().contains(voter.id)});
+      candidates.push_back(
+          {voter.id, statuses.at(voter.id), failed_successors().contains(voter.id), behind->contains(voter.id)});
     const MemberId to = cluster::choose_successor(reason, applied, candidates);
     if (!to) return done(error(EtcdError::unhealthy));
     transfer_to(executor, to, std::move(done));

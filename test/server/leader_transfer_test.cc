@@ -86,6 +86,16 @@ TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree}));
 }
 
+TEST_F(LeaderTransferTest, AvoidsAVoterThatHasStoppedAcknowledging) {
+  cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
+  cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
+                             {"http://3", cluster::MemberStatus{.id = kThree}}};
+  cluster.raft.matches = {{kTwo, Index(1'000'000)}, {kThree, Index(0)}};
+  transfer_leadership();
+  w.world.run_ready();
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));
+}
+
 TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
   cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
