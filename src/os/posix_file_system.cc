@@ -32,7 +32,6 @@ constexpr off_t kShrinkStepBytes = 2 << 20;
 absl::StatusCode code_of(int error) {
   switch (error) {
     case ENOENT:
-    case ENOTDIR:
       return absl::StatusCode::kNotFound;
     case EEXIST:
     case ENOTEMPTY:
@@ -302,7 +301,12 @@ absl::Status PosixFileSystem::sync_directory(const std::string& path) {
 
 absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string& path) {
   DIR* directory = ::opendir(path.c_str());
-  if (directory == nullptr) return errno_status(errno, "list", path);
+  if (directory == nullptr) {
+    const int error = errno;
+    if (struct stat link{}; error == ENOENT && ::lstat(path.c_str(), &link) == 0 && S_ISLNK(link.st_mode))
+      return absl::UnknownError(fmt::format("list {}: the symbolic link has no target; is its volume mounted?", path));
+    return errno_status(error, "list", path);
+  }
   std::vector<std::string> names;
   errno = 0;
   while (const dirent* entry = ::readdir(directory)) {

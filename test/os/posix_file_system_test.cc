@@ -85,6 +85,15 @@ TEST_F(PosixFileSystemTest, ErrorsNameOperationPathAndReason) {
   EXPECT_EQ(errno_status(EMFILE, "open", "/f").code(), absl::StatusCode::kUnknown);
 }
 
+TEST_F(PosixFileSystemTest, AnUnreachableDirectoryIsNotAMissingOne) {
+  ASSERT_TRUE(fs_.open(path("file"), OpenMode::create).ok());
+  ASSERT_EQ(::symlink("none", path("link").c_str()), 0);
+  EXPECT_TRUE(absl::IsNotFound(fs_.list(path("none")).status()));
+  EXPECT_TRUE(absl::IsUnknown(fs_.list(path("file")).status()));
+  EXPECT_TRUE(absl::IsUnknown(fs_.list(path("link")).status()));
+  EXPECT_FALSE(fs_.exists(path("file/marker")).ok());
+}
+
 TEST_F(PosixFileSystemTest, FullDeviceIsResourceExhausted) {
   if (::access("/dev/full", W_OK) != 0) GTEST_SKIP() << "no /dev/full";
   auto file = *fs_.open("/dev/full", OpenMode::read_write);
