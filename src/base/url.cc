@@ -48,13 +48,23 @@ bool has_only(std::string_view text, std::string_view besides_letters_and_digits
   });
 }
 
+bool starts_with_escape(std::string_view text) {
+  return text.size() >= 3 && text[0] == '%' && hex_value(text[1]) >= 0 && hex_value(text[2]) >= 0;
+}
+
 // `text` is "host" or "host:port".
 bool is_valid_host(std::string_view text) {
   constexpr std::string_view kHostCharacters = "-._~!$&'()*+,;=<>\"";
-  const size_t host_end = text.starts_with('[') ? text.find(']') + 1 : std::min(text.find(':'), text.size());
+  const size_t host_end = text.starts_with('[') ? text.find(']') + 1 : std::min(text.rfind(':'), text.size());
   const std::string_view port = text.substr(host_end);
   if (!port.empty() && (port[0] != ':' || port.find_first_not_of("0123456789", 1) != port.npos)) return false;
-  if (!text.starts_with('[')) return has_only(text.substr(0, host_end), kHostCharacters);
+  if (!text.starts_with('[')) {
+    for (size_t i = 0; i < host_end; ++i) {
+      const bool escapes_non_ascii = starts_with_escape(text.substr(i)) && hex_value(text[i + 1]) >= 8;
+      if (!escapes_non_ascii && text[i] != ':' && !has_only(text.substr(i, 1), kHostCharacters)) return false;
+    }
+    return true;
+  }
   const std::string_view inside = text.substr(1, host_end - 2);
   const size_t zone = inside.find("%25");
   in6_addr address;
@@ -62,13 +72,12 @@ bool is_valid_host(std::string_view text) {
          (zone == inside.npos || (zone + 3 < inside.size() && has_only(inside.substr(zone + 3), kHostCharacters)));
 }
 
-bool starts_with_escape(std::string_view text) {
-  return text.size() >= 3 && text[0] == '%' && hex_value(text[1]) >= 0 && hex_value(text[2]) >= 0;
-}
-
 absl::Status check_characters(const Url& url, std::string_view text) {
+  // Go doesn't decode the query, or the rest of an opaque URL such as "unix:name".
+  const size_t raw_begin = text.substr(url.scheme.size()).starts_with(":/") ? text.find('?') : 0;
+  const size_t raw_end = text.find('#');
   for (size_t i = 0; i < text.size(); ++i)
-    if (text[i] == '%' && !starts_with_escape(text.substr(i)))
+    if (text[i] == '%' && (i < raw_begin || i >= raw_end) && !starts_with_escape(text.substr(i)))
       return parse_failure(text, "invalid URL escape " + go_quote(text.substr(i, 3)));
   if (!std::ranges::all_of(url.user, absl::ascii_isascii) || !has_only(url.user, "-._~!$&'()*+,;=:%@"))
     return parse_failure(text, "net/url: invalid userinfo");

@@ -93,12 +93,14 @@ TEST(InitialCluster, RefusesOtherUrls) {
   for (std::string_view text :
        {"a", "a=", "a=h:1", "a=ftp://h:1", "a=http://h", "a=http://h:1/x", "a=http://::1:2380", "a=http://h:port"})
     EXPECT_FALSE(parse_initial_cluster(text).ok()) << text;
-  for (const char* url : {"http://[fe80::1%eth0]:1", "http://[fe80::1%25]:1", "http://[:::]:1", "http://[10.0.0.1]:1",
-                          "http://a b:1", "http://%zz:1", "http://%41:1", "http://a\x01:1", "http://a|b:1",
-                          "http://u^@h:1", "http://h:1#%", "unix://a b", "unix://a:b", "unix:///%zz", "unix://[::1"})
+  for (const char* url :
+       {"http://[fe80::1%eth0]:1", "http://[fe80::1%25]:1", "http://[:::]:1", "http://[10.0.0.1]:1", "http://a b:1",
+        "http://%zz:1", "http://%41:1", "http://a\x01:1", "http://a|b:1", "http://u^@h:1", "http://h:1#%", "unix://a b",
+        "unix://a:b", "unix:///%zz", "unix://[::1", "unix:a#%", "http://h:1#?%", "http://h:1:2"})
     EXPECT_FALSE(parse_urls({url}).ok()) << url;
-  for (const char* url : {"https://[::1]:2380", "http://[fe80::1%25eth0]:1", "http://a_b.c-d:1", "http://u:p@h:1",
-                          "http://:1", "unix://a:1", "unix:///run/a b", "unix:a"})
+  for (const char* url :
+       {"https://[::1]:2380", "http://[fe80::1%25eth0]:1", "http://a_b.c-d:1", "http://u:p@h:1", "http://:1",
+        "unix://a:1", "unix:///run/a b", "unix:a", "unix://s:1:2", "unix:s%x", "http://h%C3%A9:1", "http://h:1?x=%"})
     EXPECT_TRUE(parse_urls({url}).ok()) << url;
 }
 
