@@ -94,11 +94,17 @@ bool ClusterRun::last_voter_is_stranded() const {
 // Judges by the running member that has applied the most. A corrupt database counts only if no other voter could repair it.
 bool ClusterRun::quorum_needs(const Machine& machine) const {
   const auto is_elsewhere = [&](MemberId id) {
-    return id != machine.id() && std::ranges::count(machines_, id, &Machine::id) != 0;
+    const auto other = std::ranges::find(machines_, id, &Machine::id);
+    if (id == machine.id() || other == machines_.end()) return false;
+    if (!(*other)->serving() || !machine.id()) return true;
+    // A voter that has no data yet, or only data from before `machine` joined, can't help.
+    const consensus::MemberInfo& info = (*other)->member().info();
+    return info.applied() != Index(0) && info.cluster()->find(machine.id()) != nullptr;
   };
   const auto& best = *std::ranges::max_element(
       machines_, {}, [](const auto& each) { return each->serving() ? each->member().info().applied() + 1 : Index(0); });
   if (!best->serving()) return true;
+  if (best->member().info().cluster()->is_removed(machine.id())) return false;
   const std::vector<MemberId> voters = best->member().info().cluster()->voters();
   const auto others = std::ranges::count_if(voters, is_elsewhere);
   return machine.has_lost_fsyncs ? 2 * others <= std::ssize(voters) : others == 0;
