@@ -218,6 +218,12 @@ absl::StatusOr<struct stat> stat_of(const std::string& path) {
   return info;
 }
 
+bool has_dangling_link(std::string path) {
+  struct stat info{};
+  while (::lstat(path.c_str(), &info) != 0 && env::parent_of(path) != path) path = env::parent_of(path);
+  return S_ISLNK(info.st_mode) && !stat_of(path).ok();
+}
+
 }  // namespace
 
 absl::Status errno_status(int error, std::string_view operation, std::string_view path) {
@@ -303,8 +309,8 @@ absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string
   DIR* directory = ::opendir(path.c_str());
   if (directory == nullptr) {
     const int error = errno;
-    if (struct stat link{}; error == ENOENT && ::lstat(path.c_str(), &link) == 0 && S_ISLNK(link.st_mode))
-      return absl::UnknownError(fmt::format("list {}: the symbolic link has no target; is its volume mounted?", path));
+    if (error == ENOENT && has_dangling_link(path))
+      return absl::UnknownError(fmt::format("list {}: a symbolic link has no target; is its volume mounted?", path));
     return errno_status(error, "list", path);
   }
   std::vector<std::string> names;

@@ -91,6 +91,7 @@ TEST_F(PosixFileSystemTest, AnUnreachableDirectoryIsNotAMissingOne) {
   EXPECT_TRUE(absl::IsNotFound(fs_.list(path("none")).status()));
   EXPECT_TRUE(absl::IsUnknown(fs_.list(path("file")).status()));
   EXPECT_TRUE(absl::IsUnknown(fs_.list(path("link")).status()));
+  EXPECT_TRUE(absl::IsUnknown(fs_.list(path("link/wal")).status()));
   EXPECT_FALSE(fs_.exists(path("file/marker")).ok());
 }
 
