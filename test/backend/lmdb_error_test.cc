@@ -121,7 +121,11 @@ TEST_F(LmdbErrorTest, FailedSuccessionLeavesTheOldStateOrTheNewOne) {
       return (*successor)->take_place_of(*engine);
     });
     EXPECT_TRUE(status.ok() || is_injected(status)) << status;
-    EXPECT_EQ(absl::IsAborted(status), std::ranges::count(failure.failed(), "sync " + directory.path()) > 0);
+    // The process exits only for an error after the rename.
+    EXPECT_EQ(absl::IsAborted(status), std::ranges::any_of(failure.failed(), [&](const std::string& step) {
+                return step == "sync " + directory.path() || step == "remove " + suspect_path(options.path) ||
+                       step == "remove " + options.path + ".refused";
+              }));
     engine.reset();
     EXPECT_EQ(keys(**open()), status.ok() || absl::IsAborted(status) ? "new" : "old");
   });

@@ -175,18 +175,16 @@ TEST_F(WalErrorTest, ReadErrorInALargeRecordIsNoTornTail) {
   });
 }
 
-TEST_F(WalErrorTest, MetadataIsReadFromAnyReadableSegment) {
+TEST_F(WalErrorTest, UnreadableMetadataIsNotTakenForCorruption) {
   write_torn_log();
   for_each_failure([&](Failure& failure) {
     FailingDisk copy(disk_, failure);
     failure.begin();
     const absl::StatusOr<Metadata> ids = read_metadata(copy.failing.world, kDir);
-    const bool unlisted = !failure.failed().empty() && failure.failed().front().starts_with("list");
     if (ids.ok()) {
       EXPECT_EQ(*ids, kIds);
-    } else if (!unlisted) {
-      EXPECT_GE(failure.failed().size(), 3u) << "one for each segment";
-      EXPECT_EQ(message(ids.status()), "no segment in /data/member/wal has readable metadata");
+    } else {
+      EXPECT_TRUE(is_injected(ids.status())) << ids.status();
     }
   });
   write_records([](RecordWriter&) {}, "\xff");
