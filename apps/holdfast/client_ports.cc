@@ -62,6 +62,7 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
   if (*has_certificate && *has_key) return made;
   RETURN_IF_ERROR(files.create_directories(directory));
   std::vector<std::string> hosts;
+  hosts.reserve(listen_urls.size());
   for (const Url& url : listen_urls) hosts.push_back(url.hostname());
   const tls::PemPair pair = tls::make_self_signed(hosts, use, unix_seconds, static_cast<int64_t>(years));
   log.warn("automatically generate certificates", {{"validity-years", years}});

@@ -91,7 +91,8 @@ bool ClusterRun::last_voter_is_stranded() const {
   });
 }
 
-// Judges by the running member that has applied the most. A corrupt database counts only if no other voter could repair it.
+// Judges by the running member that has applied the most. A corrupt database counts only if no other voter could repair
+// it.
 bool ClusterRun::quorum_needs(const Machine& machine) const {
   const auto is_elsewhere = [&](MemberId id) {
     const auto other = std::ranges::find(machines_, id, &Machine::id);

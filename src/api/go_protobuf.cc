@@ -136,8 +136,8 @@ struct MessageDraft {
   size_t size() const { return bytes.size() + length_bytes; }
 };
 
-// Reads all that wire::Reader does. It also skips fields with any large number and groups with any contents, and ignores
-// the bits of a number after the 64th.
+// Reads all that wire::Reader does. It also skips fields with any large number and groups with any contents, and
+// ignores the bits of a number after the 64th.
 class LenientReader {
  public:
   explicit LenientReader(std::string_view bytes) : rest_(bytes) {}

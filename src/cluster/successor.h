@@ -41,7 +41,8 @@ struct SuccessorCandidate {
 // one with --initial-cluster-state=auto. A member that is stopping or has lost log entries is never chosen.
 //
 // Acceptable candidates are compared by these criteria, in order: responds and has no slow disk; no failed transfer;
-// not lagging; health; leader priority; not `is_behind`; Holdfast before etcd; applied index. In a tie, the first one wins.
+// not lagging; health; leader priority; not `is_behind`; Holdfast before etcd; applied index. In a tie, the first one
+// wins.
 MemberId choose_successor(StepDownReason reason, Index applied, std::span<const SuccessorCandidate> candidates);
 
 }  // namespace holdfast::cluster

@@ -114,7 +114,7 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
     return finish_health(reply, "RAFT NO LEADER");
   }
   read_for(v3_, reply.exchange(), reply.exchange().executor().now() + options_.request_timeout,
-           serializable ? Consistency::local : Consistency::linearizable, [this, reply](absl::Status status) {
+           serializable ? Consistency::local : Consistency::linearizable, [this, reply](const absl::Status& status) {
              if (status.ok()) return finish_health(reply, "");
              log_.warn("serving /health false; Range fails", {{"error", message(status)}});
              finish_health(reply, fmt::format("RANGE ERROR:{}", message(status)));

@@ -59,9 +59,9 @@ class HttpClient {
   // posted, so callbacks may still run after the destructor has returned.
   ~HttpClient();
 
-  // `done` gets OK with the complete response, whatever its status code, or UNAVAILABLE (connection failure or bad response),
-  // DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. If a kept-alive connection closes before the first byte of a response, a GET
-  // or HEAD is sent once more on a new connection.
+  // `done` gets OK with the complete response, whatever its status code, or UNAVAILABLE (connection failure or bad
+  // response), DEADLINE_EXCEEDED, RESOURCE_EXHAUSTED. If a kept-alive connection closes before the first byte of a
+  // response, a GET or HEAD is sent once more on a new connection.
   using Done = UniqueFunction<void(const absl::Status&, HttpResponse)>;
   void send(HttpClientRequest request, Done done);
 
@@ -78,8 +78,8 @@ class HttpClient {
   void resume();
 
   // Sends a request with a chunked body, which the caller passes to write() and end(). `request.body` must be empty.
-  // on_open runs once write() and end() may be called, on_drained each time the queued bytes fall to 64 KiB after having been
-  // above. If the response comes before end(), the connection isn't reused. I/O thread only.
+  // on_open runs once write() and end() may be called, on_drained each time the queued bytes fall to 64 KiB after
+  // having been above. If the response comes before end(), the connection isn't reused. I/O thread only.
   struct Upload {
     Task on_open;
     Task on_drained;

@@ -160,6 +160,7 @@ void PeerEndpoints::serve_downgrade_enabled(http::HttpExchangeRef exchange) {
     return reply_error(*exchange, self(), 429, text(EtcdError::too_many_requests));
   const consensus::CallContext context{
       .reply_on = &thread, .deadline = thread.now() + kDowngradeResponseMax, .client = exchange.get()};
+  // NOLINTNEXTLINE(bugprone-unchecked-optional-access): requests are routed here only once the member is attached
   parts_->reader.wait_read(context, [this, exchange](const absl::Status& status) {
     const std::string_view why = is(status, EtcdError::timeout) ? "context deadline exceeded" : message(status);
     if (!status.ok()) return reply_error(*exchange, self(), 500, fmt::format("failed linearized read: {}", why));

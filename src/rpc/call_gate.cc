@@ -70,7 +70,8 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
 
 namespace {
 
-// Status and Watch enter no queue, and Snapshot has its own limit. A small inner call of Lock or Election may be the one that releases a key.
+// Status and Watch enter no queue, and Snapshot has its own limit. A small inner call of Lock or Election may be the
+// one that releases a key.
 bool is_never_throttled(const grpc::Call& call) {
   return call.method().name == "Status" || call.method().name == "Watch" || call.method().name == "Snapshot" ||
          (!call.peer().on_behalf_of.empty() && call.request_bytes() <= limits::kSmallRequestBytesMax);

@@ -75,9 +75,9 @@ class CallGate {
   CallGate(const consensus::MemberInfo& member, env::Metrics& metrics, const server::Authenticator* authenticator,
            CommonName common_name);
 
-  // Returns an error if the call must be rejected: on a learner that doesn't serve it, with an invalid client version, without a leader if
-  // the client requires one, or while its host has too many cancelled requests that are still queued. Also counts the
-  // client's version.
+  // Returns an error if the call must be rejected: on a learner that doesn't serve it, with an invalid client version,
+  // without a leader if the client requires one, or while its host has too many cancelled requests that are still
+  // queued. Also counts the client's version.
   absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
   absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
   // Returns the context for the method, or invalid_auth_token.

@@ -68,8 +68,8 @@ void LeaderTransfer::poll(Transfer transfer) {
   if (transfer.wait == Wait::while_connected && now - transfer.seen >= kGoneMax)
     return transfer.done(error(EtcdError::unhealthy));
   env::Executor& executor = transfer.executor;
-  executor.post_at(std::min(now + options_.heartbeat_interval, transfer.deadline),
-                   [this, transfer = std::move(transfer)]() mutable { poll(std::move(transfer)); });
+  const env::Instant next = std::min(now + options_.heartbeat_interval, transfer.deadline);
+  executor.post_at(next, [this, transfer = std::move(transfer)]() mutable { poll(std::move(transfer)); });
 }
 
 // Returns the voters with the oldest connection first, which is etcd's choice.

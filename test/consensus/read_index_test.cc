@@ -66,9 +66,9 @@ TEST_F(ReadIndexTest, AbandonedReadersLeaveEveryStage) {
   const auto add_three = [&] {
     read(&patient);
     reads_.add({.reply_on = &executor_,
-                .done = [&](absl::Status s) { cancelled += is(s, EtcdError::canceled); },
+                .done = [&](const absl::Status& s) { cancelled += is(s, EtcdError::canceled); },
                 .client = &client});
-    reads_.add({&executor_, [&](absl::Status s) { expired += is(s, EtcdError::timeout); }, clock_.now()});
+    reads_.add({&executor_, [&](const absl::Status& s) { expired += is(s, EtcdError::timeout); }, clock_.now()});
     executor_.run();
   };
   add_three();

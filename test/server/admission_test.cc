@@ -16,7 +16,7 @@ TEST(Recheck, OnlyLargeUnauthenticatedRequestsSkipTheReadIndex) {
     std::optional<absl::Status> result;
     recheck(
         w.reader, auth, {.reply_on = &w.world.owner, .caller = caller, .client = &client}, error(EtcdError::no_space),
-        [] { return absl::OkStatus(); }, [&](absl::Status status) { result = status; });
+        [] { return absl::OkStatus(); }, [&](const absl::Status& status) { result = status; });
     EXPECT_FALSE(result) << "never inside the call";
     w.world.run_ready();
     EXPECT_EQ(w.reader.reads.exchange(0), result.value().ok() ? 1 : 0);
