@@ -91,7 +91,10 @@ void sort_and_deduplicate(std::vector<Url>& urls) {
 
 }  // namespace
 
-std::string Url::text() const { return fmt::format("{}://{}{}", scheme, host, path); }
+std::string Url::text() const {
+  const bool is_opaque = is_unix() && host.empty() && !path.empty() && path[0] != '/';  // such as "unix:name"
+  return fmt::format("{}:{}{}{}", scheme, is_opaque ? "" : "//", host, path);
+}
 
 std::string Url::hostname() const {
   const auto parts = split_host_port(host);

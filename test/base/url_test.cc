@@ -57,6 +57,7 @@ TEST(Urls, AreSplitWithOrWithoutScheme) {
   EXPECT_EQ(split_url("h:1"), (Url{"", "h:1", ""}));
   EXPECT_EQ(split_url("h/a://b"), (Url{"", "h", "/a://b"}));
   EXPECT_EQ(split_url("unix:a:1").socket_path(), "a:1");
+  EXPECT_EQ(split_url("unix:a:b").text(), "unix:a:b");
   for (const char* text : {"http://[fe80::1%25lan]:1", "[fe80::1%lan]:1", "[fe80::1%25lan]", "fe80::1%lan"})
     EXPECT_EQ(split_url(text).hostname(), "fe80::1%lan") << text;
   EXPECT_EQ(split_url("h:65535").port_number(), 65535);
