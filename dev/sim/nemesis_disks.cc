@@ -156,7 +156,7 @@ bool Nemesis::is_expendable(const Machine& machine) {
 
 const Machine* Nemesis::unrepaired_victim() {
   if (victim_ == nullptr || !victim_->expects_corruption) return nullptr;
-  return victim_->has_lost_fsyncs || !databases_are_intact() ? victim_ : nullptr;
+  return victim_->has_lost_fsyncs || !victim_->serving() || !databases_are_intact() ? victim_ : nullptr;
 }
 
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
