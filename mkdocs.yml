@@ -43,3 +43,4 @@ nav:
       - client.md
       - benchmarks.md
       - conformance.md
+      - known-failures.md
