@@ -52,7 +52,7 @@ class Diagnoses(MonitorCase):
         source = "".join(path.read_text() for path in (HERE / "../../src/doctor").glob("*diagnosis.cc"))
         names = re.findall(r'(?:Severity::\w+|severity),\s+"([a-z-]+)"', source)
         self.assertGreater(len(names), 20)
-        cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "damage", "mixed"))
+        cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "disk_faults", "mixed"))
         for name in names:
             self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text(), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
