@@ -70,9 +70,8 @@ absl::Status OfflineMachine::close() {
   is_closed_ = true;
   // Commit first: on a full disk, Backend::close() drops the batches, which a member would replay from its WAL.
   backend_->force_commit({});
-  tasks_.run();
-  if (backend_->waits_for_space()) return out_of_space();
-  backend_->close([] {});
+  RETURN_IF_ERROR(run_tasks());
+  backend_->close({});
   tasks_.run();
   return absl::OkStatus();
 }
