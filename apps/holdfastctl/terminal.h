@@ -1,5 +1,5 @@
-// Process and terminal helpers for holdfastctl. run_program() runs a child process, Interruption lets a command clean
-// up after a signal, ProgressLine shows progress on the terminal, and Keyboard reads single keystrokes.
+// Lets holdfastctl run child processes (run_program), clean up after a signal (Interruption), show progress on the
+// terminal (ProgressLine), and read single keystrokes (Keyboard).
 #pragma once
 
 #include <termios.h>

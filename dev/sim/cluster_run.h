@@ -1,5 +1,5 @@
-// Base class of simulation runs. It creates a cluster from the seed and runs the phases: a short time without faults, a
-// time with faults, healing, convergence, and the report. A subclass adds the clients and the checks.
+// ClusterRun simulates a cluster from a random seed, injects faults, and lets the cluster recover. Its phases are a
+// short time without faults, faults, healing, convergence, and the report. A subclass adds the clients and the checks.
 //
 // TraceLog is a logger that writes a run's messages to stderr with their virtual time, or discards them.
 #pragma once

@@ -1,4 +1,4 @@
-// Simulates the traffic between machines other than raft messages. SimRemoteCalls carries HTTP calls between members,
+// Simulates HTTP requests and snapshot transfers between members. SimRemoteCalls carries the requests,
 // and SnapshotStream transfers a snapshot in pieces. Connections to a process that has exited are refused.
 #pragma once
 

@@ -1,4 +1,5 @@
-// Test fixture for LeaseRequests with a real lessor. The test sets the member's role and the leader's responses.
+// This test fixture runs lease requests against a real lease manager (etcd's lessor).
+// The test sets the member's role and the leader's responses.
 #pragma once
 
 #include <deque>
