@@ -10,7 +10,8 @@
 // Paths are strings, separated by '/'. All methods are thread-safe, but only one thread at a time may use a File.
 // Errors: NotFound, AlreadyExists, ResourceExhausted (ENOSPC, EDQUOT), PermissionDenied, DataLoss (only for EIO from a
 // read, because DataLoss can make the member repair its data), Unavailable (lock held by another process), otherwise
-// Unknown. The message contains the operation, the path and errno's text.
+// Unknown. The message contains the operation, the path and errno's text. A dangling symbolic link in the path gives
+// Unknown instead of NotFound, because its volume may not be mounted yet.
 #pragma once
 
 #include <algorithm>

@@ -70,6 +70,7 @@ class PosixFile final : public env::File {
     while (done < size) {
       const ssize_t n = repeat_interrupted(
           [&] { return ::pread(fd_, buffer + done, size - done, static_cast<off_t>(offset + done)); });
+      if (n < 0 && errno == EIO) return absl::DataLossError(errno_status(EIO, "read", path_).message());
       if (n < 0) return errno_status(errno, "read", path_);
       if (n == 0) break;
       done += static_cast<size_t>(n);
@@ -212,29 +213,36 @@ int flags_of(env::OpenMode mode) {
   return O_RDONLY;
 }
 
-absl::StatusOr<struct stat> stat_of(const std::string& path) {
-  struct stat info;
-  if (::stat(path.c_str(), &info) != 0) return errno_status(errno, "stat", path);
-  return info;
-}
-
 bool has_dangling_link(std::string path) {
   struct stat info{};
   while (::lstat(path.c_str(), &info) != 0 && env::parent_of(path) != path) path = env::parent_of(path);
-  return S_ISLNK(info.st_mode) && !stat_of(path).ok();
+  return S_ISLNK(info.st_mode) && ::stat(path.c_str(), &info) != 0;
+}
+
+// Converts the error of a path lookup. What lies behind a dangling link isn't known to be missing.
+absl::Status lookup_error(int error, std::string_view operation, const std::string& path) {
+  if (error != ENOENT || !has_dangling_link(path)) return errno_status(error, operation, path);
+  return absl::UnknownError(
+      fmt::format("{} {}: a symbolic link has no target; is its volume mounted?", operation, path));
+}
+
+absl::StatusOr<struct stat> stat_of(const std::string& path) {
+  struct stat info;
+  if (::stat(path.c_str(), &info) != 0) return lookup_error(errno, "stat", path);
+  return info;
 }
 
 }  // namespace
 
 absl::Status errno_status(int error, std::string_view operation, std::string_view path) {
   char text[128];
-  return make_status(error == EIO && operation == "read" ? absl::StatusCode::kDataLoss : code_of(error),
+  return make_status(code_of(error),
                      fmt::format("{} {}: {}", operation, path, ::strerror_r(error, text, sizeof(text))));
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> PosixFileSystem::open(const std::string& path, env::OpenMode mode) {
   const int fd = repeat_interrupted([&] { return ::open(path.c_str(), flags_of(mode) | O_CLOEXEC, kFileMode); });
-  if (fd < 0) return errno_status(errno, "open", path);
+  if (fd < 0) return lookup_error(errno, "open", path);
   return std::make_unique<PosixFile>(fd, path);
 }
 
@@ -298,7 +306,7 @@ absl::Status PosixFileSystem::create_directories(const std::string& path) {
 
 absl::Status PosixFileSystem::sync_directory(const std::string& path) {
   const int fd = repeat_interrupted([&] { return ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC); });
-  if (fd < 0) return errno_status(errno, "open", path);
+  if (fd < 0) return lookup_error(errno, "open", path);
   const int result = repeat_interrupted([&] { return ::fsync(fd); });
   const int error = errno;
   ::close(fd);
@@ -307,12 +315,7 @@ absl::Status PosixFileSystem::sync_directory(const std::string& path) {
 
 absl::StatusOr<std::vector<std::string>> PosixFileSystem::list(const std::string& path) {
   DIR* directory = ::opendir(path.c_str());
-  if (directory == nullptr) {
-    const int error = errno;
-    if (error == ENOENT && has_dangling_link(path))
-      return absl::UnknownError(fmt::format("list {}: a symbolic link has no target; is its volume mounted?", path));
-    return errno_status(error, "list", path);
-  }
+  if (directory == nullptr) return lookup_error(errno, "list", path);
   std::vector<std::string> names;
   errno = 0;
   while (const dirent* entry = ::readdir(directory)) {

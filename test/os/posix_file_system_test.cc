@@ -93,6 +93,11 @@ TEST_F(PosixFileSystemTest, AnUnreachableDirectoryIsNotAMissingOne) {
   EXPECT_TRUE(absl::IsUnknown(fs_.list(path("link")).status()));
   EXPECT_TRUE(absl::IsUnknown(fs_.list(path("link/wal")).status()));
   EXPECT_FALSE(fs_.exists(path("file/marker")).ok());
+  for (const char* name : {"link", "link/db"}) {
+    EXPECT_TRUE(absl::IsUnknown(fs_.exists(path(name)).status()));
+    EXPECT_TRUE(absl::IsUnknown(fs_.is_directory(path(name)).status()));
+    EXPECT_TRUE(absl::IsUnknown(fs_.open(path(name), OpenMode::read).status()));
+  }
 }
 
 TEST_F(PosixFileSystemTest, FullDeviceIsResourceExhausted) {
