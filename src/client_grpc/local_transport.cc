@@ -67,6 +67,7 @@ class InProcessCall final : public TransportCall, private grpc::LocalClient {
 std::shared_ptr<const tls::PeerInfo> peer_for(const grpc::Call& call) {
   auto peer = std::make_shared<tls::PeerInfo>(call.peer());
   peer->on_behalf_of = call.method().path;
+  peer->is_admitted = call.method().kind == grpc::MethodKind::unary;
   return peer;
 }
 

@@ -68,32 +68,20 @@ CallGate::CallGate(const consensus::MemberInfo& member, env::Metrics& metrics,
       unary_(metrics, "unary"),
       stream_(metrics, "stream") {}
 
-namespace {
-
-// Status and Watch enter no queue, and Snapshot has its own limit. A small inner call of Lock or Election may be the
-// one that releases a key.
-bool is_never_throttled(const grpc::Call& call) {
-  return call.method().name == "Status" || call.method().name == "Watch" || call.method().name == "Snapshot" ||
-         (!call.peer().on_behalf_of.empty() && call.request_bytes() <= limits::kSmallRequestBytesMax);
-}
-
-}  // namespace
-
 bool CallGate::requires_leader(const grpc::Call& call) { return call.metadata("hasleader") == "true"; }
 
-absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions) {
+absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, MayQueue may_queue,
+                             ClientVersions& versions) {
   if (on_learner == OnLearner::refused && member_.is_restricted_learner())
     return error(EtcdError::not_supported_for_learner);
   const std::string_view version = call.metadata("client-api-version").value_or("unknown");
   if (!is_valid_utf8(version)) return error(EtcdError::invalid_client_api_version);
   versions.count(version);
   if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
-  // The request of a RangeStream hasn't arrived yet, so it counts as large.
-  const size_t bytes = call.method().kind == grpc::MethodKind::server_stream && call.method().name == "RangeStream"
-                           ? SIZE_MAX
-                           : call.request_bytes();
-  if (!call.peer().may_start_request(bytes) && !is_never_throttled(call)) return error(EtcdError::too_many_requests);
-  return absl::OkStatus();
+  if (may_queue == MayQueue::no) return absl::OkStatus();
+  // The request of a server stream hasn't arrived yet, so it counts as large.
+  const size_t bytes = call.method().kind == grpc::MethodKind::server_stream ? SIZE_MAX : call.request_bytes();
+  return call.peer().may_start_request(bytes) ? absl::OkStatus() : error(EtcdError::too_many_requests);
 }
 
 std::optional<std::string_view> token_of(const grpc::Call& call) {

@@ -62,6 +62,10 @@ bool is_valid_utf8(std::string_view text);
 // Whether a learner may serve the call (GEN-08).
 enum class OnLearner : uint8_t { refused, served };
 
+// Whether a queue without its own limit may hold the call after its client has abandoned it. Only such calls are
+// refused while the client's host has too many abandoned requests (docs/decisions/0114).
+enum class MayQueue : uint8_t { no, yes };
+
 // Returns the metadata "token", or else "authorization", each without "Bearer "; nothing if there is neither (GEN-11).
 std::optional<std::string_view> token_of(const grpc::Call& call);
 
@@ -78,8 +82,12 @@ class CallGate {
   // Returns an error if the call must be rejected: on a learner that doesn't serve it, with an invalid client version,
   // without a leader if the client requires one, or while its host has too many cancelled requests that are still
   // queued. Also counts the client's version.
-  absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner) { return admit(call, on_learner, unary_); }
-  absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner) { return admit(call, on_learner, stream_); }
+  absl::Status admit(const grpc::UnaryCall& call, OnLearner on_learner, MayQueue may_queue = MayQueue::yes) {
+    return admit(call, on_learner, may_queue, unary_);
+  }
+  absl::Status admit(const grpc::StreamCall& call, OnLearner on_learner, MayQueue may_queue = MayQueue::yes) {
+    return admit(call, on_learner, may_queue, stream_);
+  }
   // Returns the context for the method, or invalid_auth_token.
   absl::StatusOr<api::CallContext> context(const grpc::Call& call) const;
   // Returns a context without a user, for a method that needs none. Ignores the call's credentials.
@@ -103,7 +111,7 @@ class CallGate {
   // Call it after context() has failed. The token may be so new that this member hasn't applied the login yet. Then
   // this returns how long to wait. Nothing: the token is invalid, or the call is more than five seconds old.
   std::optional<env::Duration> token_delay(const grpc::Call& call) const;
-  absl::Status admit(const grpc::Call& call, OnLearner on_learner, ClientVersions& versions);
+  absl::Status admit(const grpc::Call& call, OnLearner on_learner, MayQueue may_queue, ClientVersions& versions);
 
   const consensus::MemberInfo& member_;
   const server::Authenticator* const authenticator_;

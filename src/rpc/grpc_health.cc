@@ -50,7 +50,7 @@ class HealthWatchSession : public grpc::StreamSession {
 };
 
 std::unique_ptr<grpc::StreamSession> open_watch(const Rpc& rpc, grpc::StreamCallRef call) {
-  if (absl::Status status = rpc.gate.admit(*call, OnLearner::refused); !status.ok()) {
+  if (absl::Status status = rpc.gate.admit(*call, OnLearner::refused, MayQueue::no); !status.ok()) {
     call->finish(status);
     return nullptr;
   }

@@ -103,7 +103,9 @@ void range(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef ca
   const auto request = api::parse_range(call->request());
   if (!request) return rpc.replies.refuse(*call, malformed_request());
   const OnLearner on_learner = request->serializable ? OnLearner::served : OnLearner::refused;
-  if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok()) return rpc.replies.refuse(*call, status);
+  const MayQueue may_queue = request->serializable && request->range_end.empty() ? MayQueue::no : MayQueue::yes;
+  if (absl::Status status = rpc.gate.admit(*call, on_learner, may_queue); !status.ok())
+    return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
   const limits::Requester& client = *call;

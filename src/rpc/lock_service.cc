@@ -254,7 +254,7 @@ void register_election(grpc::GrpcServer& server, const Rpc& rpc) {
   register_on_library<epb::ResignRequest>(server, rpc, "/v3electionpb.Election/Resign");
   server.register_stream("/v3electionpb.Election/Observe", grpc::MethodKind::server_stream,
                          [&rpc, &server](grpc::StreamCallRef call) -> std::unique_ptr<grpc::StreamSession> {
-                           const absl::Status status = rpc.gate.admit(*call, OnLearner::refused);
+                           const absl::Status status = rpc.gate.admit(*call, OnLearner::refused, MayQueue::no);
                            if (status.ok()) return std::make_unique<ObserverSession>(server, rpc, std::move(call));
                            call->finish(to_wire(status));
                            return nullptr;

@@ -131,7 +131,7 @@ class SnapshotSession : public grpc::StreamSession {
 // Serves a Maintenance.Snapshot call: reads the next piece once the client has received the previous ones (MNT-08,
 // TRP-37). Returns null if the call was rejected; it is finished then.
 std::unique_ptr<grpc::StreamSession> open_snapshot(const Rpc& rpc, grpc::StreamCallRef call) {
-  absl::Status status = rpc.gate.admit(*call, OnLearner::served);
+  absl::Status status = rpc.gate.admit(*call, OnLearner::served, MayQueue::no);
   if (status.ok()) {
     auto context = rpc.gate.context(*call);
     if (context.ok()) return std::make_unique<SnapshotSession>(rpc, std::move(call), *std::move(context));

@@ -38,6 +38,15 @@ struct Rpc {
 // identify the caller.
 enum class User : uint8_t { identified, anonymous };
 
+template <class Request>
+MayQueue may_queue(const Request&) {
+  return MayQueue::yes;
+}
+inline MayQueue may_queue(const etcdserverpb::StatusRequest&) { return MayQueue::no; }
+inline MayQueue may_queue(const etcdserverpb::MemberListRequest& request) {
+  return request.linearizable() ? MayQueue::yes : MayQueue::no;
+}
+
 // Registers a method. `run(grpc::UnaryCallRef, std::unique_ptr<Request>, const api::CallContext&)` is called for each
 // accepted call. Like all handlers here it keeps a reference to `rpc`, which must outlive the server.
 template <class Request, class Run>
@@ -47,7 +56,8 @@ void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view p
     auto request = std::make_unique<Request>();
     if (const std::string_view why = parse_request(call->request(), *request); !why.empty())
       return rpc.replies.refuse(*call, malformed_request(why));
-    if (absl::Status status = rpc.gate.admit(*call, on_learner); !status.ok()) return rpc.replies.refuse(*call, status);
+    if (absl::Status status = rpc.gate.admit(*call, on_learner, may_queue(*request)); !status.ok())
+      return rpc.replies.refuse(*call, status);
     const absl::StatusOr<api::CallContext> context =
         user == User::anonymous ? rpc.gate.anonymous_context(*call) : rpc.gate.context(*call);
     if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());

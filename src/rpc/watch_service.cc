@@ -175,7 +175,7 @@ void WatchService::register_on(grpc::GrpcServer& server) {
 }
 
 std::unique_ptr<grpc::StreamSession> WatchService::open_stream(grpc::StreamCallRef call) {
-  if (absl::Status status = rpc_.gate.admit(*call, OnLearner::refused); !status.ok()) {
+  if (absl::Status status = rpc_.gate.admit(*call, OnLearner::refused, MayQueue::no); !status.ok()) {
     call->finish(to_wire(status));
     return nullptr;
   }

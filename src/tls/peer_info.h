@@ -15,14 +15,17 @@ struct PeerInfo {
   std::string address;  // "10.0.0.1:40312", "[::1]:40312"
   limits::ClientId id;  // identifies the remote host and the connection, for limits and fair queues
   bool tls = false;
-  bool certificate_verified = false;       // the peer sent a certificate and its chain was verified
-  std::string common_name;                 // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
-  std::string_view on_behalf_of;           // for in-process calls made by a service: the method that the client called
+  bool certificate_verified = false;  // the peer sent a certificate and its chain was verified
+  std::string common_name;            // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
+  std::string_view on_behalf_of;      // for in-process calls made by a service: the method that the client called
+  bool is_admitted = false;  // the client's whole request was admitted, so its in-process calls must be able to finish
   limits::MemoryBudget* memory = nullptr;  // of the port; null: unlimited
 
   // False if a new request of this size must be rejected, because abandoned requests (cancelled, but still queued in
   // the server) hold too much memory. limits::MemoryBudget::admits() decides this for each host.
-  bool may_start_request(size_t bytes) const { return memory == nullptr || memory->admits(id.host, bytes); }
+  bool may_start_request(size_t bytes) const {
+    return is_admitted || memory == nullptr || memory->admits(id.host, bytes);
+  }
   // Charges a cancelled request of this size to the memory budget, until the returned object is destroyed. Returns null
   // if `memory` is null.
   std::unique_ptr<limits::AbandonedCharge> charge_abandoned_request(size_t bytes) const {

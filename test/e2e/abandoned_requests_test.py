@@ -96,3 +96,6 @@ class WithoutQuorum(unittest.TestCase):
         harness_wait(lambda: "too many requests" in self.send("/etcdserverpb.KV/Put", put, timeout=0.3).details(), 40)
         self.assertTrue(BUDGET / 4 < self.member.metric(ABANDONED) < BUDGET / 2)
         self.client.Range(key=b"k", serializable=True)
+        local_read = rpc.pb.RangeRequest(key=b"k", serializable=True).SerializeToString()
+        for method, request in ("Maintenance/Status", b""), ("Maintenance/Snapshot", b""), ("Cluster/MemberList", b""), ("KV/Range", local_read):
+            self.assertTrue(list(self.send("/etcdserverpb." + method, request + PADDING)), method)
