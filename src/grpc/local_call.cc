@@ -157,14 +157,15 @@ void LocalCall::finish_unary(OutMessage&& message) {
 
 void LocalCall::finish_call(const absl::Status& status) {
   const auto alive = shared_from_this();
-  end(status.code());
-  notify_end(status);
+  const absl::Status result = send_error_.ok() ? status : send_error_;
+  end(result.code());
+  notify_end(result);
 }
 
 void LocalCall::write_message(OutMessage&& message) {
-  if (message_lost_) return;
+  if (!send_error_.ok()) return;
   if (const absl::Status status = join_pieces(message); !status.ok()) {
-    message_lost_ = true;
+    send_error_ = status;
     return post([status](LocalCall& self) { self.abort(status); });  // the service is on the call stack
   }
   lifecycle_.count_sent(message.size());

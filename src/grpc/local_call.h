@@ -120,7 +120,7 @@ class LocalCall final : public CallTransport, public std::enable_shared_from_thi
   bool paused_ = false;
   bool begun_ = false;
   bool over_ = false;
-  bool message_lost_ = false;  // the call will be aborted
+  absl::Status send_error_;  // why a message was lost; the call ends with it
 
   CallLifecycle lifecycle_;
   bool above_low_water_ = false;
