@@ -35,7 +35,7 @@ Health worst_acceptable(StepDownReason reason) {
 }
 
 // Higher is better. What can make the transfer itself fail comes first.
-using Rank = std::tuple<bool, bool, bool, Health, uint64_t, bool, bool, Index>;
+using Rank = std::tuple<bool, bool, bool, bool, Health, uint64_t, bool, Index>;
 
 // Returns nullopt for a candidate that isn't acceptable.
 std::optional<Rank> rank_of(const SuccessorCandidate& candidate, StepDownReason reason, Index applied) {
@@ -45,8 +45,8 @@ std::optional<Rank> rank_of(const SuccessorCandidate& candidate, StepDownReason 
   if (health < worst_acceptable(reason)) return std::nullopt;
   if (reason == StepDownReason::zero_priority && (lags || status.leader_priority == 0)) return std::nullopt;
   if (reason == StepDownReason::removal && !status.is_auto) return std::nullopt;  // it wouldn't remove this member
-  return Rank(health > Health::slow_disk, !candidate.has_failed, !lags, health, status.leader_priority,
-              !candidate.is_behind, candidate.status.ok(), status.applied);
+  return Rank(health > Health::slow_disk, !candidate.has_failed, !candidate.is_behind, !lags, health,
+              status.leader_priority, candidate.status.ok(), status.applied);
 }
 
 }  // namespace

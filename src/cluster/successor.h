@@ -29,7 +29,7 @@ struct SuccessorCandidate {
   MemberId id;
   absl::StatusOr<MemberStatus> status;  // Unimplemented for an etcd member
   bool has_failed = false;              // the leader's last transfer to it failed
-  bool is_behind = false;               // it hasn't acknowledged all entries that the leader has applied
+  bool is_behind = false;               // it was given time, but hasn't acknowledged the leader's applied entries
 };
 
 // Returns the best acceptable candidate, or 0 if there is none. `applied` is the leader's applied index from before it
@@ -41,7 +41,7 @@ struct SuccessorCandidate {
 // one with --initial-cluster-state=auto. A member that is stopping or has lost log entries is never chosen.
 //
 // Acceptable candidates are compared by these criteria, in order: responds and has no slow disk; no failed transfer;
-// not lagging; health; leader priority; not `is_behind`; Holdfast before etcd; applied index. In a tie, the first one
+// not `is_behind`; not lagging; health; leader priority; Holdfast before etcd; applied index. In a tie, the first one
 // wins.
 MemberId choose_successor(StepDownReason reason, Index applied, std::span<const SuccessorCandidate> candidates);
 

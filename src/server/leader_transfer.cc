@@ -26,6 +26,15 @@ struct LeaderTransfer::Transfer {
   Done done;
 };
 
+struct LeaderTransfer::Selection {
+  env::Executor& executor;
+  cluster::StepDownReason reason;
+  Index applied;
+  env::Instant deadline;  // for a candidate to acknowledge `applied`
+  std::vector<cluster::SuccessorCandidate> candidates;
+  Done done;
+};
+
 void LeaderTransfer::move(const consensus::CallContext& context, MemberId to, Done done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
@@ -107,25 +116,36 @@ void LeaderTransfer::step_down(env::Executor& executor, cluster::StepDownReason 
   if (voters.empty()) return done(error(EtcdError::unhealthy));
   const bool is_urgent = reason == cluster::StepDownReason::shutdown || reason == cluster::StepDownReason::slow_disk;
   const cluster::StatusSurvey survey{executor, parts_.remote, options_.election_timeout / (is_urgent ? 2 : 1)};
-  const Index applied = parts_.member.applied();
-  // A member whose disk has just begun to hang still reports good health, but no longer acknowledges entries.
-  const auto behind = std::make_shared<std::set<MemberId>>();  // shared by the callbacks, which all run on `executor`
-  for (const membership::MemberRecord& voter : voters)
-    parts_.raft.query_match_index(voter.id, executor, [behind, applied, id = voter.id](const auto& match) {
-      if (match.ok() && match->member < applied) behind->insert(id);
-    });
-  survey.query_members(voters, [this, &executor, reason, voters, applied, behind,
-                                done = std::move(done)](const cluster::MemberStatuses& statuses) mutable {
-    if (!leads()) return done(absl::OkStatus());
-    std::vector<cluster::SuccessorCandidate> candidates;
-    candidates.reserve(voters.size());
-    for (const membership::MemberRecord& voter : voters)
-      candidates.push_back(
-          {voter.id, statuses.at(voter.id), failed_successors().contains(voter.id), behind->contains(voter.id)});
-    const MemberId to = cluster::choose_successor(reason, applied, candidates);
-    if (!to) return done(error(EtcdError::unhealthy));
-    transfer_to(executor, to, std::move(done));
-  });
+  Selection selection{.executor = executor,
+                      .reason = reason,
+                      .applied = parts_.member.applied(),
+                      .deadline = executor.now() + options_.election_timeout / 2,
+                      .candidates = {},
+                      .done = std::move(done)};
+  survey.query_members(
+      voters, [this, voters, selection = std::move(selection)](const cluster::MemberStatuses& statuses) mutable {
+        for (const membership::MemberRecord& voter : voters)
+          selection.candidates.push_back({voter.id, statuses.at(voter.id), failed_successors().contains(voter.id)});
+        select(std::move(selection));
+      });
+}
+
+// A member whose disk has just begun to hang still reports good health, but no longer acknowledges entries. So the best
+// candidate must first acknowledge what the leader had applied. If it doesn't in time, the choice is repeated.
+void LeaderTransfer::select(Selection selection) {
+  if (!leads()) return selection.done(absl::OkStatus());
+  const MemberId to = cluster::choose_successor(selection.reason, selection.applied, selection.candidates);
+  if (!to) return selection.done(error(EtcdError::unhealthy));
+  env::Executor& executor = selection.executor;
+  parts_.raft.query_match_index(
+      to, executor, [this, to, &executor, selection = std::move(selection)](const auto& match) mutable {
+        auto& candidate = *std::ranges::find(selection.candidates, to, &cluster::SuccessorCandidate::id);
+        if (!match.ok() || match->member >= selection.applied || candidate.is_behind)
+          return transfer_to(executor, to, std::move(selection.done));
+        candidate.is_behind = executor.now() >= selection.deadline;
+        executor.post_after(options_.heartbeat_interval / 10,
+                            [this, selection = std::move(selection)]() mutable { select(std::move(selection)); });
+      });
 }
 
 void LeaderTransfer::transfer_to(env::Executor& executor, MemberId to, Done done) {

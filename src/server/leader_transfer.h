@@ -57,11 +57,13 @@ class LeaderTransfer {
   std::set<MemberId> failed_successors() const;
 
  private:
+  struct Selection;
   struct Transfer;
   enum class Wait : uint8_t { until_deadline, while_connected };
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   std::vector<membership::MemberRecord> connected_voters() const;
   void begin(env::Executor& executor, env::Instant deadline, MemberId to, Wait wait, Done done);
+  void select(Selection selection);
   void poll(Transfer transfer);
 
   const Parts parts_;

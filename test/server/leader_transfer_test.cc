@@ -89,11 +89,18 @@ TEST_F(LeaderTransferTest, TransfersToLongestConnectedVoter) {
 TEST_F(LeaderTransferTest, AvoidsAVoterThatHasStoppedAcknowledging) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
   cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
-                             {"http://3", cluster::MemberStatus{.id = kThree}}};
+                             {"http://3", cluster::MemberStatus{.id = kThree, .leader_priority = 5}}};
   cluster.raft.matches = {{kTwo, Index(1'000'000)}, {kThree, Index(0)}};
   transfer_leadership();
-  w.world.run_ready();
+  w.world.pass(seconds(1));
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo}));
+
+  w.member.leader_id = kSelf.value;
+  transfer_leadership();
+  w.world.pass(milliseconds(100));
+  cluster.raft.matches[kThree] = Index(1'000'000);
+  w.world.pass(milliseconds(100));
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kTwo, kThree})) << "a short delay doesn't count";
 }
 
 TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
