@@ -59,13 +59,9 @@ class RestoreRun final : public ClusterRun {
     start_soon(machine);
   }
   void judge() override {
-    for (auto& machine : machines_) {
-      if (!machine->serving()) continue;
-      // Compare at the first revision of the new cluster, because a restored lease may have expired since.
-      const auto store = machine->member().info().store();
-      if (digest_of_keys(*store, store->compacted_revision()).value_or(~digest_) != digest_)
+    for (auto& machine : machines_)
+      if (machine->serving() && digest_of_keys(*machine->member().info().store()).value_or(~digest_) != digest_)
         violate(fmt::format("{} has other keys than the original cluster", machine->name()));
-    }
   }
   void start_clients() override {}
   void stop_clients() override {}

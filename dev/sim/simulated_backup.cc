@@ -9,13 +9,13 @@
 
 namespace holdfast::sim {
 
-absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store, Revision revision) {
+absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store) {
   constexpr std::string_view kAll("\0", 1);
   uint32_t digest = 0;
-  RETURN_IF_ERROR(store.read()
-                      .visit(kAll, kAll, {.revision = revision},
-                             [&](const mvcc::KeyValueView& pair) { digest = crc32c_extend(digest, pair.encoded); })
-                      .status());
+  RETURN_IF_ERROR(
+      store.read()
+          .visit(kAll, kAll, {}, [&](const mvcc::KeyValueView& pair) { digest = crc32c_extend(digest, pair.encoded); })
+          .status());
   return digest;
 }
 

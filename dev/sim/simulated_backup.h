@@ -16,7 +16,7 @@
 namespace holdfast::sim {
 
 // Returns a checksum of all live keys with their values and revisions.
-absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store, Revision revision = {});  // 0: the current one
+absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store);
 
 class SimulatedBackup final : public backup::ObjectStore {
  public:

@@ -238,8 +238,7 @@ size_t Simulation::leases_left() const {
   size_t most = 0;
   for (const size_t i : part_of_cluster()) {
     if (!machines_[i]->serving()) continue;
-    const auto left = machines_[i]->member().leases().list({});
-    if (left.ok()) most = std::max(most, left->size());
+    most = std::max(most, machines_[i]->member().lessor().list().size());
   }
   return most;
 }
