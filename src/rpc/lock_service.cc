@@ -53,6 +53,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   template <class Request>
   void start(const Request& request) {
     self_ = shared_from_this();
+    if (!reserve_memory(name_bytes_of(request))) return fail(error(EtcdError::too_many_requests));
     handle(request);
     if (!self_) return;
     // These release something, so they finish even without their client.
@@ -63,6 +64,17 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
   }
 
  private:
+  static size_t name_bytes_of(const auto& request) {
+    if constexpr (requires { request.name(); }) return request.name().size();
+    return 0;
+  }
+  // The connection is charged only for the request, but the inner requests repeat the name many times.
+  bool reserve_memory(size_t name_bytes) {
+    constexpr size_t kCopies = 20, kUsualNameBytesMax = 1024;
+    if (name_bytes <= kUsualNameBytesMax || call_->peer().memory == nullptr) return true;
+    return reservation_.emplace(*call_->peer().memory).try_add(kCopies * name_bytes);
+  }
+
   void cancel() {
     if (candidate_) return candidate_->withdraw(absl::CancelledError());
     steps_.cancel();
@@ -175,6 +187,7 @@ class LockOrElectionCall : public std::enable_shared_from_this<LockOrElectionCal
 
   const Rpc& rpc_;
   const grpc::UnaryCallRef call_;
+  std::optional<limits::MemoryBudget::Reservation> reservation_;
   CallersClient local_;
   client::Steps steps_;
   int64_t lease_ = 0;
@@ -211,7 +224,9 @@ class ObserverSession final : public grpc::StreamSession {
  private:
   void read_next() {
     observer_->next(leader_, std::nullopt, [this](const absl::Status& status) {
-      if (!status.ok()) return call_->finish(absl::OkStatus());  // like etcd, whatever the reason
+      // etcd ends the stream with OK after any error, but it never throttles an observer.
+      if (is(status, EtcdError::too_many_requests)) return call_->finish(to_wire(status));
+      if (!status.ok()) return call_->finish(absl::OkStatus());
       epb::LeaderResponse response;
       *response.mutable_header() = leader_.header();
       *response.mutable_kv() = std::move(*leader_.mutable_kvs(0));

@@ -99,3 +99,10 @@ class WithoutQuorum(unittest.TestCase):
         local_read = rpc.pb.RangeRequest(key=b"k", serializable=True).SerializeToString()
         for method, request in ("Maintenance/Status", b""), ("Maintenance/Snapshot", b""), ("Cluster/MemberList", b""), ("KV/Range", local_read):
             self.assertTrue(list(self.send("/etcdserverpb." + method, request + PADDING)), method)
+
+    def test_long_lock_names_are_bounded(self):
+        import v3lock_pb2
+        self.lose_quorum()
+        lock = v3lock_pb2.LockRequest(name=b"n" * SIZE, lease=1).SerializeToString()
+        calls = [self.send("/v3lockpb.Lock/Lock", lock, timeout=5) for _ in range(20)]
+        self.assertIn("etcdserver: too many requests", [call.details() for call in calls])
