@@ -16,7 +16,9 @@ class Fields {
   Fields& bytes(std::string_view name, std::string_view value) {
     if (value.empty()) return *this;
     begin(name);
-    append_go_quoted(out_, value);
+    constexpr size_t kLoggedBytesMax = 1024;  // this runs on an I/O thread
+    append_go_quoted(out_, value.substr(0, kLoggedBytesMax));
+    if (value.size() > kLoggedBytesMax) out_ += fmt::format("...({} bytes)", value.size());
     return *this;
   }
   Fields& number(std::string_view name, int64_t value) {
