@@ -43,7 +43,8 @@ std::optional<Rank> rank_of(const SuccessorCandidate& candidate, StepDownReason 
   const MemberStatus status = candidate.status.value_or(MemberStatus{.applied = applied});
   const bool lags = status.applied + kSuccessorLagMax < applied;
   if (health < worst_acceptable(reason)) return std::nullopt;
-  if (reason == StepDownReason::zero_priority && (lags || status.leader_priority == 0)) return std::nullopt;
+  if (reason == StepDownReason::zero_priority && (lags || candidate.is_behind || status.leader_priority == 0))
+    return std::nullopt;
   if (reason == StepDownReason::removal && !status.is_auto) return std::nullopt;  // it wouldn't remove this member
   return Rank(health > Health::slow_disk, !candidate.has_failed, !candidate.is_behind, !lags, health,
               status.leader_priority, candidate.status.ok(), status.applied);

@@ -141,11 +141,24 @@ void LeaderTransfer::select(Selection selection) {
       to, executor, [this, to, &executor, selection = std::move(selection)](const auto& match) mutable {
         auto& candidate = *std::ranges::find(selection.candidates, to, &cluster::SuccessorCandidate::id);
         if (!match.ok() || match->member >= selection.applied || candidate.is_behind)
-          return transfer_to(executor, to, std::move(selection.done));
+          return try_candidate(to, std::move(selection));
         candidate.is_behind = executor.now() >= selection.deadline;
         executor.post_after(options_.heartbeat_interval / 10,
                             [this, selection = std::move(selection)]() mutable { select(std::move(selection)); });
       });
+}
+
+// Raft abandons a transfer after an election timeout. A leader that is stopping has no later chance to try another voter.
+void LeaderTransfer::try_candidate(MemberId to, Selection selection) {
+  env::Executor& executor = selection.executor;
+  std::erase_if(selection.candidates, [to](const auto& candidate) { return candidate.id == to; });
+  if (selection.reason != cluster::StepDownReason::shutdown ||
+      !cluster::choose_successor(selection.reason, selection.applied, selection.candidates))
+    return transfer_to(executor, to, std::move(selection.done));
+  begin(executor, executor.now() + options_.election_timeout + options_.heartbeat_interval, to, Wait::while_connected,
+        [this, selection = std::move(selection)](const absl::Status& status) mutable {
+          status.ok() ? selection.done(status) : select(std::move(selection));
+        });
 }
 
 void LeaderTransfer::transfer_to(env::Executor& executor, MemberId to, Done done) {

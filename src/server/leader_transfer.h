@@ -64,6 +64,7 @@ class LeaderTransfer {
   std::vector<membership::MemberRecord> connected_voters() const;
   void begin(env::Executor& executor, env::Instant deadline, MemberId to, Wait wait, Done done);
   void select(Selection selection);
+  void try_candidate(MemberId to, Selection selection);
   void poll(Transfer transfer);
 
   const Parts parts_;

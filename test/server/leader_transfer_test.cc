@@ -114,12 +114,19 @@ TEST_F(LeaderTransferTest, AvoidsASlowDisk) {
 
 TEST_F(LeaderTransferTest, TriesAnotherVoterAfterAFailure) {
   cluster.peers.active = {{kTwo, env::Instant{200}}, {kThree, env::Instant{100}}};
+  cluster.remote.statuses = {{"http://2", cluster::MemberStatus{.id = kTwo}},
+                             {"http://3", cluster::MemberStatus{.id = kThree}}};
   cluster.raft.transfers_succeed = false;
   for (int i = 0; i < 4; ++i) {
-    transfer_leadership();
+    cluster.transfer.step_down(w.world.owner, cluster::StepDownReason::slow_disk, note());
     w.world.pass(seconds(8));
   }
   EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo, kThree, kTwo}));
+
+  cluster.raft.transfers.clear();
+  transfer_leadership();
+  w.world.pass(seconds(2));
+  EXPECT_EQ(cluster.raft.transfers, (std::vector<MemberId>{kThree, kTwo})) << "a shutdown tries both";
 }
 
 // OPS-11
