@@ -119,6 +119,7 @@ class Cluster:
                 "initial-cluster": ",".join(f"{m.name}={m.peer_url}" for m in self.members), "initial-cluster-state": "auto"}
 
     def spawn(self, arguments, output, cwd=None):
+        arguments = ["setpriv", "--pdeathsig", "KILL", *arguments]  # in case this process is killed
         self.processes.append(subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=output, cwd=cwd,
                                                env=self.environment, start_new_session=True))
         return self.processes[-1]
