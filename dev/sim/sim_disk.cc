@@ -85,6 +85,7 @@ void SimDisk::change_names(NameChange change) {
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> SimDisk::open(const std::string& path, env::OpenMode mode) {
+  if (mode == env::OpenMode::read_uncached) mode = env::OpenMode::read;
   last_opened = this;
   RETURN_IF_ERROR(begin({DiskAction::open, path}));
   MutexLock lock(mutex_);

@@ -64,6 +64,7 @@ class File {
 
 enum class OpenMode : uint8_t {
   read,           // must exist
+  read_uncached,  // like `read`, but bypasses the page cache if the file system can (O_DIRECT)
   read_write,     // must exist
   create,         // read and write; must not exist
   create_or_open  // read and write

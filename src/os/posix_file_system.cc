@@ -59,19 +59,19 @@ auto repeat_interrupted(Call call) {
 
 class PosixFile final : public env::File {
  public:
-  PosixFile(int fd, std::string path) : fd_(fd), path_(std::move(path)) {}
+  PosixFile(int fd, std::string path, bool is_direct) : fd_(fd), path_(std::move(path)), is_direct_(is_direct) {}
   ~PosixFile() override {
     shrink_if_removed();
     ::close(fd_);  // never retried: the descriptor is closed even after EINTR
   }
 
   absl::StatusOr<size_t> read_at(uint64_t offset, char* buffer, size_t size) override {
+    if (is_direct_) return read_directly(offset, buffer, size);
     size_t done = 0;
     while (done < size) {
       const ssize_t n = repeat_interrupted(
           [&] { return ::pread(fd_, buffer + done, size - done, static_cast<off_t>(offset + done)); });
-      if (n < 0 && errno == EIO) return absl::DataLossError(errno_status(EIO, "read", path_).message());
-      if (n < 0) return errno_status(errno, "read", path_);
+      if (n < 0) return read_error(errno);
       if (n == 0) break;
       done += static_cast<size_t>(n);
     }
@@ -164,6 +164,30 @@ class PosixFile final : public env::File {
   }
 
  private:
+  absl::Status read_error(int error) const {
+    const absl::Status status = errno_status(error, "read", path_);
+    return error == EIO ? absl::DataLossError(status.message()) : status;
+  }
+
+  // O_DIRECT needs an aligned offset, length and buffer.
+  absl::StatusOr<size_t> read_directly(uint64_t offset, char* buffer, size_t size) {
+    struct alignas(4096) Block {
+      char bytes[4096];
+    };
+    const size_t skipped = offset % sizeof(Block), count = (skipped + size + sizeof(Block) - 1) / sizeof(Block);
+    const auto blocks = std::make_unique_for_overwrite<Block[]>(count);
+    const ssize_t n = repeat_interrupted(
+        [&] { return ::pread(fd_, blocks.get(), count * sizeof(Block), static_cast<off_t>(offset - skipped)); });
+    if (n < 0 && errno == EINVAL && ::fcntl(fd_, F_SETFL, 0) == 0) {  // this file system has other requirements
+      is_direct_ = false;
+      return read_at(offset, buffer, size);
+    }
+    if (n < 0) return read_error(errno);
+    size = std::min(size, std::max(static_cast<size_t>(n), skipped) - skipped);
+    std::copy_n(reinterpret_cast<const char*>(blocks.get()) + skipped, size, buffer);
+    return size;
+  }
+
   bool may_fit(uint64_t bytes) const {
     struct statvfs disk;
     if (::fstatvfs(fd_, &disk) != 0 || disk.f_blocks == 0) return true;
@@ -197,11 +221,13 @@ class PosixFile final : public env::File {
 
   const int fd_;
   const std::string path_;
+  bool is_direct_;
 };
 
 int flags_of(env::OpenMode mode) {
   switch (mode) {
     case env::OpenMode::read:
+    case env::OpenMode::read_uncached:
       return O_RDONLY;
     case env::OpenMode::read_write:
       return O_RDWR;
@@ -243,7 +269,8 @@ absl::Status errno_status(int error, std::string_view operation, std::string_vie
 absl::StatusOr<std::unique_ptr<env::File>> PosixFileSystem::open(const std::string& path, env::OpenMode mode) {
   const int fd = repeat_interrupted([&] { return ::open(path.c_str(), flags_of(mode) | O_CLOEXEC, kFileMode); });
   if (fd < 0) return lookup_error(errno, "open", path);
-  return std::make_unique<PosixFile>(fd, path);
+  const bool is_direct = mode == env::OpenMode::read_uncached && ::fcntl(fd, F_SETFL, O_DIRECT) == 0;
+  return std::make_unique<PosixFile>(fd, path, is_direct);
 }
 
 absl::Status PosixFileSystem::rename(const std::string& from, const std::string& to) {
