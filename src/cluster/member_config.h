@@ -88,7 +88,8 @@ struct MemberConfig {
   uint64_t wal_segment_bytes = 64'000'000;
   uint64_t wal_zero_ahead_bytes = 256 * 1024;
   bool unsafe_no_fsync = false;
-  bool time_proposals = false;  // for distributed tracing
+  bool keeps_torn_tail = false;  // see wal::WalOptions; set by member::Boot
+  bool time_proposals = false;   // for distributed tracing
 
   int64_t quota_backend_bytes = 0;  // 0: default, negative: off
   bool quota_like_etcd = false;     // count free pages; never clear the NOSPACE alarm
@@ -96,9 +97,10 @@ struct MemberConfig {
   // The memory budget for large responses in progress whose data must be saved before a compaction deletes it
   // (mvcc::StoreOptions::response_memory). Null: none are saved.
   limits::MemoryBudget* client_memory = nullptr;
-  api::Auditor* auditor = nullptr;       // must outlive the member; null: none
-  env::Duration space_check_interval{};  // how often jobs::SpaceMonitor checks free space; 0: never
-  bool maintains_database = false;       // scrub, defragment and repair the database automatically
+  api::Auditor* auditor = nullptr;                        // must outlive the member; null: none
+  env::Duration space_check_interval{};                   // how often jobs::SpaceMonitor checks free space; 0: never
+  bool maintains_database = false;                        // scrub, defragment and repair the database automatically
+  env::Duration scrub_interval = std::chrono::hours(24);  // between passes of jobs::Scrubber; 0: only on request
   env::Duration backend_batch_interval = std::chrono::milliseconds(100);
   // A batch below this size that changes only keys and leases is committed later while writes keep arriving, by up to
   // 100 x backend_batch_interval. 0 disables this.
@@ -132,6 +134,7 @@ struct MemberConfig {
   std::string member_dir() const { return data_dir + "/member"; }
   std::string snap_dir() const { return member_dir() + "/snap"; }
   std::string wal_path() const { return wal_dir.empty() ? member_dir() + "/wal" : wal_dir; }
+  std::string witness_path() const { return member_dir() + "/wal-witness"; }
   std::string restore_dir() const { return snap_dir() + "/holdfast-restore"; }  // temporary
   std::string tokens_path() const { return member_dir() + "/tokens"; }
   // The database, in Holdfast's format or in etcd's.

@@ -151,6 +151,10 @@ void GuardedNode::step_from_peer(raft::Message message) {
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
     return;
   }
+  // A heartbeat doesn't prove that the logs match. If the disk has lost the write that replaced some entries, it would
+  // commit the old ones. Appends carry the commit index too.
+  if (message.type == raft::MessageType::heartbeat && raft().log().last_id().term != message.term)
+    message.commit = std::min(message.commit, committed());
   const bool is_empty_append = message.type == raft::MessageType::app && message.entries.empty();
   const bool is_append = message.type == raft::MessageType::app || message.type == raft::MessageType::snap;
   const Index committed_before = committed();

@@ -15,7 +15,7 @@ void LogWriter::append(raft::Message request) {
     MutexLock lock(mutex_);
     const bool is_awaited = !request.entries.empty() || !request.responses.empty() || request.has_snapshot() ||
                             (request.term != Term(0) && request.term != term_);
-    has_new_state_ = request.entries.empty() && (has_new_state_ || request.term != Term(0));
+    has_appended_ = true;
     term_ = std::max(term_, request.term);
     requests_.push_back(std::move(request));
     if (!is_awaited || scheduled_) return;
@@ -26,10 +26,11 @@ void LogWriter::append(raft::Message request) {
 
 // --force-new-cluster keeps the entries up to the commit index in the WAL or in the database, whose commit may be late.
 void LogWriter::write_commit_index() {
-  if (MutexLock lock(mutex_); !std::exchange(has_new_state_, false)) return;
+  if (MutexLock lock(mutex_); !std::exchange(has_appended_, false)) return;
   parts_.executor.post([this] {
     flush();
     if (!stopped_) require(parts_.wal.write_buffered());
+    parts_.wal.update_witness();
   });
 }
 
@@ -79,6 +80,7 @@ void LogWriter::flush() {
     begin = end;
   }
   deliver(std::move(requests));
+  if (parts_.wal.is_witness_due()) parts_.executor.post([this] { parts_.wal.update_witness(); });
 }
 
 namespace {
@@ -131,6 +133,12 @@ void LogWriter::install(const raft::Message& request) {
   parts_.wal.release_lock_to(metadata.index);
   received_ = metadata.index;
   parts_.apply.install(request.snapshot);
+}
+
+void LogWriter::cut_after(uint64_t sequence) {
+  parts_.executor.post([this, sequence] {
+    if (!stopped_) require(parts_.wal.cut_after(sequence));
+  });
 }
 
 void LogWriter::release_databases(Index index) {
@@ -186,6 +194,7 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
     if (saved.code() == absl::StatusCode::kResourceExhausted) return done();
     require(saved);
     require(parts_.wal.save_snapshot({metadata.index, metadata.term, metadata.conf_state}));
+    parts_.wal.update_witness();
     parts_.wal.release_lock_to(metadata.index);
     (void)parts_.snapshotter.release_databases(metadata.index);
     parts_.log.info("saved snapshot to disk", {{"snapshot-index", metadata.index}});

@@ -51,6 +51,8 @@ class LogWriter : public AppendSink {
   // Thread-safe. Returns the number of entry payload bytes appended since the last save_snapshot().
   uint64_t bytes_since_snapshot() const { return bytes_since_snapshot_.load(std::memory_order_relaxed); }
 
+  // Thread-safe. See Wal::cut_after().
+  void cut_after(uint64_t sequence);
   // Thread-safe. Deletes the received database files with a smaller index than `index` (SNP-03).
   void release_databases(Index index);
 
@@ -74,8 +76,8 @@ class LogWriter : public AppendSink {
   std::vector<raft::Message> requests_ ABSL_GUARDED_BY(mutex_);
   Term term_ ABSL_GUARDED_BY(mutex_);  // the latest one in a request
   bool scheduled_ ABSL_GUARDED_BY(mutex_) = false;
-  bool has_new_state_ ABSL_GUARDED_BY(mutex_) = false;  // which no write of entries includes
-  Index received_;                                      // index of the last received snapshot
+  bool has_appended_ ABSL_GUARDED_BY(mutex_) = true;  // since the last write_commit_index()
+  Index received_;                                    // index of the last received snapshot
   std::atomic<uint64_t> bytes_since_snapshot_ = 0;
   bool stopped_ = false;
 };

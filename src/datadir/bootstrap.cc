@@ -77,7 +77,9 @@ wal::WalOptions wal_options(const cluster::MemberConfig& config) {
   return {.segment_bytes = config.wal_segment_bytes,
           .zero_ahead_bytes = config.wal_zero_ahead_bytes,
           .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes,
-          .buffered_bytes_max = config.thresholds.wal_buffered_bytes};
+          .buffered_bytes_max = config.thresholds.wal_buffered_bytes,
+          .witness_path = config.witness_path(),
+          .keeps_torn_tail = config.keeps_torn_tail};
 }
 
 absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, const cluster::MemberConfig& config) {
@@ -152,7 +154,8 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, con
                                       wal::newest_snapshot_file(environment.files, config.snap_dir()));
   if (!opened.ok()) {
     const absl::Status status = with_prefix("failed to open WAL", opened.status());
-    return wal::fault_of(opened.status()) != wal::Fault::none ? make_needs_new_id(status) : status;
+    const wal::Fault fault = wal::fault_of(opened.status());
+    return fault == wal::Fault::none ? status : wal::fault_status(fault, message(status));
   }
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return with_prefix("failed to read WAL metadata", metadata.status());

@@ -89,7 +89,7 @@ struct OpenedStorage {
 };
 
 // Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If
-// backend::is_corruption() is true for the error, DatabaseFetcher can repair the database.
+// the WAL or the database is corrupt, startup::DataRepair can help.
 absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, const cluster::Environment& environment,
                                            const cluster::OpenEngine& open_engine,
                                            std::optional<cluster::ClusterOrigin> origin);

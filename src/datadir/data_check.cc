@@ -163,7 +163,8 @@ absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database) {
 // the lost ones, because its database already has their indexes. etcd doesn't check this.
 absl::Status check_log_reaches(Index last, Index consistent_index) {
   if (consistent_index <= last) return absl::OkStatus();
-  return absl::DataLossError(
+  return wal::fault_status(
+      wal::Fault::corrupt,
       fmt::format("the log ends at index {}, before what the database has applied (index {}); entries that were synced "
                   "are lost: remove this member and add it anew",
                   last.value, consistent_index.value));

@@ -13,7 +13,7 @@
 
 namespace holdfast::datadir {
 
-inline constexpr int kDataFormat = 1;
+inline constexpr int kDataFormat = 2;  // since 2, the WAL has sync points
 
 // Returns FailedPrecondition if the directory has a newer or an unknown format.
 absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConfig& config);

@@ -19,7 +19,7 @@ struct EntryId {
   Term term;
   Index index;
 
-  bool operator==(const EntryId&) const = default;
+  auto operator<=>(const EntryId&) const = default;  // the greater last entry is the more up-to-date log
 };
 
 // The end of the log that is not yet in Storage: entries, and perhaps a snapshot. Some of them may be in the process of

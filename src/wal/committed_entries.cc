@@ -73,7 +73,7 @@ absl::StatusOr<bool> CommittedEntries::read_record() {
 }
 
 absl::Status CommittedEntries::take(const Record& record) {
-  if (record.type == RecordType::crc && previous_crc_.value_or(record.crc) != record.crc)
+  if (record.type == RecordType::crc && record.data.empty() && previous_crc_.value_or(record.crc) != record.crc)
     return fault_status(Fault::corrupt, fmt::format("wal: records are missing before {}", segments_.front().text()));
   if (record.type == RecordType::entry) {
     absl::StatusOr<raft::Entry> entry = decode_entry(record.data);

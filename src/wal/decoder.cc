@@ -18,7 +18,6 @@ namespace holdfast::wal {
 namespace {
 
 constexpr uint64_t kHeaderRecords = 2;  // the crc record and the metadata record
-constexpr uint64_t kSectorBytes = 512;  // the smallest unit that a disk writes as a whole
 
 // Maximum size of a record's fields before the data: type, checksum, tag and size.
 constexpr size_t kRecordHeadBytes = 2 + 6 + 1 + 10;
@@ -79,6 +78,31 @@ absl::Status Decoder::open_source() {
   return absl::OkStatus();
 }
 
+bool Decoder::is_torn_at(uint64_t offset, uint32_t crc) {
+  if (!open_source().ok()) return false;
+  offset_ = offset;
+  crc_ = crc;
+  records_ = kHeaderRecords;
+  Record record;
+  const absl::StatusOr<bool> found = next_in_source(record);
+  return found.ok() ? !*found : fault_of(found.status()) == Fault::torn_tail;
+}
+
+absl::StatusOr<bool> Decoder::only_zeros_follow() {
+  for (uint64_t at = offset_; at < size_; at += kReadBytes) {
+    const absl::StatusOr<std::string_view> bytes = bytes_at(at, kReadBytes);
+    RETURN_IF_ERROR(bytes.status());
+    if (!all_zero(*bytes)) return false;
+  }
+  return true;
+}
+
+std::string_view without_trailing_zeros(std::string_view bytes) {
+  while (bytes.size() >= kSectorBytes && all_zero(bytes.substr(bytes.size() - kSectorBytes)))
+    bytes.remove_suffix(kSectorBytes);
+  return bytes.substr(0, bytes.find_last_not_of('\0') + 1);
+}
+
 absl::Status Decoder::refresh() {
   const absl::StatusOr<uint64_t> size = sources_[current_].file->size();
   RETURN_IF_ERROR(size.status());
@@ -115,7 +139,7 @@ absl::StatusOr<std::string_view> Decoder::bytes_at(uint64_t offset, uint64_t siz
     buffer_size_ = 0;
     buffer_offset_ = offset;
     const absl::StatusOr<size_t> n = sources_[current_].file->read_at(offset, buffer_.get(), wanted);
-    if (!n.ok()) return n.status();
+    if (!n.ok()) return absl::IsDataLoss(n.status()) ? corrupt(message(n.status())) : n.status();
     buffer_size_ = *n;
   }
   return buffer().substr(offset - buffer_offset_, size);
@@ -143,9 +167,9 @@ absl::StatusOr<bool> Decoder::next_in_source(Record& record) {
   if (body->size() < payload) return corrupt("file became shorter");
   const std::optional<Record> parsed = parse_record(body->substr(0, frame->record_bytes));
   if (!parsed) return failed_record(field, "malformed record");
-  // check_order() checks crc records, because the first one of all defines where the checksum starts.
-  const uint32_t computed = crc32c_extend(crc_, parsed->data);
-  if (parsed->type != RecordType::crc && parsed->crc != computed && !(mutant("wal.torn_tail_accepted") && in_last())) {
+  // check_order() checks a segment's first record, because the first one of all defines where the checksum starts.
+  const uint32_t computed = parsed->type == RecordType::crc ? crc_ : crc32c_extend(crc_, parsed->data);
+  if (records_ != 0 && parsed->crc != computed && !(mutant("wal.torn_tail_accepted") && in_last())) {
     return failed_record(field,
                          fmt::format("walpb: crc mismatch: expected: {:x} computed: {:x}", parsed->crc, computed));
   }
@@ -173,7 +197,8 @@ absl::StatusOr<bool> Decoder::end_of_source() {
 
 // Checks that every segment begins with a crc record and a metadata record, and that neither appears elsewhere.
 absl::Status Decoder::check_order(const Record& record) {
-  if ((record.type == RecordType::crc) != (records_ == 0)) return corrupt("crc record elsewhere than first");
+  if ((record.type == RecordType::crc && record.data.empty()) != (records_ == 0))
+    return corrupt("crc record elsewhere than first");
   if ((record.type == RecordType::metadata) != (records_ == 1)) return corrupt("metadata record elsewhere than second");
   if (record.type == RecordType::crc && current_ != 0 && record.crc != crc_) {
     return corrupt(fmt::format("walpb: crc mismatch: expected: {:x} computed: {:x}", record.crc, crc_));
@@ -230,7 +255,8 @@ bool Decoder::flipped_bit(std::string_view bytes) const {
     }
   }
   const std::optional<Record> record = parse_record(bytes);
-  if (!record || record->data.empty() || bytes.size() > kMaxFlipSearchBytes) return false;
+  if (!record || record->type == RecordType::crc || record->data.empty() || bytes.size() > kMaxFlipSearchBytes)
+    return false;
   const std::optional<size_t> bit =
       bit_with_difference(record->crc ^ crc32c_extend(crc_, record->data), record->data.size());
   return bit && !sector_is_zero(bytes.size() - 1 - *bit / 8);

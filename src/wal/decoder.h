@@ -10,6 +10,8 @@
 //  - a zero length followed by other bytes in the same sector;
 //  - a record with one flipped bit, found by the difference of the checksums.
 //
+// The decoder looks at one record. What it takes for a torn tail is corruption if a sync point follows (salvage.h).
+//
 // cut_tail_off() truncates a segment at its torn record.
 #pragma once
 
@@ -41,6 +43,12 @@ class Decoder {
 
   // Makes next() see what was appended to the current segment since its end was reached.
   absl::Status refresh();
+
+  // Returns true if the rest of the current segment, after the last valid record, is all zeros.
+  absl::StatusOr<bool> only_zeros_follow();
+  // For a new decoder of one segment: returns true if an interrupted write explains the invalid record at `offset`.
+  // `crc` is the checksum of the records before it.
+  bool is_torn_at(uint64_t offset, uint32_t crc);
 
   uint32_t crc() const { return crc_; }
   // Number of the current segment, from 0.
@@ -83,6 +91,8 @@ class Decoder {
   size_t buffer_size_ = 0;
   uint64_t buffer_offset_ = 0;
 };
+
+std::string_view without_trailing_zeros(std::string_view bytes);
 
 // Removes a torn tail, which an interrupted write has left at the end of the last segment (WAL-10).
 

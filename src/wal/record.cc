@@ -181,7 +181,6 @@ std::optional<Record> parse_record(std::string_view bytes) {
   record.crc = static_cast<uint32_t>(field.varint);
   if (reader.next(field)) {
     if (field.number != 3 || field.type != wire::Type::bytes || !reader.rest().empty()) return std::nullopt;
-    if (record.type == RecordType::crc) return std::nullopt;
     record.data = field.bytes;
   }
   if (!reader.ok()) return std::nullopt;
@@ -225,13 +224,13 @@ void RecordWriter::end_record(char* end) {
 }
 
 void RecordWriter::put(RecordType type, std::string_view data) {
-  crc_ = crc32c_extend(crc_, data);
+  if (type != RecordType::crc) crc_ = crc32c_extend(crc_, data);
   char* out = begin_record(type, data.size(), !data.empty());
   if (!data.empty()) std::memcpy(out, data.data(), data.size());
   end_record(out + data.size());
 }
 
-void RecordWriter::put_crc() { put(RecordType::crc, {}); }
+void RecordWriter::put_crc(std::string_view sync_point) { put(RecordType::crc, sync_point); }
 
 void RecordWriter::put_entry(const raft::Entry& entry) {
   char head[kMaxEntryHead];

@@ -6,7 +6,8 @@
 //              length: bits 0..55 size of record; bits 56..63: 0, or 0x80 | bytes of pad (0 to 7)
 //   record   = 08 type  10 crc  [1a size data]   proto2 walpb.Record
 //   crc      = CRC-32C over the data of this and all earlier records of the WAL.
-//              A crc record has no data. It is the first record of a segment and holds the previous segment's last crc.
+//              A crc record repeats the previous record's crc, which doesn't cover its data. One without data begins
+//              each segment. One with data is a sync point (sync_point.h), which etcd ignores.
 //
 // The payloads of state and snapshot records include their zero fields, as in etcd 3.4 to 3.7. Entries omit type 0, as
 // in 3.7.
@@ -77,7 +78,8 @@ absl::StatusOr<raft::Entry> decode_entry(std::string_view data);
 absl::StatusOr<raft::HardState> decode_state(std::string_view data);
 absl::StatusOr<SnapshotRecord> decode_snapshot(std::string_view data);
 
-constexpr uint64_t kFrameBytes = 8;  // the length field
+constexpr uint64_t kSectorBytes = 512;  // the smallest unit that a disk writes as a whole
+constexpr uint64_t kFrameBytes = 8;     // the length field
 
 struct Frame {
   uint64_t record_bytes = 0;
@@ -103,7 +105,7 @@ class RecordWriter {
 
   void put(RecordType type, std::string_view data);
   void put_entry(const raft::Entry& entry);  // like put(RecordType::entry, encoded entry), but without an extra copy
-  void put_crc();                            // the first record of a segment
+  void put_crc(std::string_view sync_point = {});
 
   uint32_t crc() const { return crc_; }
   std::string_view buffered() const { return {buffer_.get(), size_}; }

@@ -154,6 +154,7 @@ absl::Status Replay::run_to_tear(Decoder& decoder) {
 absl::Status Replay::apply(const Record& record, const Decoder& decoder) {
   switch (record.type) {
     case RecordType::crc:
+      if (salt_ == 0) salt_ = decode_sync_point(record.data).value_or(SyncPoint()).salt;
       return absl::OkStatus();
     case RecordType::metadata:
       if (metadata_seen_ && metadata_ != record.data) {
@@ -218,8 +219,7 @@ absl::StatusOr<std::vector<SnapshotRecord>> Replay::valid_snapshots(const Segmen
   std::erase_if(valid, [this](const SnapshotRecord& snapshot) { return snapshot.index > state_.commit; });
   // Segments are only purged after a later snapshot was recorded durably. So if the beginning of the WAL was purged and
   // no committed snapshot is found, the WAL is corrupt, not torn, and there is no snapshot to start from.
-  if (valid.empty() && !tear_.ok() && first.first_index > Index(0))
-    return make_status(absl::StatusCode::kDataLoss, message(tear_));
+  if (valid.empty() && !tear_.ok() && first.first_index > Index(0)) return fault_status(Fault::corrupt, message(tear_));
   return valid;
 }
 

@@ -105,6 +105,7 @@ class Replay {
   const absl::Status& tear() const { return tear_; }
   const raft::HardState& hard_state() const { return state_; }
   const std::string& metadata() const { return metadata_; }
+  uint64_t salt() const { return salt_; }  // of the sync points; 0 if there are none
   Index last_index() const { return last_index_; }
   // Returns the snapshots that are recorded and committed, in the order of the log (WAL-14). Call it after scan().
   // `first`: the first segment that was read.
@@ -126,6 +127,7 @@ class Replay {
   const Entries keep_;
   std::string metadata_;
   raft::HardState state_;
+  uint64_t salt_ = 0;
   absl::Status tear_;
   bool metadata_seen_ = false;
   bool snapshot_seen_ = false;

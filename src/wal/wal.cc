@@ -10,6 +10,7 @@
 #include "fmt/format.h"
 #include "wal/decoder.h"
 #include "wal/replay.h"
+#include "wal/salvage.h"
 
 namespace holdfast::wal {
 
@@ -20,6 +21,8 @@ constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
 // For this long, free space isn't checked again.
 constexpr env::Duration kAmpleSpaceTime = std::chrono::milliseconds(5);
+// Under load, the witness is updated at this interval.
+constexpr env::Duration kWitnessInterval = std::chrono::milliseconds(5);
 
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -62,7 +65,12 @@ Wal::Wal(const WalEnvironment& environment, const WalOptions& options, std::stri
                                         env::exponential_buckets(0.001, 2, 14)),
           environment.metrics.gauge("etcd_disk_wal_write_bytes_total", "Total number of bytes written in WAL.")}),
       preparer_(std::make_shared<SegmentPreparer>(environment.files, directory_, options.segment_bytes)),
-      metadata_(std::move(metadata)) {}
+      metadata_(std::move(metadata)) {
+  // An existing WAL keeps its salt. Clients can't know either clock to the nanosecond.
+  sync_point_.salt = (static_cast<uint64_t>(environment.clock.unix_nanoseconds()) ^
+                      std::rotl(static_cast<uint64_t>(environment.clock.now().nanoseconds), 32)) |
+                     1;
+}
 
 Wal::~Wal() {
   if (health_.ok()) preparer_->close();
@@ -75,9 +83,10 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& environme
   const absl::StatusOr<bool> present = exists(environment.files, path);
   if (!present.ok()) return present.status();
   if (*present) return make_status(absl::StatusCode::kAlreadyExists, fmt::format("wal: {}: file already exists", path));
+  if (!options.witness_path.empty()) RETURN_IF_ERROR(environment.files.remove_all(options.witness_path));
   const std::string temporary = fmt::format("{}/{}.tmp", path, SegmentName{}.text());
   std::unique_ptr<Wal> wal(new Wal(environment, options, path, std::string(metadata)));
-  const absl::Status status = wal->create_in(temporary, state, entries);
+  const absl::Status status = wal->create_in(temporary, {}, {}, state, entries);
   if (!status.ok()) {
     environment.logger.warn("failed to create a WAL", {{"dir-path", path}, {"error", message(status)}});
     wal->health_ = status;
@@ -87,10 +96,32 @@ absl::StatusOr<std::unique_ptr<Wal>> Wal::create(const WalEnvironment& environme
   return wal;
 }
 
+absl::Status Wal::rewrite(const WalEnvironment& environment, const WalOptions& options, const std::string& directory,
+                          const SalvagedLog& old, const SnapshotRecord& base, const raft::HardState& state,
+                          std::span<const raft::Entry> entries) {
+  CHECK(state.commit >= base.index && state.commit <= base.index + entries.size());
+  env::FileSystem& files = environment.files;
+  Wal wal(environment, options, without_trailing_slashes(directory), old.metadata);
+  if (old.salt != 0) wal.sync_point_.salt = old.salt;
+  const auto names = list_segments(files, environment.logger, directory);
+  RETURN_IF_ERROR(names.status());
+  RETURN_IF_ERROR(wal.open_segments({names->back()}));  // for its lock
+  // Readers ignore the segments before a gap in the sequence (newest_run()). The spare segment provides the space.
+  RETURN_IF_ERROR(files.remove_all(wal.directory_ + "/1.tmp"));
+  RETURN_IF_ERROR(wal.create_in(wal.directory_ + "/0.tmp", {old.last_sequence + 2, base.index}, base, state, entries));
+  for (const SegmentName& name : *names) {
+    const std::string path = wal.directory_ + "/" + name.text();
+    const bool keeps = old.corrupt_segments.contains(name.sequence) && !is_short_of_space(files, directory);
+    RETURN_IF_ERROR(keeps ? files.rename(path, path + ".broken") : files.remove(path));
+  }
+  RETURN_IF_ERROR(wal.sync_directory_timed(wal.directory_));
+  return wal.close();
+}
+
 // Writes the first segment under a temporary name, so that the WAL appears as a whole. etcd renames the directory
 // instead, which deletes the files in it, and fails for a mount point.
-absl::Status Wal::create_in(const std::string& temporary, const raft::HardState& state,
-                            std::span<const raft::Entry> entries) {
+absl::Status Wal::create_in(const std::string& temporary, const SegmentName& name, const SnapshotRecord& base,
+                            const raft::HardState& state, std::span<const raft::Entry> entries) {
   env::FileSystem& files = environment_.files;
   RETURN_IF_ERROR(files.create_directories(directory_));
   RETURN_IF_ERROR(sync_parent());
@@ -98,17 +129,25 @@ absl::Status Wal::create_in(const std::string& temporary, const raft::HardState&
   if (!file.ok()) return file.status();
   RETURN_IF_ERROR(lock_segment(**file, temporary));
   RETURN_IF_ERROR((*file)->truncate(0));
-  segments_.push_back({SegmentName{}, *std::move(file)});
+  segments_.push_back({name, *std::move(file)});
   is_small_ = may_be_small(0);
   reserved_ = is_small_ ? kSmallTailBytes : options_.segment_bytes;
   RETURN_IF_ERROR(segments_.back().file->preallocate(reserved_));
 
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
-  writer_.put(RecordType::snapshot, encode(SnapshotRecord{}));
+  writer_.put(RecordType::snapshot, encode(base));
+  terms_ = TermHistory({base.term, base.index});
   buffer(state, entries);
+  add_sync_point();  // it will be true by the time the segment has its name
   RETURN_IF_ERROR(flush_and_sync());
-  RETURN_IF_ERROR(files.rename(temporary, directory_ + "/" + SegmentName{}.text()));
+  if (name.sequence != 0) {  // it replaces other segments, so read it back
+    RETURN_IF_ERROR(segments_.back().file->settle());
+    Decoder decoder({{temporary, segments_.back().file.get()}});
+    RETURN_IF_ERROR(Replay(base, Replay::Entries::skipped).run(decoder));
+    if (decoder.last_offset() != written_) return fault_status(Fault::corrupt, "wal: a write was lost in " + temporary);
+  }
+  RETURN_IF_ERROR(files.rename(temporary, directory_ + "/" + name.text()));
   return sync_directory_timed(directory_);
 }
 
@@ -178,6 +217,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
   Decoder decoder(sources_of(wal->directory_, wal->segments_));
   Replay replay(run, guess);
   RETURN_IF_ERROR(replay.scan(decoder));
+  RETURN_IF_ERROR(wal->check_end(replay, decoder));
   const auto snapshots = replay.valid_snapshots(run.front());
   if (!snapshots.ok()) return snapshots.status();
   const SnapshotRecord from = newest_of(*snapshots);
@@ -195,9 +235,65 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
     coverage_probe<"wal.torn_tail_repaired">();
     environment.logger.info("repaired WAL", {{"error", message(replay.tear())}});
   }
-  absl::StatusOr<Contents> contents = wal->resume_appending(replay, decoder, *std::move(entries));
+  absl::StatusOr<Contents> contents = wal->resume_appending(replay, decoder, from, *std::move(entries));
   if (!contents.ok()) return contents.status();
   return Opened{std::move(wal), from, *std::move(contents)};
+}
+
+// Checks that the decoder has stopped at the real end of the WAL, and not at lost records.
+absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
+  if (mutant("wal.corruption_is_torn_tail")) return absl::OkStatus();
+  const auto witness = read_witness(environment_.files, options_.witness_path);
+  RETURN_IF_ERROR(witness.status());
+  const SyncPoint point = witness->value_or(Witness()).point;
+  const Position end{segments_.back().name.sequence, decoder.last_offset()};
+  if (point.salt == replay.salt() && point.position > end)
+    return fault_status(Fault::corrupt, "wal: durable records are missing after the one " + decoder.position());
+  const absl::StatusOr<bool> is_clean = decoder.only_zeros_follow();
+  if (is_clean.value_or(true)) return is_clean.status();
+  const absl::StatusOr<SalvagedLog> tail = salvage(environment_.files, directory_, {}, end.sequence);
+  RETURN_IF_ERROR(tail.ok() ? tail->corruption : tail.status());
+  if (!options_.keeps_torn_tail) return absl::OkStatus();
+  return fault_status(Fault::torn_tail, "wal: a write was interrupted after the record " + decoder.position());
+}
+
+// Everything before the end of the buffer must be durable before the buffer becomes part of the WAL.
+void Wal::add_sync_point() {
+  if (options_.witness_path.empty() || options_.fsync == Fsync::unsafe_no) return;
+  terms_.on_commit(state_.commit);
+  sync_point_ = {.salt = sync_point_.salt,
+                 .position = {segments_.back().name.sequence, tail_offset()},
+                 .state = state_,
+                 .last = terms_.last(),
+                 .before_term = terms_.before_term()};
+  if (tail_offset() + SyncPoint::kRecordBytesMax > reserved_) return;  // an idle member must survive a full disk
+  encode(sync_point_, encoded_sync_point_);
+  writer_.put_crc(encoded_sync_point_);
+}
+
+bool Wal::is_witness_due() const {
+  return sync_point_.position != witnessed_.position &&
+         (sync_point_.state.term != witnessed_.state.term || sync_point_.state.vote != witnessed_.state.vote ||
+          environment_.clock.now() - witnessed_at_ >= kWitnessInterval);
+}
+
+void Wal::update_witness() {
+  if (!health_.ok() || sync_point_.position == witnessed_.position) return;
+  witnessed_ = sync_point_;
+  witnessed_at_ = environment_.clock.now();
+  if (witness_ == nullptr)
+    witness_ = environment_.files.open(options_.witness_path, env::OpenMode::create_or_open).value_or(nullptr);
+  if (witness_ != nullptr) witness_->write_at(0, encode(Witness{sync_point_, metadata_})).IgnoreError();
+}
+
+absl::Status Wal::end_batch() {
+  RETURN_IF_ERROR(flush_and_sync());
+  add_sync_point();
+  return absl::OkStatus();
+}
+
+absl::Status Wal::cut_after(uint64_t sequence) {
+  return health_.ok() && segments_.back().name.sequence <= sequence ? cut() : health_;
 }
 
 absl::Status Wal::settle_tail() const {
@@ -229,10 +325,10 @@ absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
   Decoder decoder(sources_of(directory_, segments_));
   Replay replay(from, Replay::Entries::kept);
   RETURN_IF_ERROR(replay.run(decoder));
-  return resume_appending(replay, decoder, replay.take_entries());
+  return resume_appending(replay, decoder, from, replay.take_entries());
 }
 
-absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder,
+absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder, const SnapshotRecord& from,
                                                std::vector<raft::Entry> entries) {
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
@@ -242,6 +338,10 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   // everything that is saved from here on would be lost.
   RETURN_IF_ERROR(sync_directory_timed(directory_));
   RETURN_IF_ERROR(sync_parent());
+  if (replay.salt() != 0) sync_point_.salt = replay.salt();
+  terms_ = TermHistory({from.term, from.index});
+  for (const raft::Entry& entry : entries) terms_.on_entry({entry.term, entry.index});
+  add_sync_point();
   return Contents{metadata_, state_, std::move(entries)};
 }
 
@@ -272,7 +372,10 @@ absl::Status Wal::begin_append(uint64_t offset, uint32_t crc) {
 }
 
 void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entries) {
-  for (const raft::Entry& entry : entries) writer_.put_entry(entry);
+  for (const raft::Entry& entry : entries) {
+    writer_.put_entry(entry);
+    terms_.on_entry({entry.term, entry.index});
+  }
   if (!entries.empty()) last_index_ = entries.back().index;
   if (!state.empty()) {
     state_ = state;
@@ -285,7 +388,7 @@ void Wal::buffer(const raft::HardState& state, std::span<const raft::Entry> entr
 // The last write of a segment goes beyond its reserved space. If the disk has no free space for that, the next segment
 // begins early.
 absl::Status Wal::make_space_for(std::span<const raft::Entry> entries) {
-  constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state and a snapshot
+  constexpr uint64_t kEntryHeaderBytesMax = 64, kOtherRecordsBytesMax = 512;  // a hard state, a snapshot, sync points
   uint64_t end = tail_offset() + kOtherRecordsBytesMax;
   for (const raft::Entry& entry : entries) end += kEntryHeaderBytesMax + entry.data.size();
   grow_reserve(end);
@@ -305,7 +408,7 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   RETURN_IF_ERROR(make_space_for(entries));
   buffer(state, entries);
   if (tail_offset() >= options_.segment_bytes) return cut();
-  if (must_sync) return flush_and_sync();
+  if (must_sync) return end_batch();
   if (writer_.buffered().size() <= options_.buffered_bytes_max) return absl::OkStatus();
   coverage_probe<"wal.buffer_full">();
   return flush();
@@ -318,7 +421,8 @@ absl::Status Wal::save_snapshot(const SnapshotRecord& snapshot) {
   }
   writer_.put(RecordType::snapshot, encode(snapshot));
   last_index_ = std::max(last_index_, snapshot.index);
-  return flush_and_sync();
+  terms_.on_snapshot({snapshot.term, snapshot.index});
+  return end_batch();
 }
 
 absl::Status Wal::save_received(const SnapshotRecord& snapshot, const raft::HardState& state,
@@ -335,7 +439,7 @@ absl::Status Wal::save_received(const SnapshotRecord& snapshot, const raft::Hard
 
 absl::Status Wal::sync() {
   if (!health_.ok()) return health_;
-  return flush_and_sync();
+  return end_batch();
 }
 
 absl::Status Wal::poison(absl::Status status) {
@@ -422,6 +526,7 @@ absl::Status Wal::cut() {
   writer_.put_crc();
   writer_.put(RecordType::metadata, metadata_);
   if (!state_.empty()) writer_.put(RecordType::state, encode(state_));
+  add_sync_point();  // it will be true by the time the segment has its name
   RETURN_IF_ERROR(flush_and_sync());
 
   if (absl::Status s = environment_.files.rename(next->path, path); !s.ok()) return poison(s);
@@ -443,7 +548,9 @@ absl::Status Wal::close() {
   if (!health_.ok()) return health_;
   // Keep the segments locked until the Wal is destroyed. Otherwise a purge during the shutdown could delete segments
   // that the next start needs.
-  const absl::Status status = flush_and_sync();
+  absl::Status status = end_batch();
+  if (status.ok()) status = flush();
+  update_witness();
   if (health_.ok()) health_ = absl::FailedPreconditionError("wal: closed");
   return status;
 }

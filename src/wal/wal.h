@@ -34,6 +34,7 @@
 #include "raft/raftpb.h"
 #include "wal/record.h"
 #include "wal/segments.h"
+#include "wal/sync_point.h"
 
 namespace holdfast::wal {
 
@@ -55,6 +56,10 @@ struct WalOptions {
   uint64_t zero_ahead_bytes = 256 * 1024;
   Fsync fsync = Fsync::yes;
   size_t buffered_bytes_max = Thresholds().wal_buffered_bytes;
+  // The file for the witness (sync_point.h). If it is empty, or without fsync, the WAL gets no sync points.
+  std::string witness_path = {};
+  // Makes open_newest() fail with Fault::torn_tail instead of truncating, so that the caller can first ask its peers.
+  bool keeps_torn_tail = false;
 };
 
 // When save() calls fsync.
@@ -72,6 +77,7 @@ struct Contents {
 
 class Decoder;
 class Replay;
+struct SalvagedLog;
 
 class Wal {
  public:
@@ -95,9 +101,14 @@ class Wal {
   // Opens the WAL from its newest committed snapshot, as a member does when it starts. The result is that of
   // open_repairing() from newest_snapshot_entry(), but the WAL is read only once (replay.h). Older segments are
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
-  // WAL may have to be read again.
+  // WAL may have to be read again. Fails with Fault::corrupt if a sync point shows that durable records are missing.
   static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
                                             const std::string& directory, Index guess = Index(0));
+  // Atomically replaces a corrupt WAL with one that has the committed snapshot `base`, `entries` and `state`. The old
+  // segments are deleted after the new one is durable and verified; the corrupt ones are renamed to *.broken.
+  static absl::Status rewrite(const WalEnvironment& environment, const WalOptions& options,
+                              const std::string& directory, const SalvagedLog& old, const SnapshotRecord& base,
+                              const raft::HardState& state, std::span<const raft::Entry> entries);
   ~Wal();  // closes the files without writing
 
   // Appends the entries, and the state if it is not empty, with one write and at most one fsync. Then starts the next
@@ -114,6 +125,12 @@ class Wal {
   absl::Status sync();
   // Writes the buffered records without an fsync. They then survive a process crash, but not a power failure.
   absl::Status write_buffered() { return health_.ok() ? flush() : health_; }
+  // Copies the newest sync point to the witness, without an fsync. Failures are ignored, because a witness may be out
+  // of date. Call it regularly, and whenever is_witness_due() is true after a save().
+  void update_witness();
+  bool is_witness_due() const;
+  // Begins a new segment, unless the tail's sequence number is already above `sequence`.
+  absl::Status cut_after(uint64_t sequence);
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
   void release_lock_to(Index index);
   // Writes and syncs all buffered records and removes the prepared segment. Afterwards the Wal accepts no records, but
@@ -138,14 +155,16 @@ class Wal {
   struct Instruments;
   Wal(const WalEnvironment& environment, const WalOptions& options, std::string directory, std::string metadata);
 
-  absl::Status create_in(const std::string& temporary, const raft::HardState& state,
-                         std::span<const raft::Entry> entries);
+  absl::Status create_in(const std::string& temporary, const SegmentName& name, const SnapshotRecord& base,
+                         const raft::HardState& state, std::span<const raft::Entry> entries);
   void buffer(const raft::HardState& state, std::span<const raft::Entry> entries);
+  void add_sync_point();
+  absl::Status check_end(const Replay& replay, Decoder& decoder) const;
   absl::Status settle_tail() const;
   absl::Status open_segments(const std::vector<SegmentName>& names);
   bool release_before(Index index);
   absl::StatusOr<Contents> read(const SnapshotRecord& from);
-  absl::StatusOr<Contents> resume_appending(const Replay& replay, const Decoder& decoder,
+  absl::StatusOr<Contents> resume_appending(const Replay& replay, const Decoder& decoder, const SnapshotRecord& from,
                                             std::vector<raft::Entry> entries);
   absl::Status begin_append(uint64_t offset, uint32_t crc);
   absl::Status make_space_for(std::span<const raft::Entry> entries);
@@ -155,6 +174,7 @@ class Wal {
   absl::Status flush();
   absl::Status zero_ahead(size_t last_write_bytes);
   absl::Status flush_and_sync();
+  absl::Status end_batch();
   absl::Status sync_directory_timed(const std::string& path);
   absl::Status sync_parent();
   absl::Status poison(absl::Status status);
@@ -168,6 +188,11 @@ class Wal {
   std::string metadata_;
   raft::HardState state_;
   Index last_index_;
+  TermHistory terms_;
+  SyncPoint sync_point_, witnessed_;  // the newest one, and the one in the witness
+  std::string encoded_sync_point_;    // a member, to save an allocation
+  std::unique_ptr<env::File> witness_;
+  env::Instant witnessed_at_;
   RecordWriter writer_;
   std::vector<LockedSegment> segments_;  // in order; the last is the tail
   uint64_t written_ = 0;                 // offset in the tail where the buffered records will be written
