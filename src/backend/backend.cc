@@ -237,6 +237,23 @@ void Backend::replace_engine(Engine& successor, UniqueFunction<void(absl::Status
 }
 
 absl::StatusOr<uint32_t> Backend::hash(CommittedView view) { return core_->hash(std::move(view)); }
+
+void Backend::scrub(std::string position, size_t bytes, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
+  core_->environment().committer.post([core = core_, position = std::move(position), bytes,
+                                       done = std::move(done)]() mutable {
+    done(core->closed_ ? absl::UnavailableError("the backend is closed") : core->engine().scrub_step(position, bytes));
+  });
+}
+
+void Backend::rebuild(const RecordFormat& format, size_t bytes, std::vector<StoredRecord> offered,
+                      UniqueFunction<void(absl::StatusOr<RebuildProgress>)> done) {
+  core_->environment().committer.post(
+      [core = core_, format, bytes, offered = std::move(offered), done = std::move(done)]() mutable {
+        done(core->rebuild(format, bytes, std::move(offered)));
+      });
+}
+
+bool Backend::waits_for_rebuild() const { return core_->waits_for_rebuild; }
 const CorruptionReport& Backend::corruption() const { return core_->engine().corruption(); }
 void Backend::stop_for_repair(const absl::Status& corruption, Engine::NextOpen next) {
   core_->engine().stop_for_repair(corruption, next);

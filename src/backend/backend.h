@@ -12,7 +12,7 @@
 //    Writes go to the pending batch. The batch is sealed only at an entry boundary, so each committed batch holds whole
 //    entries and their consistent index (the commit hook adds it). No owner call waits for the disk.
 //  - The committer (another executor) writes the sealed batches to the engine, in order, each in one durable
-//    transaction. It retries while the disk is full. The process restarts on corruption, and exits on any other error.
+//    transaction. It retries while the disk is full or a page is corrupt. The process exits on any other error.
 //  - Any thread may read through a ReadView or a CommittedView, and queue side batches and defragmentations for the
 //    committer.
 //
@@ -52,7 +52,8 @@ struct BackendOptions {
   size_t batch_limit = 10'000;                                    // --backend-batch-limit, operations
   QuotaSize quota_size = QuotaSize::in_use;
   Thresholds thresholds = {};
-  // Enables background verification of all records (scrubbing) and automatic defragmentation; see BackendMaintenance.
+  // Enables automatic defragmentation (BackendMaintenance). A commit that needs a corrupt page then waits until the file
+  // is rebuilt, instead of restarting the process.
   bool maintains_itself = false;
   // A batch below this size that changes only keys and leases is committed later while writes keep arriving, by up to
   // 100 x batch_interval. This saves fsyncs (docs/decisions/0105). 0 disables the delay.
@@ -150,11 +151,7 @@ class CommittedView {
 // Changes that don't belong to a log entry (the deletions of a compaction, updates of mvcc/index_snapshot.h). They are
 // committed as a transaction of their own.
 struct SideBatch {
-  struct Put {
-    Bucket bucket;
-    std::string key;
-    std::string value;
-  };
+  using Put = StoredRecord;
   std::vector<RevisionKey> erased;         // records to delete from Bucket::key
   std::vector<std::string> erased_chunks;  // keys to delete from Bucket::index
   std::vector<Put> puts;                   // written after the erasures
@@ -250,10 +247,17 @@ class Backend : public std::enable_shared_from_this<Backend> {
   absl::StatusOr<uint32_t> hash() { return hash(committed_view()); }
   absl::StatusOr<uint32_t> hash(CommittedView view);
 
+  // These run one Engine::scrub_step() or Engine::rebuild_step() on the committer, ahead of any waiting commit, and
+  // call `done` there. Unavailable after close().
+  void scrub(std::string position, size_t bytes, UniqueFunction<void(absl::StatusOr<std::string>)> done);
+  void rebuild(const RecordFormat& format, size_t bytes, std::vector<StoredRecord> offered,
+               UniqueFunction<void(absl::StatusOr<RebuildProgress>)> done);
+  // True while a commit waits for rebuild().
+  bool waits_for_rebuild() const;
   // The corruption that has been found in the database and not yet repaired.
   const CorruptionReport& corruption() const;
   // Restarts the process because the member can't continue with this corruption. `next` selects what happens after the
-  // restart: the whole file is verified, or it is rejected so that another member's database replaces it.
+  // restart: the whole file is verified, or it is rejected so that it is repaired completely first.
   [[noreturn]] void stop_for_repair(const absl::Status& corruption, Engine::NextOpen next = Engine::NextOpen::verifies);
 
   // Database sizes in bytes, as of the last commit. size() includes free pages; size_in_use() doesn't (BKT-15).

@@ -146,6 +146,7 @@ BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& o
     : environment_(environment),
       counted_(options.quota_size),
       sealed_max_(options.thresholds.sealed_batches),
+      can_rebuild_(options.maintains_itself),
       engine_(std::move(engine)),
       commit_seconds_(environment.metrics.histogram("etcd_disk_backend_commit_duration_seconds",
                                                     "The latency distributions of commit called by backend.",
@@ -198,7 +199,7 @@ void BackendCore::release_first_held() {
   size_t runs = 1;
   {
     MutexLock lock(mutex_);
-    // wait_for_space() may have dropped the job.
+    // retry_later() may have dropped the job.
     if (const auto first = std::ranges::find_if(queue_, &Work::held); first != queue_.end()) first->held = false;
     runs += std::exchange(postponed_runs_, 0);
   }
@@ -209,8 +210,8 @@ void BackendCore::run_one() {
   Work work;
   {
     MutexLock lock(mutex_);
-    if (queue_.empty()) return;  // see wait_for_space()
-    if (waits_for_space || queue_.front().held) {
+    if (queue_.empty()) return;  // see retry_later()
+    if (retries_later_ || queue_.front().held) {
       ++postponed_runs_;
       return;
     }
@@ -218,16 +219,20 @@ void BackendCore::run_one() {
     queue_.pop_front();
   }
   if (closed_) return refuse(work);
-  if (!execute(work)) wait_for_space(std::move(work));
+  if (!execute(work)) retry_later(std::move(work));
 }
 
-// Returns false if the disk is full and the job must be retried.
+// Returns false if the job must be retried.
 bool BackendCore::execute(Work& work) {
   if (work.batch) {
     if (!write([&](Engine::Writer& writer) { work.batch->write_to(writer); })) return false;
     drop_batch(work.batch);
   }
   if (work.side) {
+    // One side batch may have been computed from the dropped index snapshot. An empty snapshot needs no update.
+    if (has_dropped_index_)
+      has_dropped_index_ =
+          std::erase_if(work.side->puts, [](const auto& put) { return put.bucket == Bucket::index; }) == 0;
     if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer, environment_.committer); })) return false;
     for (const SideBatch::Put& put : work.side->repairs) engine_->corruption().remove_record(put.key);
   }
@@ -249,6 +254,17 @@ bool BackendCore::execute(Work& work) {
   return true;
 }
 
+absl::StatusOr<RebuildProgress> BackendCore::rebuild(const RecordFormat& format, size_t bytes,
+                                                     std::vector<StoredRecord> offered) {
+  if (closed_) return absl::UnavailableError("the backend is closed");
+  absl::StatusOr<RebuildProgress> progress = engine_->rebuild_step(format, bytes, std::move(offered));
+  if (!progress.ok() || !progress->is_done) return progress;
+  has_dropped_index_ = has_dropped_index_ || progress->has_dropped_index;
+  waits_for_rebuild = false;
+  publish_sizes();
+  return progress;
+}
+
 // Drops work that was submitted after close().
 void BackendCore::refuse(Work& work) {
   coverage_probe<"backend.work_after_close">();
@@ -259,10 +275,10 @@ void BackendCore::refuse(Work& work) {
   for (Task& done : work.done) done();
 }
 
-// Retries the job after a second. The entries are in the Raft log, and readers find the changes in memory. If the
-// backend is being closed, the changes are dropped, as in a crash.
-void BackendCore::wait_for_space(Work work) {
-  constexpr env::Duration kInterval = std::chrono::seconds(1);
+// Meanwhile, the entries are in the Raft log, and readers find the changes in memory. If the backend is being
+// closed, the changes are dropped, as in a crash.
+void BackendCore::retry_later(Work work) {
+  const env::Duration interval = std::chrono::milliseconds(waits_for_rebuild ? 50 : 1000);
   std::deque<Work> dropped;
   {
     MutexLock lock(mutex_);
@@ -270,9 +286,10 @@ void BackendCore::wait_for_space(Work work) {
     const auto closes = [](const Work& w) { return w.close == Work::Close::yes; };
     const auto last = std::find_if(queue_.begin(), queue_.end(), closes);
     if (last == queue_.end()) {
-      coverage_probe<"backend.commit_waits_for_space">();
-      waits_for_space = true;
-      environment_.committer.post_after(kInterval, [self = shared_from_this()] { self->try_again(); });
+      retries_later_ = true;
+      waits_for_space = !waits_for_rebuild;
+      if (waits_for_space) coverage_probe<"backend.commit_waits_for_space">();
+      environment_.committer.post_after(interval, [self = shared_from_this()] { self->try_again(); });
       return;
     }
     coverage_probe<"backend.closed_while_disk_full">();
@@ -286,13 +303,14 @@ void BackendCore::try_again() {
   size_t runs = 1;
   {
     MutexLock lock(mutex_);
-    waits_for_space = false;
+    waits_for_space = retries_later_ = false;
     runs += std::exchange(postponed_runs_, 0);
   }
   for (; runs > 0; --runs) run_one();
 }
 
 bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
+  if (waits_for_rebuild) return false;
   const env::Instant begin = environment_.committer.now();
   env::Instant filled = begin;
   absl::Status status;
@@ -304,6 +322,12 @@ bool BackendCore::write(absl::FunctionRef<void(Engine::Writer&)> fill) {
   } while (absl::IsResourceExhausted(status) && engine_->make_space());
   if (absl::IsResourceExhausted(status)) {
     environment_.log.error("no space left for the database; trying again", {{"error", message(status)}});
+    return false;
+  }
+  if (is_corruption(status) && can_rebuild_) {
+    coverage_probe<"backend.commit_waits_for_rebuild">();
+    engine_->corruption().add_to_structure(status);
+    waits_for_rebuild = true;
     return false;
   }
   require(status);

@@ -153,7 +153,8 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   std::atomic<int64_t> size_in_use = 0;
   std::atomic<int64_t> quota_size = 0;
   std::atomic<bool> disk_full = false;
-  std::atomic<bool> waits_for_space = false;  // written with mutex_ held: the first job in queue_ is retried later
+  std::atomic<bool> waits_for_space = false;
+  std::atomic<bool> waits_for_rebuild = false;
   std::atomic<uint64_t> commits = 0;
 
  private:
@@ -162,10 +163,11 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   void run_one();
   static void refuse(Work& work);
   bool execute(Work& work);
-  void wait_for_space(Work work);
+  absl::StatusOr<RebuildProgress> rebuild(const RecordFormat& format, size_t bytes, std::vector<StoredRecord> offered);
+  void retry_later(Work work);
   void try_again();
   void require(const absl::Status& committed);
-  // Returns false if the disk is full. Nothing has changed then.
+  // Returns false if the disk is full, or if the file must be rebuilt first. Nothing has changed then.
   bool write(absl::FunctionRef<void(Engine::Writer&)> fill);
   void drop_batch(const std::shared_ptr<const Batch>& batch);
   void replace_set(std::unique_ptr<const BatchSet> next) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -178,8 +180,10 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   const BackendEnvironment environment_;
   const QuotaSize counted_;
   const size_t sealed_max_;
+  const bool can_rebuild_;
   const std::unique_ptr<Engine> engine_;
-  bool checks_disk_ = false;  // used by the committer only
+  bool has_dropped_index_ = false;  // used by the committer only; see execute()
+  bool checks_disk_ = false;        // used by the committer only
   uint64_t maintenance_generation_ =
       0;                 // used by the committer only; a step runs only if no other was planned after it
   bool closed_ = false;  // used by the committer only
@@ -196,7 +200,8 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
 
   Mutex mutex_;
   std::deque<Work> queue_ ABSL_GUARDED_BY(mutex_);
-  size_t postponed_runs_ ABSL_GUARDED_BY(mutex_) = 0;  // calls of run_one() while the first job had to wait
+  bool retries_later_ ABSL_GUARDED_BY(mutex_) = false;  // the first job in queue_
+  size_t postponed_runs_ ABSL_GUARDED_BY(mutex_) = 0;   // calls of run_one() while the first job had to wait
   std::function<void()> capacity_callback_ ABSL_GUARDED_BY(mutex_);
   std::unique_ptr<const BatchSet> owned_current_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::unique_ptr<const BatchSet>> retired_

@@ -12,13 +12,10 @@ namespace holdfast::backend {
 namespace {
 
 constexpr env::Duration kTickInterval = std::chrono::seconds(1);
-constexpr env::Duration kScrubInterval = std::chrono::milliseconds(16);
 // After a defragmentation, which may have freed nothing because of a reader.
 constexpr env::Duration kPause = std::chrono::seconds(5);
 // For this long, the free space must not have shrunk before holes are punched without a request.
 constexpr env::Duration kSteadyTime = std::chrono::seconds(3);
-// The scrubber takes at most this part of the committer's time, so that it leaves a slow disk to others.
-constexpr int kScrubTimePart = 10;
 
 }  // namespace
 
@@ -32,10 +29,7 @@ BackendMaintenance::BackendMaintenance(Engine& engine, const BackendOptions& opt
                                                         "The latency distribution of backend defragmentation.",
                                                         env::exponential_buckets(0.1, 2, 13))),
       defragment_inflight_(environment.metrics.gauge(
-          "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")),
-      scrubs_(environment.metrics.counter("holdfast_backend_scrubs_total",
-                                          "Passes in which the whole database was verified.")),
-      next_scrub_(environment.committer.clock().now() + std::chrono::milliseconds(options.thresholds.scrub_pause_ms)) {
+          "etcd_disk_defrag_inflight", "Whether or not defrag is active on the member. 1 means active, 0 means not.")) {
   environment.metrics.gauge("holdfast_backend_has_checksums", "Always 1. Kept for compatibility with 0.1.0.").set(1);
 }
 
@@ -59,6 +53,8 @@ void BackendMaintenance::begin_defragmentation(Holes holes) {
 }
 
 void BackendMaintenance::continue_defragmentation() {
+  if (const absl::Status corruption = engine_.corruption().structure(); !corruption.ok())
+    return end_defragmentation(corruption);
   if (defragmenting_ == Holes::being_punched) {
     const absl::StatusOr<bool> done = engine_.punch_step();
     if (absl::IsUnimplemented(done.status()))
@@ -131,25 +127,14 @@ void BackendMaintenance::defragment_if_due(env::Instant now) {
     begin_defragmentation(Holes::forbidden);
 }
 
-void BackendMaintenance::scrub(env::Instant now) {
-  const env::Instant began = scrub_began_.value_or(now);
-  scrub_began_ = began;
-  const bool is_done = engine_.scrub_step(options_.thresholds.scrub_step_bytes);
-  const env::Instant end = environment_.committer.now();
-  next_scrub_ = end + std::max(kScrubInterval, kScrubTimePart * (end - now));
-  if (!is_done) return;
-  coverage_probe<"backend.scrubbed">();
-  scrubs_.increment();
-  const env::Duration pause = std::chrono::milliseconds(options_.thresholds.scrub_pause_ms);
-  next_scrub_ = end + std::max(pause, 2 * (end - began));
-  scrub_began_.reset();
-}
-
 // They may also have been compacted.
 void BackendMaintenance::forget_repaired_records() {
   const std::unique_ptr<Engine::Reader> reader = engine_.make_reader();
   reader->begin();
-  for (const std::string& key : engine_.corruption().records()) {
+  constexpr size_t kRecordsPerTick = 4096;
+  const std::vector<std::string> keys = engine_.corruption().records(kRecordsPerTick, last_rechecked_);
+  last_rechecked_ = keys.size() < kRecordsPerTick ? "" : keys.back();
+  for (const std::string& key : keys) {
     std::string_view value;
     reader->get(Bucket::key, key, value);
     if (reader->take_error().ok()) engine_.corruption().remove_record(key);
@@ -167,8 +152,7 @@ std::optional<env::Duration> BackendMaintenance::step() {
       if (!engine_.corruption().empty()) forget_repaired_records();
       if (!defragmenting_ && now >= next_attempt_ && engine_.corruption().structure().ok()) defragment_if_due(now);
     }
-    if (!defragmenting_ && now >= next_scrub_) scrub(now);
-    if (!defragmenting_) return std::max(env::Duration(1), std::min(next_tick_, next_scrub_) - now);
+    if (!defragmenting_) return std::max(env::Duration(1), next_tick_ - now);
   }
   return defragmenting_ ? std::optional(env::Duration(0)) : std::nullopt;
 }

@@ -1,7 +1,6 @@
-// BackendMaintenance scrubs (verifies) and defragments a backend's database, in small steps between commits. It
-// defragments on request, when at least half of the file has been free for some time, or when the disk is nearly full
-// and releasing the free pages would help (docs/decisions/0096, 0097). Scrubbing and automatic defragmentation need
-// BackendOptions::maintains_itself.
+// BackendMaintenance defragments a backend's database, in small steps between commits. It does so on request, when at
+// least half of the file has been free for some time, or when the disk is nearly full and releasing the free pages
+// would help (docs/decisions/0097). Automatic defragmentation needs BackendOptions::maintains_itself.
 //
 // Only the committer (the executor that writes to the database) may use it. Private to backend/.
 #pragma once
@@ -36,7 +35,6 @@ class BackendMaintenance {
   void continue_defragmentation();
   void end_defragmentation(const absl::Status& outcome);
   void defragment_if_due(env::Instant now);
-  void scrub(env::Instant now);
   void forget_repaired_records();
 
   Engine& engine_;
@@ -45,7 +43,6 @@ class BackendMaintenance {
   const std::function<void()> publish_sizes_;
   env::Histogram& defragment_seconds_;
   env::Gauge& defragment_inflight_;
-  env::Counter& scrubs_;
 
   bool stopped_ = false;
   std::optional<Holes> defragmenting_;
@@ -55,8 +52,8 @@ class BackendMaintenance {
   std::optional<env::Instant> spare_since_;  // most of the file is free
   uint64_t available_bytes_ = UINT64_MAX;    // free disk space at the last check
   env::Instant shrunk_at_;
-  env::Instant next_tick_, next_scrub_;
-  std::optional<env::Instant> scrub_began_;
+  env::Instant next_tick_;
+  std::string last_rechecked_;  // by forget_repaired_records()
 };
 
 }  // namespace holdfast::backend

@@ -55,9 +55,24 @@ void CorruptionReport::add_to_structure(const absl::Status& corruption) {
   empty_.store(false, std::memory_order_release);
 }
 
-std::vector<std::string> CorruptionReport::records() const {
+void CorruptionReport::reset(std::set<std::string, std::less<>> records) {
   const MutexLock lock(mutex_);
-  return {records_.begin(), records_.end()};
+  records_ = std::move(records);
+  structure_ = absl::OkStatus();
+  empty_.store(records_.empty(), std::memory_order_release);
+}
+
+std::vector<std::string> CorruptionReport::records(size_t limit, std::string_view after) const {
+  const MutexLock lock(mutex_);
+  std::vector<std::string> keys;
+  for (auto key = records_.upper_bound(after); key != records_.end() && keys.size() < limit; ++key)
+    keys.push_back(*key);
+  return keys;
+}
+
+size_t CorruptionReport::record_count() const {
+  const MutexLock lock(mutex_);
+  return records_.size();
 }
 
 absl::Status CorruptionReport::structure() const {

@@ -36,17 +36,21 @@ bool is_would_block(const absl::Status& status);
 class CorruptionReport {
  public:
   // With more corrupt records than this, the database as a whole counts as corrupt.
-  static constexpr size_t kRecordsMax = 4096;
+  static constexpr size_t kRecordsMax = 2 << 20;
 
   // Reports a record of Bucket::key whose value fails its checksum. Another member's copy can replace it.
   void add_record(std::string_view key);
   void remove_record(std::string_view key);
-  // Records any other corruption. Only a new database repairs it. Keeps the first description.
+  // Records any other corruption. Only a new file repairs it. Keeps the first description.
   void add_to_structure(const absl::Status& corruption);
+  // Forgets everything else, after the file was rebuilt.
+  void reset(std::set<std::string, std::less<>> records);
 
   bool empty() const { return empty_.load(std::memory_order_acquire); }
-  std::vector<std::string> records() const;  // the keys of the corrupt records, ascending
-  absl::Status structure() const;            // the first error passed to add_to_structure(), or OK
+  // Returns the first `limit` keys of corrupt records that are greater than `after`.
+  std::vector<std::string> records(size_t limit = SIZE_MAX, std::string_view after = {}) const;
+  size_t record_count() const;
+  absl::Status structure() const;  // the first error passed to add_to_structure(), or OK
 
  private:
   mutable Mutex mutex_;

@@ -13,6 +13,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
@@ -120,6 +121,37 @@ struct EngineSizes {
   int64_t padding_bytes = 0;
 };
 
+struct StoredRecord {
+  Bucket bucket;
+  std::string key;
+  std::string value;
+};
+
+// What a rebuild of a corrupt file must know about the values that mvcc stores.
+struct RecordFormat {
+  // Visits the records that a value of Bucket::index lists, with the sizes of their values. Returns false if it can't.
+  bool (*list_records)(std::string_view chunk, absl::FunctionRef<void(const RevisionKey&, size_t bytes)> visit);
+  // Returns the main revision of the value of Bucket::key that begins with `prefix`, or 0.
+  int64_t (*revision_of)(std::string_view prefix);
+};
+
+// A range of keys in which a rebuild lacks records.
+struct Gap {
+  static constexpr size_t kCountMax = 64;  // at a time
+
+  Bucket bucket = Bucket::key;
+  std::string from;
+  std::string to = {};                // exclusive; empty: no upper bound
+  uint64_t records_max = UINT64_MAX;  // only this many are needed, from the beginning of the range
+  bool contains(std::string_view key) const { return key >= from && (to.empty() || key < to); }
+};
+
+struct RebuildProgress {
+  bool is_done = false;
+  bool has_dropped_index = false;
+  std::vector<Gap> gaps = {};  // if there are any, the rebuild waits for another member's records
+};
+
 // A visitor returns false to stop the scan.
 using Visitor = absl::FunctionRef<bool(std::string_view key, std::string_view value)>;
 
@@ -204,8 +236,8 @@ class Engine {
     virtual void repair(Bucket bucket, std::string_view key, std::string_view value) {}
   };
   // Runs one write transaction: calls `fill` once, then makes its changes durable. After an error none of the changes
-  // exist. After ResourceExhausted it may be retried; after other errors the caller must write nothing more. Committer
-  // only.
+  // exist. It may be retried after ResourceExhausted, and after corruption once the file is rebuilt. After other errors
+  // the caller must write nothing more. Committer only.
   virtual absl::Status commit(absl::FunctionRef<void(Writer&)> fill) = 0;
 
   // Returns the sizes as of the last commit. Also tops up the disk space that is preallocated so that deletes and
@@ -240,15 +272,22 @@ class Engine {
   // The space of the engine's disk, if it has a limit.
   virtual std::optional<env::DiskSpace> disk_space() { return std::nullopt; }
 
-  // Verifies about `bytes` more of the records, and records what is wrong in corruption(). Returns true at the end of a
-  // pass over all of them. Committer only.
-  virtual bool scrub_step(size_t bytes) { return true; }
+  // Like defragment_step(), but for a corrupt file (docs/decisions/0116). `offered` are one member's records for the
+  // last result's gaps. When it is done, corruption() lists only corrupt values. Committer only.
+  virtual absl::StatusOr<RebuildProgress> rebuild_step(const RecordFormat& format, size_t bytes,
+                                                       std::vector<StoredRecord>&& offered) {
+    return absl::UnimplementedError("rebuild");
+  }
+  // Verifies about `bytes` of the records on the disk from `position` on, and records what is wrong in corruption().
+  // Returns the next position. It is empty at the beginning and the end of a pass, and stays valid across restarts. An
+  // error means that the pass can't continue. Committer only.
+  virtual absl::StatusOr<std::string> scrub_step(std::string_view position, size_t bytes) { return ""; }
   // Periodic upkeep, such as checking the meta pages and recording on disk that corruption was found. Call it about
   // once a second. Committer only.
   virtual void tick() {}
   CorruptionReport& corruption() { return corruption_; }
   // Restarts the process after fatal corruption. The next open either verifies the whole file or rejects it
-  // immediately, so that another member's database replaces it.
+  // immediately, so that it is repaired completely first.
   enum class NextOpen : uint8_t { verifies, refuses };
   [[noreturn]] virtual void stop_for_repair(const absl::Status& corruption, NextOpen next = NextOpen::verifies);
 

@@ -6,6 +6,7 @@
 #include "backend/database_file.h"
 #include "backend/lmdb_env.h"
 #include "backend/lmdb_reader.h"
+#include "backend/lmdb_rebuild.h"
 #include "backend/lmdb_sweeps.h"
 #include "backend/lmdb_writer.h"
 #include "base/coverage_probe.h"
@@ -54,6 +55,31 @@ absl::Status move_env(LmdbEnv& env, const std::string& from, const LmdbOptions& 
   RETURN_IF_ERROR(files.rename(from, options.path));
   files.rename(from + std::string(kLockSuffix), options.path + std::string(kLockSuffix)).IgnoreError();
   return absl::OkStatus();
+}
+
+// The copy must not trigger the NOSPACE alarm.
+absl::Status check_space_for_copy(env::FileSystem& files, const std::string& path, uint64_t bytes) {
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(env::parent_of(path));
+  if (!space.ok() || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
+  return absl::ResourceExhaustedError(
+      fmt::format("backend: no space left on device: a copy of {} needs {} more", path,
+                  human_bytes(static_cast<int64_t>(bytes + space->low_bytes() - space->available_bytes))));
+}
+
+absl::StatusOr<std::shared_ptr<LmdbEnv>> create_copy(const LmdbOptions& options, const lmdb::FileState& state,
+                                                     env::FileSystem& files, Logger& log) {
+  const uint64_t pages = std::min(state.used_pages(), state.pages.count);
+  RETURN_IF_ERROR(check_space_for_copy(files, options.path, pages * state.meta.page_bytes));
+  return create_env(options, kDefragmentSuffix, files, log);
+}
+
+absl::StatusOr<std::unique_ptr<env::File>> lock_database(env::FileSystem& files, const std::string& path) {
+  auto guard = files.open(path + kGuardSuffix, env::OpenMode::create_or_open);
+  if (!guard.ok()) return guard;
+  absl::Status status = (*guard)->try_lock();
+  if (status.ok()) return guard;
+  if (!absl::IsUnavailable(status)) return status;
+  return make_status(status.code(), fmt::format("backend: {} is in use by another process", path));
 }
 
 // Checks an existing file before LMDB sees it, and gives it two valid meta pages. Returns the keys of corrupt values.
@@ -125,7 +151,9 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   bool has_replaced_files() const override { return !replaced_.empty(); }
   std::shared_ptr<void> take_replaced_file() override;
   std::optional<env::DiskSpace> disk_space() override;
-  bool scrub_step(size_t bytes) override;
+  absl::StatusOr<RebuildProgress> rebuild_step(const RecordFormat& format, size_t bytes,
+                                               std::vector<StoredRecord>&& offered) override;
+  absl::StatusOr<std::string> scrub_step(std::string_view position, size_t bytes) override;
   void tick() override;
   [[noreturn]] void stop_for_repair(const absl::Status& corruption, NextOpen next) override;
   void release_pages() override { current()->release_pages(); }
@@ -143,7 +171,6 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   const std::string& path() const override { return options_.path; }
   // For the writer's thread, which needs no lock, because only it replaces env_.
   LmdbEnv& own_env() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return *env_; }
-  absl::Status check_space_for_copy(uint64_t bytes);
   absl::StatusOr<bool> continue_copy(size_t bytes);
   bool abandon_copy();
   void sync_directory_or_die();
@@ -157,7 +184,8 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   std::shared_ptr<env::File> guard_;       // shared with the predecessor, until that is destroyed
   std::atomic<bool> is_replaced_ = false;  // the path belongs to a successor
   Scrub scrub_;
-  std::optional<PackedCopy> copy_;
+  std::unique_ptr<PackedCopy> copy_;
+  Rebuild* rebuild_ = nullptr;                      // copy_, if it is one
   std::vector<std::shared_ptr<LmdbEnv>> replaced_;  // shared with the readers that began on them
   bool is_suspect_ = false;                         // the file .suspect exists
   uint64_t punched_to_ = 0;                         // page
@@ -190,17 +218,13 @@ std::optional<env::DiskSpace> LmdbEngine::disk_space() {
   return space.ok() ? std::optional(*space) : std::nullopt;
 }
 
-// The copy must not trigger the NOSPACE alarm.
-absl::Status LmdbEngine::check_space_for_copy(uint64_t bytes) {
-  const std::optional<env::DiskSpace> space = disk_space();
-  if (!space || space->available_bytes >= bytes + space->low_bytes()) return absl::OkStatus();
-  return absl::ResourceExhaustedError(
-      fmt::format("backend: no space left on device: a copy of {} needs {} more", options_.path,
-                  human_bytes(static_cast<int64_t>(bytes + space->low_bytes() - space->available_bytes))));
-}
-
 absl::StatusOr<bool> LmdbEngine::defragment_step(size_t bytes) {
   if (is_replaced_ && !mutant("backend.replaced_engine_defragments")) return true;
+  if (!copy_) {
+    auto target = create_copy(options_, own_env().state(), files_, log_);
+    if (!target.ok()) return target.status();
+    copy_ = std::make_unique<PackedCopy>(*std::move(target));
+  }
   absl::StatusOr<bool> done = continue_copy(bytes);
   if (done.ok()) return done;
   abandon_copy();
@@ -209,28 +233,45 @@ absl::StatusOr<bool> LmdbEngine::defragment_step(size_t bytes) {
   return status;
 }
 
-absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
-  const lmdb::FileState state = own_env().state_in_file();
-  RETURN_IF_ERROR(check_space_for_copy(copy_ ? bytes : state.used_pages() * state.meta.page_bytes));
-  if (!copy_) {
-    auto target = create_env(options_, kDefragmentSuffix, files_, log_);
+absl::StatusOr<RebuildProgress> LmdbEngine::rebuild_step(const RecordFormat& format, size_t bytes,
+                                                         std::vector<StoredRecord>&& offered) {
+  if (is_replaced_) return absl::AbortedError("a snapshot has replaced the database");
+  remember_corruption();
+  if (rebuild_ == nullptr) {
+    abandon_copy();
+    auto target = create_copy(options_, own_env().state(), files_, log_);
     if (!target.ok()) return target.status();
-    copy_.emplace(*std::move(target));
+    auto rebuild =
+        std::make_unique<Rebuild>(*std::move(target), own_env().state_in_file(), format, Placeholders::allowed);
+    rebuild_ = rebuild.get();
+    copy_ = std::move(rebuild);
   }
-  absl::StatusOr<bool> done = copy_->step(state, bytes);
-  if (!done.ok()) return done;
-  // A single fsync at the end would occupy the disk for seconds, and delay WAL fsyncs.
-  if (!*done && options_.sync == Sync::yes) RETURN_IF_ERROR(copy_->target()->sync());
-  if (!*done) return false;
+  if (!offered.empty()) rebuild_->offer(std::move(offered));
+  const bool drops_index = rebuild_->drops_index();
+  const absl::StatusOr<bool> done = continue_copy(bytes);
+  if (!done.ok()) abandon_copy();
+  RETURN_IF_ERROR(done.status());
+  if (*done) return RebuildProgress{.is_done = true, .has_dropped_index = drops_index};
+  return RebuildProgress{.gaps = rebuild_->open_gaps()};
+}
+
+absl::StatusOr<bool> LmdbEngine::continue_copy(size_t bytes) {
+  RETURN_IF_ERROR(check_space_for_copy(files_, options_.path, bytes));
+  absl::StatusOr<bool> done = copy_->step(own_env().state_in_file(), bytes, options_.sync);
+  if (!done.value_or(false)) return done;
   RETURN_IF_ERROR(move_env(*copy_->target(), options_.path + kDefragmentSuffix, options_, files_));
   replaced_.push_back(copy_->target());  // swapped below
+  std::set<std::string, std::less<>> corrupt_values;
+  for (const auto& [key, size] : copy_->corrupt_values()) corrupt_values.insert(key);
   copy_.reset();
+  rebuild_ = nullptr;
   sync_directory_or_die();
   scrub_ = {};
   punched_to_ = 0;
   const MutexLock lock(mutex_);
   env_.swap(replaced_.back());
   current_.store(env_.get(), std::memory_order_release);
+  corruption().reset(std::move(corrupt_values));
   return true;
 }
 
@@ -244,6 +285,7 @@ std::shared_ptr<void> LmdbEngine::take_replaced_file() {
 
 bool LmdbEngine::abandon_copy() {
   if (!copy_) return false;
+  rebuild_ = nullptr;
   copy_.reset();
   remove_file(files_, options_.path + kDefragmentSuffix).IgnoreError();
   return true;
@@ -281,22 +323,35 @@ void LmdbEngine::note(const absl::Status& status) {
     process_.die(fmt::format("failed to commit to the backend: {}", status.ToString()));
 }
 
-bool LmdbEngine::scrub_step(size_t bytes) {
+absl::StatusOr<std::string> LmdbEngine::scrub_step(std::string_view position, size_t bytes) {
+  if (position != scrub_.position()) scrub_.resume(position);
+  if (position.empty()) note(own_env().restore_roots(LmdbEnv::Compared::disk));
   Scrub::Findings findings;
-  const absl::StatusOr<bool> done = scrub_.step(own_env().state_in_file(), bytes, findings);
+  const absl::StatusOr<bool> done = scrub_.step(own_env().state_on_disk(), bytes, findings);
   if (is_corruption(done.status())) corruption().add_to_structure(lmdb::in_file(done.status(), options_.path));
-  for (const std::string& key : findings.records) corruption().add_record(key);
+  for (const std::string& key : findings.records) {
+    const lmdb::FileState& cached = own_env().state();
+    std::string_view stored;
+    // A repair in place would take the cached value for proof that nothing is wrong. A rebuild writes it again.
+    if (lmdb::find_record(cached.pages, cached.trees[lmdb::kKeyTree], key, nullptr, stored) == lmdb::Found::yes &&
+        lmdb::verify_record(lmdb::kKeyTree, key, stored))
+      note(lmdb::in_file(corruption_error("a record on the disk differs from the page cache"), options_.path));
+    else
+      corruption().add_record(key);
+  }
   if (done.value_or(false) && corruption().empty() && is_suspect_) {
     is_suspect_ = false;
     files_.remove(suspect_path(options_.path)).IgnoreError();
   }
-  if (findings.chunks.empty()) return done.value_or(true);
   // Startup reads the records in place of an empty chunk (mvcc/index_snapshot.h).
-  log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
-  note(commit([&](Writer& writer) {
-    for (const std::string& key : findings.chunks) writer.repair(Bucket::index, key, {});
-  }));
-  return done.value_or(true);
+  if (!findings.chunks.empty()) {
+    log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
+    note(commit([&](Writer& writer) {
+      for (const std::string& key : findings.chunks) writer.repair(Bucket::index, key, {});
+    }));
+  }
+  RETURN_IF_ERROR(done.status());
+  return scrub_.position();
 }
 
 void LmdbEngine::tick() {
@@ -372,16 +427,70 @@ absl::Status LmdbEngine::take_place_of(Engine& predecessor) {
   return absl::OkStatus();
 }
 
+class ClosedFileRebuild final : public OfflineRebuild {
+ public:
+  ClosedFileRebuild(LmdbOptions options, env::FileSystem& files, std::unique_ptr<env::File> guard)
+      : options_(std::move(options)), files_(files), guard_(std::move(guard)) {}
+  ~ClosedFileRebuild() override { remove_file(files_, copy_path()).IgnoreError(); }
+
+  absl::Status begin(const RecordFormat& format, Logger& log) {
+    auto file = files_.open(options_.path, env::OpenMode::read);
+    RETURN_IF_ERROR(file.status());
+    file_ = *std::move(file);
+    auto found = lmdb::find_state(*file_, options_.path, lmdb::Needed::summary);
+    RETURN_IF_ERROR(found.status());
+    found_ = *std::move(found);
+    if (found_.state.pages.count == 0) return corruption_error("the database is empty");
+    const absl::StatusOr<bool> is_refused = files_.exists(refusal_path(options_.path));
+    RETURN_IF_ERROR(is_refused.status());
+    is_refused_ = *is_refused;
+    auto target = create_copy(options_, found_.state, files_, log);
+    RETURN_IF_ERROR(target.status());
+    rebuild_ = std::make_unique<Rebuild>(*std::move(target), found_.state, format,
+                                         is_refused_ ? Placeholders::refused : Placeholders::allowed);
+    return absl::OkStatus();
+  }
+
+  absl::StatusOr<RebuildProgress> step(size_t bytes, std::vector<StoredRecord> offered) override {
+    if (!offered.empty()) rebuild_->offer(std::move(offered));
+    const absl::StatusOr<bool> done = rebuild_->step(found_.state, bytes, options_.sync);
+    RETURN_IF_ERROR(done.status());
+    if (!*done) return RebuildProgress{.gaps = rebuild_->open_gaps()};
+    if (is_refused_ && found_.other_meta.ok() && !rebuild_->has_found_corruption())
+      return corruption_error("a rebuild doesn't change what has stopped the member");
+    // This marker makes the next open find the placeholders.
+    RETURN_IF_ERROR(files_.open(suspect_path(options_.path), env::OpenMode::create_or_open).status());
+    RETURN_IF_ERROR(move_env(*rebuild_->target(), copy_path(), options_, files_));
+    RETURN_IF_ERROR(files_.remove_all(refusal_path(options_.path)));
+    RETURN_IF_ERROR(files_.sync_directory(env::parent_of(options_.path)));
+    return RebuildProgress{.is_done = true};
+  }
+  std::string copy_path() const override { return options_.path + kDefragmentSuffix; }
+
+ private:
+  const LmdbOptions options_;
+  env::FileSystem& files_;
+  std::unique_ptr<env::File> guard_, file_;
+  lmdb::FoundState found_;
+  bool is_refused_ = false;
+  std::unique_ptr<Rebuild> rebuild_;
+};
+
 }  // namespace
+
+absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions& options, const RecordFormat& format,
+                                                              env::FileSystem& files, Logger& log) {
+  auto guard = lock_database(files, options.path);
+  if (!guard.ok()) return guard.status();
+  auto rebuild = std::make_unique<ClosedFileRebuild>(options, files, *std::move(guard));
+  RETURN_IF_ERROR(rebuild->begin(format, log));
+  return rebuild;
+}
 
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log) {
-  auto guard = files.open(options.path + kGuardSuffix, env::OpenMode::create_or_open);
+  auto guard = lock_database(files, options.path);
   if (!guard.ok()) return guard.status();
-  if (absl::Status status = (*guard)->try_lock(); !status.ok()) {
-    if (status.code() != absl::StatusCode::kUnavailable) return status;
-    return make_status(status.code(), fmt::format("backend: {} is in use by another process", options.path));
-  }
   for (const char* suffix : {kDefragmentSuffix, kSuccessorSuffix})
     remove_file(files, options.path + suffix).IgnoreError();
   return open_or_create(options, files, process, log, *std::move(guard));

@@ -5,8 +5,8 @@
 //   -lock        LMDB's table of readers
 //   .guard       is locked while the file is open, because LMDB itself would let a second process open it
 //   .suspect     makes the next open verify everything
-//   .refused     makes the next open fail, so that the database is replaced; describes the corruption
-//   .defrag      the copy that a defragmentation is writing; the next open removes it
+//   .refused     makes the next open fail, so that the database is repaired first; describes the corruption
+//   .defrag      the copy that a defragmentation or a rebuild is writing; the next open removes it
 //   .successor   a new state that is being built; the next open removes it
 //   .import-ID   like .successor, but resumed after a restart
 #pragma once
@@ -46,6 +46,23 @@ struct LmdbOptions {
 // open doesn't change an existing file.
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
+
+// Whether a rebuilt file may contain corrupt values in place of lost records.
+enum class Placeholders : uint8_t { allowed, refused };
+
+// Rebuilds a file that open_lmdb_engine() rejects as corrupt. It holds the file's lock. One thread at a time.
+class OfflineRebuild {
+ public:
+  virtual ~OfflineRebuild() = default;
+  // See Engine::rebuild_step(). After an error, the file is unchanged, and this object must be destroyed.
+  virtual absl::StatusOr<RebuildProgress> step(size_t bytes, std::vector<StoredRecord> offered) = 0;
+  virtual std::string copy_path() const = 0;
+};
+// Fails if the file's summary is lost, or if the disk has no space for a copy. If the file .refused exists, the result
+// has no placeholders.
+absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions& options, const RecordFormat& format,
+                                                              env::FileSystem& files, Logger& log);
+
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);
 // Returns the path of the file .suspect.

@@ -91,6 +91,9 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   auto file = files.open(options.path, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
   self->file_ = *std::move(file);
+  file = files.open(options.path, env::OpenMode::read_uncached);
+  if (!file.ok()) return file.status();
+  self->uncached_file_ = *std::move(file);
   RETURN_IF_ERROR(reserve_lock_file(files, options.path + std::string(kLockSuffix)));
   RETURN_IF_ERROR(self->open_with_lmdb());
   RETURN_IF_ERROR(self->open_trees());
@@ -210,8 +213,15 @@ absl::StatusOr<uint32_t> LmdbEnv::free_list_checksum() const {
   return checksum;
 }
 
-absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes) {
-  if (std::string_view(map_ + page * page_bytes_, bytes.size()) == bytes) return absl::OkStatus();
+absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes, Compared compared) {
+  std::string_view found(map_ + page * page_bytes_, bytes.size());
+  std::string on_disk;
+  if (compared == Compared::disk) {
+    on_disk.resize(bytes.size());
+    on_disk.resize(uncached_file_->read_at(page * page_bytes_, on_disk.data(), on_disk.size()).value_or(0));
+    found = on_disk;
+  }
+  if (found == bytes) return absl::OkStatus();
   coverage_probe<"backend.root_page_restored">();
   log_.warn("repairing a damaged page of the database from its copy in memory",
             {{"path", options_.path}, {"page", page}});
@@ -219,10 +229,10 @@ absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes) {
   return file_->sync_data();
 }
 
-absl::Status LmdbEnv::restore_roots() {
+absl::Status LmdbEnv::restore_roots(Compared compared) {
   if (mutant("backend.writer_trusts_its_pages")) return absl::OkStatus();
-  for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot) RETURN_IF_ERROR(restore(slot, meta_pages_[slot]));
-  RETURN_IF_ERROR(restore(state().meta.main.root, main_page_));
+  for (uint64_t slot = 0; slot < lmdb::kMetaPages; ++slot) RETURN_IF_ERROR(restore(slot, meta_pages_[slot], compared));
+  RETURN_IF_ERROR(restore(state().meta.main.root, main_page_, compared));
   const absl::StatusOr<uint32_t> checksum = free_list_checksum();
   if (checksum.ok() && *checksum == free_list_checksum_) return absl::OkStatus();
   return lmdb::in_file(checksum.ok() ? corruption_error("its list of free pages has changed") : checksum.status(),
@@ -236,6 +246,12 @@ lmdb::FileState LmdbEnv::state_in_file() const {
   return in_file;
 }
 
+lmdb::FileState LmdbEnv::state_on_disk() const {
+  lmdb::FileState on_disk = state_in_file();
+  on_disk.pages.file = uncached_file_.get();
+  return on_disk;
+}
+
 // LMDB returns EIO for an incomplete write, as for a failed fsync. Space is the reason only if there is none.
 absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
   constexpr uint64_t kSpaceBytesMin = 1 << 20;
@@ -247,6 +263,7 @@ absl::Status LmdbEnv::write_error(int rc, std::string_view operation) {
 }
 
 absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const OnChange& on_change) {
+  if (!is_published_) return lmdb::in_file(corruption_error("its last commit is unreadable"), options_.path);
   RETURN_IF_ERROR(restore_roots());
   pin_->update();
   MDB_txn* begun = nullptr;
@@ -265,6 +282,7 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   is_settled_ = false;
   // The transaction can no longer be retried, so no error may look retryable.
   const absl::Status published = publish();
+  is_published_ = published.ok();
   return published.ok() || is_corruption(published) ? published
                                                     : make_status(absl::StatusCode::kInternal, message(published));
 }
@@ -277,6 +295,11 @@ absl::Status LmdbEnv::settle() {
 }
 
 absl::Status LmdbEnv::sync() { return file_->sync_data(); }
+
+absl::Status LmdbEnv::evict_from_cache() {
+  release_pages();
+  return file_->settle();
+}
 
 absl::Status LmdbEnv::become(const LmdbOptions& options) {
   options_ = options;

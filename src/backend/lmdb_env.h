@@ -62,6 +62,8 @@ class LmdbEnv {
   const lmdb::FileState& state() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return state_; }
   // The same state, read through the file instead of the map.
   lmdb::FileState state_in_file() const;
+  // The same state, read from the disk instead of the page cache.
+  lmdb::FileState state_on_disk() const;
   MDB_dbi dbi(size_t tree) const { return dbis_[tree]; }
   // Called for each changed record. `change` is the amount by which the tree's Digest (its checksum) changes.
   using OnChange = std::function<void(size_t tree, std::string_view key, const lmdb::Digest& change)>;
@@ -71,11 +73,13 @@ class LmdbEnv {
   // since the last settle().
   absl::Status settle();
   absl::Status sync();
+  absl::Status evict_from_cache();  // includes sync()
   // For a temporary file that is about to be renamed to options.path: adopts `options`, including the fsync setting.
   absl::Status become(const LmdbOptions& options);
   // Rewrites the meta pages and the main page (which lists the trees) from copies in memory, if they have been
   // corrupted since the last commit. A corrupt free list can't be restored, and is returned as an error.
-  absl::Status restore_roots();
+  enum class Compared : uint8_t { cache, disk };
+  absl::Status restore_roots(Compared compared = Compared::cache);
 
   // --- space ---
   // Returns the sizes as of the last commit. Also keeps disk space reserved after the last page, so that deletes and
@@ -99,7 +103,7 @@ class LmdbEnv {
   absl::Status find_map();
   absl::Status publish();
   absl::StatusOr<uint32_t> free_list_checksum() const;
-  absl::Status restore(uint64_t page, std::string_view bytes);
+  absl::Status restore(uint64_t page, std::string_view bytes, Compared compared);
   absl::Status write_error(int rc, std::string_view operation);
   bool reserve_space();
   bool extend_reserve(uint64_t length, uint64_t needed, uint64_t wanted);  // false: the disk is full
@@ -108,7 +112,7 @@ class LmdbEnv {
   LmdbOptions options_;
   env::FileSystem& files_;
   Logger& log_;
-  std::unique_ptr<env::File> file_;
+  std::unique_ptr<env::File> file_, uncached_file_;
   MDB_env* env_ = nullptr;
   const char* map_ = nullptr;
   std::unique_ptr<PagePin> pin_;
@@ -118,6 +122,7 @@ class LmdbEnv {
   bool has_reserved_ = false;
   uint64_t unreserved_bytes_ = 0;  // for tombstones, because the disk was short of space when the file was opened
   bool is_settled_ = false;
+  bool is_published_ = true;      // otherwise the file is ahead of state_, whose pages another commit could overwrite
   uint64_t space_made_for_ = 0;   // the transaction after which make_space() was last called
   uint64_t least_allocated_ = 0;  // bytes of the file since then
 

@@ -77,7 +77,7 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& fi
 }
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path) {
-  return open_file(files, path, lmdb::Needed::meta_bucket);
+  return open_file(files, path, lmdb::Needed::summary);
 }
 
 }  // namespace holdfast::backend

@@ -17,7 +17,7 @@ namespace holdfast::backend {
 // DatabaseFile::confirm() after the last read to learn whether the reads were valid. Returns FailedPrecondition for
 // another program's file.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
-// Like open_lmdb_file(), but only Bucket::meta must be intact. Its cursors can continue after an error.
+// Like open_lmdb_file(), but only the file's summary must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
 
 }  // namespace holdfast::backend

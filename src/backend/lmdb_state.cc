@@ -56,6 +56,7 @@ absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
 }
 
 absl::Status check_parts(const FileState& state, Needed needed) {
+  if (needed == Needed::summary) return absl::OkStatus();
   if (needed == Needed::small_parts) RETURN_IF_ERROR(check_page_count(state));
   for (size_t tree = 0; tree < kTreeCount; ++tree) {
     if (needed == Needed::meta_bucket && tree != static_cast<size_t>(Bucket::meta)) continue;
@@ -315,6 +316,11 @@ absl::Status check_page_count(const FileState& state) {
       fmt::format("{} pages are used or free, but the meta page counts {}", count, state.meta.last_page + 1));
 }
 
+absl::Status check_index(const FileState& state) {
+  TreeCursor cursor(state.pages, state.trees[kIndexTree]);
+  return check_tree(state, kIndexTree, cursor, [](std::string_view, uint64_t) { return absl::OkStatus(); });
+}
+
 absl::Status check_everything(const FileState& state,
                               absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value) {
   if (state.pages.count == 0) return absl::OkStatus();
@@ -363,7 +369,8 @@ absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, 
                              ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
                              : metas->unreadable);
   absl::StatusOr<FoundState> found = choose_state(file, *metas, Needed::small_parts);
-  if (is_corruption(found.status()) && needed != Needed::small_parts) found = choose_state(file, *metas, needed);
+  for (const Needed less : {Needed::meta_bucket, Needed::summary})
+    if (is_corruption(found.status()) && less <= needed) found = choose_state(file, *metas, less);
   if (absl::IsFailedPrecondition(found.status()))
     return failed_precondition(fmt::format("backend: {} {}", path, message(found.status())));
   if (!found.ok()) return in_file(found.status(), path);

@@ -100,6 +100,9 @@ absl::Status check_page_count(const FileState& state);
 absl::Status check_everything(const FileState& state,
                               absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value);
 
+// Checks the pages and the digest of Bucket::index, but not its values.
+absl::Status check_index(const FileState& state);
+
 struct FoundState {
   FileState state;  // without pages, for an empty file
   // Why the other meta page is unusable; otherwise OK. It may have been the newer one, whose commit is then lost.
@@ -107,9 +110,9 @@ struct FoundState {
   uint64_t newest_transaction = 0;  // as newest_transaction() would have returned it
 };
 // Returns the newest state that passes a check of everything but the leaves of Bucket::key and Bucket::index.
-// With Needed::meta_bucket, if there is none, it returns the newest one whose Bucket::meta is intact.
+// If there is none, it lowers its requirement step by step down to `needed`: Bucket::meta, then only the summary.
 // FailedPrecondition for another program's file.
-enum class Needed : uint8_t { small_parts, meta_bucket };
+enum class Needed : uint8_t { small_parts, meta_bucket, summary };
 absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed = Needed::small_parts);
 // Returns the higher of the two transaction numbers in the meta pages.
 absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes);

@@ -168,6 +168,17 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
   return Found::absent;
 }
 
+void visit_leaf_nodes(std::string_view page, uint64_t id,
+                      absl::FunctionRef<void(std::string_view key, std::string_view stored)> visit) {
+  for (ptrdiff_t i = node_count(page, id, /*is_leaf=*/true) - 1; i >= 0; --i)
+    if (Node node; read_node(page, i, node) && !node.is_big() && has_data_inside(page, node))
+      visit(node.key, node.data());
+}
+
+uint64_t overflow_pages(std::string_view page) {
+  return load<uint16_t>(page.data() + kTypeOffset) == kOverflowPage ? load<uint32_t>(page.data() + kLowerOffset) : 0;
+}
+
 TreeCursor::TreeCursor(const Pages& pages, const Tree& tree, Keys keys) : pages_(pages), tree_(tree), keys_(keys) {
   frames_.reserve(std::min(tree.depth, kDepthMax));
 }

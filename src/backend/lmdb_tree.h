@@ -13,6 +13,7 @@
 #include <string_view>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "env/file_system.h"
@@ -99,6 +100,12 @@ absl::Status corrupt_page(uint64_t page, std::string_view what);
 enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
                   std::string_view& value);
+
+// These two read a page whose place in the trees is unknown. visit_leaf_nodes() visits the well-formed nodes with
+// inline values, even in a corrupt leaf. overflow_pages() returns the length of the value that begins there, or 0.
+void visit_leaf_nodes(std::string_view page, uint64_t id,
+                      absl::FunctionRef<void(std::string_view key, std::string_view stored)> visit);
+uint64_t overflow_pages(std::string_view page);
 
 // Iterates over one tree. Checks each page completely when it enters it: its nodes must fill it exactly, and its keys
 // must be ascending and lie between those of its parent. So it notices lost records and pointers to a wrong page, but

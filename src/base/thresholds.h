@@ -104,7 +104,7 @@ struct Thresholds {
   // Bytes that the scrubber (the background check for corruption) reads in one step, between two commits. It takes 64
   // steps a second.
   size_t scrub_step_bytes = 256 << 10;
-  // The shortest pause between two passes of the scrubber.
+  // The scrubber's pause after startup, and before it repeats a pass because of corruption.
   size_t scrub_pause_ms = 15'000;
   // A database defragments itself when more than half of it, and at least this much, has been free for a while.
   size_t spare_bytes = 32 << 20;

@@ -130,7 +130,37 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
   return bytes;
 }
 
+// A record without a key is the empty one with which a restore raises the revision.
+size_t stored_bytes(const RecordSummary& record) {
+  if (record.id.tombstone || record.key.empty()) return encoded_size({.key = record.key});
+  const size_t others = encoded_size({.key = record.key,
+                                      .create_revision = Revision(record.created),
+                                      .mod_revision = Revision(record.id.revision.main),
+                                      .version = record.version,
+                                      .lease = record.lease});
+  return record.value_bytes == 0 ? others : others + 1 + wire::varint_size(record.value_bytes) + record.value_bytes;
+}
+
+bool list_records(std::string_view chunk, absl::FunctionRef<void(const RevisionKey&, size_t)> visit) {
+  bool has_sizes = false;
+  visit_chunk(nullptr, chunk, [&](const RecordSummary& record) {
+    has_sizes = !record.is_from_old_chunk;
+    if (has_sizes) visit(record.id, stored_bytes(record));
+  });
+  return has_sizes;
+}
+
+int64_t revision_of(std::string_view prefix) {
+  constexpr uint32_t kModRevision = 3;
+  wire::Reader reader(prefix);
+  for (wire::Field field; reader.next(field);)
+    if (field.number == kModRevision) return static_cast<int64_t>(field.varint);
+  return 0;
+}
+
 }  // namespace
+
+const backend::RecordFormat kRecordFormat{.list_records = list_records, .revision_of = revision_of};
 
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit) {

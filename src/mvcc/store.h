@@ -338,6 +338,9 @@ void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit);
 
+// Describes the stored records and the index snapshot to the backend, so that it can rebuild a corrupt file.
+extern const backend::RecordFormat kRecordFormat;
+
 // etcd hashStorageMaxSize.
 inline constexpr size_t kCompactionHashesMax = 10;
 

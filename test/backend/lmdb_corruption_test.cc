@@ -50,8 +50,9 @@ class LmdbCorruptionTest : public testing::Test {
     ASSERT_TRUE((*files.open(options.path, env::OpenMode::read_write))->write_at(offset, bytes).ok());
   }
   static void scrub(Engine& engine) {
-    while (!engine.scrub_step(1 << 20)) {
-    }
+    std::string position;
+    do position = engine.scrub_step(position, 1 << 20).value_or("");
+    while (!position.empty());
   }
   // Returns the number of records that can't be read.
   size_t read_all(Engine& engine) {
@@ -241,10 +242,12 @@ TEST_F(LmdbCorruptionTest, SweepsSeeTheCommitsBetweenTheirSteps) {
   create();
   const auto engine = *open();
   int copies = 0, scrubs = 0;
+  std::string position;
   for (int64_t next = 100; next < 600; ++next) {
     put(*engine, next, random.below(300));
     erase(*engine, static_cast<int64_t>(random.below(next)));
-    scrubs += engine->scrub_step(1000);
+    position = engine->scrub_step(position, 1000).value();
+    scrubs += position.empty();
     copies += next % 200 < 100 && engine->defragment_step(1000).value();
   }
   EXPECT_GT(std::min(copies, scrubs), 1);

@@ -1,0 +1,56 @@
+// Rebuild copies a corrupt LMDB file into a new one (docs/decisions/0116). A lost record that the index snapshot lists
+// becomes a placeholder, which has the right size and a wrong checksum. Other losses are gaps, which other members must
+// fill. The copy is complete only when it has the digests of the original. Writer thread only. Private to backend/.
+#pragma once
+
+#include <map>
+#include <string>
+#include <vector>
+
+#include "backend/lmdb_sweeps.h"
+
+namespace holdfast::backend {
+
+class Rebuild final : public PackedCopy {
+ public:
+  // Reads the index snapshot of `state`. With Placeholders::refused, they count as gaps too.
+  Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format,
+          Placeholders placeholders);
+
+  // What the last step() was waiting for. Empty while it makes progress.
+  const std::vector<Gap>& open_gaps() const { return open_gaps_; }
+  // Takes one member's records for the gaps. The next step() uses those that fit.
+  void offer(std::vector<StoredRecord> records);
+  // True if the index snapshot is corrupt, so that the copy has none.
+  bool drops_index() const { return drops_index_; }
+  bool has_found_corruption() const { return drops_index_ || has_lost_records_; }
+
+ private:
+  using Records = std::map<std::string, std::string>;
+
+  absl::Status copy_changed(size_t tree, const std::string& key, lmdb::TreeCursor& cursor, LmdbWriter& writer) override;
+  absl::StatusOr<bool> copy_tree(const lmdb::FileState& state, size_t& bytes, LmdbWriter& writer) override;
+  absl::StatusOr<bool> complete(const lmdb::FileState& state, size_t bytes) override;
+
+  absl::StatusOr<bool> copy_keys(const lmdb::FileState& state, size_t& bytes, LmdbWriter& writer);
+  absl::Status copy_listed(lmdb::TreeCursor& cursor, std::string_view key, size_t value_bytes, LmdbWriter& writer);
+  absl::StatusOr<bool> copy_readable(const lmdb::FileState& state, std::string_view last, size_t& bytes,
+                                     LmdbWriter& writer);
+  void scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writer);
+  void use_found(std::string_view key, std::string_view stored, LmdbWriter& writer);
+  bool fill_placeholder(const std::string& key, std::string_view value, LmdbWriter& writer);
+  absl::StatusOr<bool> fill_gaps(size_t tree, const lmdb::Digest& expected);
+
+  const RecordFormat format_;
+  const bool drops_index_;
+  const Placeholders placeholders_;
+  bool has_lost_records_ = false;
+  std::string indexed_to_;  // the key of the last chunk
+  std::array<std::vector<Gap>, lmdb::kTreeCount> gaps_;
+  std::array<Records, lmdb::kTreeCount> offered_;
+  std::vector<Gap> open_gaps_;
+  uint64_t next_page_ = lmdb::kMetaPages;  // for scavenge()
+  uint64_t scavenged_records_ = 0;         // in gaps
+};
+
+}  // namespace holdfast::backend
