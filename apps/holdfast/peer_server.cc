@@ -50,8 +50,9 @@ absl::Status PeerServer::bind() {
   return absl::OkStatus();
 }
 
-void PeerServer::serve_while_waiting(startup::AutoFinder& finder) {
-  waiting_endpoints_.emplace(finder, peer_http_settings(config_));
+void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair) {
+  if (waiting_endpoints_) return waiting_endpoints_->use(finder, repair);
+  waiting_endpoints_.emplace(peer_http_settings(config_)).use(finder, repair);
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 

@@ -51,9 +51,9 @@ class PeerServer {
   server::LeaderLessor& leader_lessor() { return lease_forwarder_; }
   // The HTTP handlers of the peer ports. Further handlers must be added before serve().
   peer::PeerEndpoints& endpoints() { return endpoints_; }
-  // For a member with --initial-cluster-state=auto that is still deciding which cluster to bootstrap or join: responds
-  // to its peers on behalf of `finder` until serve() is called. `finder` must outlive this object.
-  void serve_while_waiting(startup::AutoFinder& finder);
+  // Responds to the peers of a member that is still looking for its cluster or repairing its data, until serve() is
+  // called. The arguments may be null, and must outlive this object.
+  void serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair);
   // Starts to accept requests of peers. Call it before Member::start().
   absl::Status serve(member::Member& member);
   // Closes the ports and connections and blocks until that is done. Call it after the member has stopped.

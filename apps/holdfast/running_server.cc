@@ -359,8 +359,9 @@ void RunningServer::on_transition(member::Boot::State from, member::Boot::State 
   // A member that got this far isn't in a tight restart loop.
   if (to == waiting_for_cluster || (from == repairing && to == opening)) note_repair();
   if (to == opening) w.probes.set_refuses_clients(false);
+  if (to == waiting_for_cluster || to == repairing)
+    w.peers->serve_while_waiting(w.boot->auto_finder(), w.boot->data_repair());
   if (to != waiting_for_cluster) return;
-  w.peers->serve_while_waiting(*w.boot->auto_finder());
   w.probes.set_refuses_clients(true);  // a removed member may wait forever
   for (const auto& listener : w.listeners) listener->choose_again();
 }

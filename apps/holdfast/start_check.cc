@@ -32,7 +32,7 @@
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
-#include "startup/database_fetcher.h"
+#include "startup/data_repair.h"
 #include "tls/tls.h"
 
 namespace holdfast::app {
@@ -299,8 +299,8 @@ class StartCheck {
     }
     const auto has_others = [&] {
       NullLogger quiet;
-      const auto sources = startup::find_repair_sources({files_, clock_, quiet, metrics}, settings_);
-      return sources.ok() && !sources->urls.empty();
+      const auto sources = startup::read_local_data({files_, clock_, quiet, metrics}, settings_);
+      return sources.ok() && !sources->peer_urls.empty();
     };
     const absl::Status& corruption = !data->both.ok() ? data->both : data->database;
     if (data->log.ok() && backend::is_corruption(corruption) && !data->is_etcd && !data->is_in_use && has_others()) {

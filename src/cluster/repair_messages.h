@@ -1,5 +1,6 @@
-// RepairRequest and RepairResponse are the messages with which a Holdfast member fetches intact records, or a whole
-// database, from another one (docs/decisions/0096). They are encoded in protobuf's wire format, followed by a CRC-32C.
+// RepairRequest and RepairResponse are the messages with which a Holdfast member fetches log entries, records or a whole
+// database from another one (docs/decisions/0115, 0116). They are encoded in protobuf's wire format, followed by a
+// CRC-32C. The donate_*() functions build the responses, for running members and for those that are under repair.
 #pragma once
 
 #include <cstdint>
@@ -9,10 +10,18 @@
 #include <utility>
 #include <vector>
 
+#include "backend/engine.h"
 #include "base/types.h"
+#include "cluster/log_recovery_plan.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
 #include "env/metrics.h"
 
 namespace holdfast::cluster {
+
+inline constexpr env::Duration kRepairTimeout = std::chrono::seconds(10);
+// The error text for a request that can't be decoded. Holdfast 0.1.0 also sends it for the kinds after `piece`.
+inline constexpr std::string_view kMalformedRepairRequest = "the request is malformed";
 
 struct RepairRequest {
   static constexpr size_t kKeysMax = 64;
@@ -23,23 +32,30 @@ struct RepairRequest {
     open,
     // Read the open snapshot, identified by its `index`, from `offset` on. Pieces must be read in order, and only the
     // most recent one can be requested again.
-    piece
+    piece,
+    gaps,     // fetch the records in `gaps`
+    summary,  // describe the Raft log
+    entries,  // fetch the log entries from `first` to `index`
   };
-  ClusterId cluster;
-  MemberId member;  // the requesting member
+  ClusterId cluster = {};
+  MemberId member = {};  // the requesting member
   Kind kind = Kind::records;
   std::vector<std::string> keys = {};
   Index index = Index(0);
   uint64_t offset = 0;
+  std::vector<backend::Gap> gaps = {};
+  Index first = {};
 };
 
 struct RepairResponse {
-  // For Kind::records: keys and values. Records that are compacted or corrupt, or exceed the total size limit, are
+  // For Kind::records and Kind::gaps. Records that are compacted or corrupt, or exceed the total size limit, are
   // omitted.
-  std::vector<std::pair<std::string, std::string>> records = {};
-  std::string snapshot = {};  // for Kind::open: an encoded raft::Snapshot
-  uint64_t bytes = 0;         // for Kind::open: the size of the snapshot's bbolt file
-  std::string piece = {};     // for Kind::piece: the requested part of the bbolt file
+  std::vector<backend::StoredRecord> records = {};
+  std::string snapshot = {};         // for Kind::open: an encoded raft::Snapshot
+  uint64_t bytes = 0;                // for Kind::open: the size of the snapshot's bbolt file
+  std::string piece = {};            // for Kind::piece: the requested part of the bbolt file
+  LogSummary summary = {};           // for Kind::summary
+  wal::LogFragments fragments = {};  // for Kind::entries
 };
 
 std::string encode(const RepairRequest& request);
@@ -48,7 +64,18 @@ std::string encode(const RepairResponse& response);
 std::optional<RepairRequest> decode_repair_request(std::string_view bytes);
 std::optional<RepairResponse> decode_repair_response(std::string_view bytes);
 
-// Returns the counter of repairs of this kind: "record" or "database".
+// `done` runs on to.reply_on.
+void send_repair_request(RemoteCluster& remote, const RemoteCluster::Request& to, const RepairRequest& request,
+                         RemoteCluster::Done<RepairResponse> done);
+
+// For Kind::records and Kind::gaps. `scan` must visit the verified records of a gap, ascending.
+RepairResponse donate_records(const RepairRequest& request, const Thresholds& thresholds,
+                              absl::FunctionRef<void(const backend::Gap&, backend::Visitor)> scan);
+// For Kind::entries. Blocks on the disk.
+absl::StatusOr<RepairResponse> donate_entries(env::FileSystem& files, const MemberConfig& config,
+                                              const RepairRequest& request);
+
+// Returns the counter of repairs of this kind: "record", "page", "database" or "wal".
 env::Counter& repairs_counter(env::Metrics& metrics, const char* kind);
 
 }  // namespace holdfast::cluster

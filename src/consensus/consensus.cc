@@ -194,7 +194,14 @@ void Consensus::open_apply() {
                                                                      .member = shared_.view,
                                                                      .snapshots = shared_.backend_snapshots,
                                                                      .log = environment.log,
-                                                                     .thresholds = config.thresholds});
+                                                                     .raft = *raft,
+                                                                     .files = environment.files,
+                                                                     .config = config});
+}
+
+void Consensus::release_segment(uint64_t sequence) {
+  writer_->cut_after(sequence);
+  dependencies_.executors.apply.post([this] { snapshots_->force(); });
 }
 
 void Consensus::start() {

@@ -70,6 +70,9 @@ class Consensus {
   // ApplyOwner, in that order. Everything applied is committed to the backend. Then `stopped` runs on an executor of
   // the backend.
   void stop(Task stopped);
+  // Works towards unlocking a WAL segment: begins a new one if it is the last, and takes a snapshot after the next
+  // entry. Thread-safe.
+  void release_segment(uint64_t sequence);
   LogWriter& log_writer() { return *writer_; }
 
   // open() creates these components; they are null until then.

@@ -108,6 +108,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   const raft::RawNode& node() const { return node_.raw(); }
   // True if a heartbeat since startup has shown that the log had lost acknowledged entries.
   bool has_missed_entries() const { return node_.has_missed_entries(); }
+  bool lacks_entries() const { return node_.lacks_entries(); }
   env::Executor& executor() { return executor_; }
   // When this member last became leader. RequestTimeouts uses it to choose the timeout error (PUT-10).
   env::Instant leader_elected_at() const { return leader_elected_at_; }

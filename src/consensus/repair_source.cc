@@ -7,6 +7,8 @@
 #include "apply/state_machine.h"
 #include "backend/backend.h"
 #include "base/errors.h"
+#include "base/mutant.h"
+#include "consensus/raft_owner.h"
 #include "membership/cluster.h"
 
 namespace holdfast::consensus {
@@ -29,12 +31,12 @@ void RepairSource::end_request(MemberId member) {
 
 void RepairSource::respond(std::string_view bytes, Done on_response) {
   std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
-  if (!request) return on_response(invalid_argument("the request is malformed"));
+  if (!request) return on_response(invalid_argument(cluster::kMalformedRepairRequest));
   if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
   if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));
-  if (cluster->find(request->member) == nullptr)
-    return on_response(absl::UnavailableError("it doesn't know this member yet"));
+  // This member may lag. Those that it doesn't know yet share one request and one snapshot.
+  if (cluster->find(request->member) == nullptr) request->member = {};
   if (!begin_request(request->member))
     return on_response(absl::UnavailableError("an earlier request isn't answered yet"));
   Done done = [this, member = request->member,
@@ -42,7 +44,15 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
     end_request(member);
     on_response(std::move(response));
   };
+  if (request->kind == cluster::RepairRequest::Kind::summary)
+    return parts_.raft.executor().post([this, done = std::move(done)]() mutable {
+      done(cluster::encode(cluster::RepairResponse{.summary = summarize_log()}));
+    });
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
+    if (request.kind == cluster::RepairRequest::Kind::entries) {
+      const auto response = cluster::donate_entries(parts_.files, parts_.config, request);
+      return response.ok() ? done(cluster::encode(*response)) : done(response.status());
+    }
     if (request.kind == cluster::RepairRequest::Kind::piece) return done(read_piece(request));
     // Opening a large database may have taken longer than the other member has waited.
     if (const auto found = sessions_.find(request.member); request.kind == cluster::RepairRequest::Kind::open &&
@@ -54,27 +64,44 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
       const apply::Alarm corrupt{parts_.member.member_id(), apply::AlarmType::corrupt};
       if (std::ranges::count(parts_.member.alarms(), corrupt) != 0) return done(error(EtcdError::corrupt));
       if (request.kind == cluster::RepairRequest::Kind::open) return open(request, std::move(done));
-      parts_.bulk.post([this, backend = parts_.machine.backend().shared_or_null(), request = std::move(request),
-                        done = std::move(done)]() mutable { done(read_records(*backend, request)); });
+      parts_.bulk.post([this, backend = parts_.machine.backend().shared_or_null(),
+                        revision = parts_.machine.store()->current_revision(), request = std::move(request),
+                        done = std::move(done)]() mutable { done(read_records(*backend, revision.value, request)); });
     });
   });
 }
 
-std::string RepairSource::read_records(backend::Backend& backend, const cluster::RepairRequest& request) const {
-  cluster::RepairResponse response;
-  size_t bytes = 0;
-  for (const std::string& key : request.keys) {
-    backend::RevisionKey wanted;
-    if (!backend::parse_revision_key(key, wanted) || wanted.revision.sub == INT64_MAX) continue;
-    backend.view().scan_revisions(wanted.revision, {wanted.revision.main, wanted.revision.sub + 1},
-                                  [&](const backend::RevisionKey& found, std::string_view value) {
-                                    if (found == wanted)
-                                      bytes += response.records.emplace_back(key, value).second.size();
-                                    return false;
-                                  });
-    if (bytes >= parts_.thresholds.repair_piece_bytes) break;
-  }
-  return cluster::encode(response);
+// A leader counts acknowledgements of entries that it hasn't written yet, so the summary must come from memory.
+cluster::LogSummary RepairSource::summarize_log() const {
+  const raft::Raft& raft = parts_.raft.node().raft();
+  const Index committed = parts_.raft.node().committed(), applied = parts_.member.applied();
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  return {.member = parts_.member.member_id(),
+          .term = raft.term(),
+          .last = raft.log().last_id(),
+          .end = parts_.raft.lacks_entries() ? wal::LogEnd::corrupt : wal::LogEnd::intact,
+          .committed = {raft.log().term_or_zero(committed), committed},
+          .applied = applied,
+          .voters = {voters.begin(), voters.end()}};
+}
+
+// Records after `revision` may still be incomplete.
+std::string RepairSource::read_records(backend::Backend& backend, int64_t revision,
+                                       const cluster::RepairRequest& request) const {
+  const auto scan = [&](const backend::Gap& gap, backend::Visitor visit) {
+    if (mutant("repair.needs_intact_donor") && !backend.corruption().empty()) return;
+    backend::ReadView view = backend.view();
+    if (gap.bucket != backend::Bucket::key) return view.scan(gap.bucket, gap.from, gap.to, visit);
+    backend::RevisionKey from;
+    if (!backend::parse_revision_key(gap.from.substr(0, backend::kRevisionKeyBytes), from)) from = {};
+    view.skip_corrupt_values();
+    view.scan_revisions(from.revision, {revision + 1, 0}, [&](const backend::RevisionKey& id, std::string_view value) {
+      const backend::RevisionKeyBytes key(id);
+      if (!gap.contains(key)) return key.view() < gap.from;
+      return (value.empty() && view.has_skipped_values()) || visit(key, value);
+    });
+  };
+  return cluster::encode(cluster::donate_records(request, parts_.config.thresholds, scan));
 }
 
 void RepairSource::open(const cluster::RepairRequest& request, Done done) {
@@ -107,7 +134,7 @@ absl::StatusOr<std::string> RepairSource::read_piece(const cluster::RepairReques
   session.used = parts_.bulk.now();
   if (session.body != nullptr && request.offset == session.offset + session.piece.size()) {
     session.offset = request.offset;
-    session.piece.resize(parts_.thresholds.repair_piece_bytes);
+    session.piece.resize(parts_.config.thresholds.repair_piece_bytes);
     const absl::StatusOr<size_t> size = session.body->read(session.piece);
     if (size.value_or(0) < session.piece.size()) session.body.reset();  // the end, or an error
     session.piece.resize(size.value_or(0));

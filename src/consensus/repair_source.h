@@ -1,5 +1,5 @@
-// RepairSource serves the requests of a member that repairs its database: it sends records, or a whole snapshot in
-// pieces (cluster/repair_messages.h). Each member of the cluster can have one snapshot open. Thread-safe.
+// RepairSource serves the requests of a member that repairs its WAL or its database: it sends log entries, records, or
+// a whole snapshot in pieces (cluster/repair_messages.h). Each member can have one snapshot open. Thread-safe.
 #pragma once
 
 #include <map>
@@ -26,7 +26,9 @@ class RepairSource {
     const MemberInfo& member;
     BackendSnapshots& snapshots;
     Logger& log;
-    const Thresholds& thresholds;
+    RaftOwner& raft;
+    env::FileSystem& files;
+    const cluster::MemberConfig& config;
   };
   explicit RepairSource(Parts parts) : parts_(parts) {}
 
@@ -51,8 +53,9 @@ class RepairSource {
   };
   bool begin_request(MemberId member);
   void end_request(MemberId member);
+  cluster::LogSummary summarize_log() const;
   void open(const cluster::RepairRequest& request, Done done);
-  std::string read_records(backend::Backend& backend, const cluster::RepairRequest& request) const;
+  std::string read_records(backend::Backend& backend, int64_t revision, const cluster::RepairRequest& request) const;
   absl::StatusOr<std::string> read_piece(const cluster::RepairRequest& request);
   void close_when_idle(MemberId member);
 

@@ -3,17 +3,24 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
+#include "mvcc/store.h"
 
 namespace holdfast::jobs {
 
 namespace {
 
 constexpr env::Duration kInterval = std::chrono::milliseconds(200);
-constexpr env::Duration kTimeout = std::chrono::seconds(2);
+// For this long, the peers may fill the gaps of a rebuild before a whole database is considered.
+constexpr env::Duration kGapPatience = std::chrono::seconds(3);
+constexpr env::Duration kRebuildPause = std::chrono::seconds(10);  // at least, after a failure
+// A member that can't commit stays in the quorum for this long. Its memory grows meanwhile.
+constexpr env::Duration kBlockedMax = std::chrono::minutes(5);
+constexpr int kRepetitionsMax = 3;
 constexpr env::Duration kAdviceDelay = std::chrono::seconds(10), kAdviceInterval = std::chrono::minutes(1);
 // Naming the key of a record takes a walk over all keys.
 constexpr size_t kReportedMax = 16;
@@ -28,8 +35,9 @@ DatabaseRepair::DatabaseRepair(Parts parts, std::string advice)
                                             "Records that fail their checksums and aren't repaired yet.")),
       corrupt_structure_(
           parts_.metrics.gauge("holdfast_backend_damaged_structure",
-                               "1 if the database has damage that only a new one repairs. 0 otherwise.")),
-      repaired_records_(cluster::repairs_counter(parts_.metrics, "record")) {
+                               "1 if the database has a corrupt page that isn't repaired yet. 0 otherwise.")),
+      repaired_records_(cluster::repairs_counter(parts_.metrics, "record")),
+      rebuilds_(cluster::repairs_counter(parts_.metrics, "page")) {
   cluster::repairs_counter(parts_.metrics, "database");
 }
 
@@ -42,20 +50,25 @@ std::vector<membership::MemberRecord> DatabaseRepair::others() const {
 
 void DatabaseRepair::run() {
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  const absl::Status structure = backend->corruption().structure();
-  std::vector<std::string> records = backend->corruption().records();
-  corrupt_structure_.set(structure.ok() ? 0 : 1);
-  corrupt_records_.set(static_cast<double>(records.size()));
-  report(structure, records);
-  if (structure.ok()) applied_before_ = Index(0);
-  if (busy_ || parts_.remote == nullptr || (structure.ok() && records.empty()) || others().empty()) return;
-  busy_ = true;
-  // A record is worth repairing even then: the other members may need this one's database.
-  requests_records_ = !records.empty() && (structure.ok() || !requests_records_);
-  requests_records_ ? fetch_records(std::move(records)) : restart_if_a_member_can_help(structure);
+  const backend::CorruptionReport& corruption = backend->corruption();
+  report(corruption);
+  const bool needs_rebuild = !corruption.structure().ok();
+  const env::Instant now = parts_.executor.now();
+  if (!needs_rebuild) {
+    applied_before_ = Index(0);
+    stuck_since_.reset();
+  }
+  if (stuck_since_ && now - *stuck_since_ >= kGapPatience && !is_restarting_) restart_if_a_member_can_help();
+  if (needs_rebuild && !is_rebuilding_ && now >= next_rebuild_) rebuild({});
+  // During a rebuild, writing a record could run into the corrupt page, and hold up all commits.
+  if (!is_fetching_ && (!needs_rebuild || stuck_since_)) fetch_records();
 }
 
-void DatabaseRepair::report(const absl::Status& structure, const std::vector<std::string>& records) {
+void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
+  const absl::Status structure = corruption.structure();
+  const std::vector<std::string> records = corruption.records(kReportedMax);
+  corrupt_structure_.set(structure.ok() ? 0 : 1);
+  corrupt_records_.set(static_cast<double>(corruption.record_count()));
   const bool was_reported = has_reported_structure_;
   has_reported_structure_ = !structure.ok();
   if (!was_reported && !structure.ok())
@@ -67,6 +80,7 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
     has_transferred_leadership_ = false;
     return next_advice_.reset();
   }
+  if (!structure.ok() && !stuck_since_) return next_advice_.reset();  // the rebuild makes progress
   const env::Instant now = parts_.executor.now();
   const bool is_alone = others().empty();
   if (!next_advice_) next_advice_ = is_alone ? now : now + kAdviceDelay;
@@ -81,7 +95,7 @@ void DatabaseRepair::report(const absl::Status& structure, const std::vector<std
           "no other member has repaired the damaged database. {}{}",
           structure.ok() ? "To get rid of a damaged record, put or delete its key, and compact. Or: " : "",
           is_alone ? advice_ : "Start another member of Holdfast, or replace this one: `holdfastctl member replace`"),
-      {{"damaged-records", static_cast<uint64_t>(records.size())}, {"error", message(structure)}});
+      {{"damaged-records", static_cast<uint64_t>(corruption.record_count())}, {"error", message(structure)}});
 }
 
 void DatabaseRepair::report_record(const std::string& key) {
@@ -94,67 +108,133 @@ void DatabaseRepair::report_record(const std::string& key) {
   });
 }
 
-// While it fetches a database, this member can neither vote nor help others. So the source member must have its
-// database ready.
-void DatabaseRepair::restart_if_a_member_can_help(absl::Status corruption) {
-  const std::vector<membership::MemberRecord> members = others();
-  const size_t turn = database_turns_++;
-  if (members.empty()) return void(busy_ = false);
-  const std::vector<std::string>& urls = members[turn % members.size()].peer_urls;
-  // Under load, the others are always a little behind the leader.
-  const Index needed = std::exchange(applied_before_, parts_.member.applied());
-  if (needed == Index(0)) return void(busy_ = false);
-  const cluster::RepairRequest request{.cluster = parts_.member.cluster_id(),
-                                       .member = parts_.member.member_id(),
-                                       .kind = cluster::RepairRequest::Kind::open,
-                                       .index = needed};
-  parts_.remote->request_repair(
-      {urls[turn / members.size() % urls.size()], kTimeout, &parts_.executor}, cluster::encode(request),
-      [this, corruption = std::move(corruption)](const absl::StatusOr<std::string>& bytes) {
-        busy_ = !stopped() && cluster::decode_repair_response(bytes.value_or("")).has_value();
-        if (!busy_) return;
-        parts_.step_down(cluster::StepDownReason::shutdown, [this, corruption](const absl::Status&) {
-          busy_ = false;
-          // A snapshot may have replaced the database meanwhile.
-          const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-          if (!stopped() && !backend->corruption().structure().ok())
-            backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
-        });
-      });
+void DatabaseRepair::send(size_t turn, cluster::RepairRequest request,
+                          cluster::RemoteCluster::Done<cluster::RepairResponse> done) {
+  std::vector<membership::MemberRecord> members = others();
+  // A request to a member that is down may take the whole timeout. But one that repairs itself isn't connected either.
+  const auto is_connected = [this](const auto& member) {
+    return parts_.peers.active_since(member.id) != env::Instant{};
+  };
+  if (members.empty() || parts_.remote == nullptr) return done(absl::UnavailableError("there is no other member"));
+  const membership::MemberRecord& member = members[turn % members.size()];
+  const env::Duration timeout = is_connected(member) ? cluster::kRepairTimeout : cluster::kRepairTimeout / 5;
+  request.cluster = parts_.member.cluster_id();
+  request.member = parts_.member.member_id();
+  cluster::send_repair_request(
+      *parts_.remote, {member.peer_urls[turn / members.size() % member.peer_urls.size()], timeout, &parts_.executor},
+      request, std::move(done));
 }
 
-void DatabaseRepair::fetch_records(std::vector<std::string> keys) {
-  const std::vector<membership::MemberRecord> members = others();
-  const size_t turn = record_turns_++;
-  if (members.empty()) return void(busy_ = false);
-  const membership::MemberRecord& member = members[turn % members.size()];
-  const size_t round = turn / members.size();
-  // Records that no peer has must not block the repair of the others.
-  std::ranges::rotate(keys,
-                      keys.begin() + static_cast<ptrdiff_t>(round * cluster::RepairRequest::kKeysMax % keys.size()));
-  keys.resize(std::min(keys.size(), cluster::RepairRequest::kKeysMax));
-  const std::string request = cluster::encode(cluster::RepairRequest{
-      parts_.member.cluster_id(), parts_.member.member_id(), cluster::RepairRequest::Kind::records, keys});
-  parts_.remote->request_repair({member.peer_urls[round % member.peer_urls.size()], kTimeout, &parts_.executor},
-                                request, [this, keys = std::move(keys)](const absl::StatusOr<std::string>& bytes) {
-                                  busy_ = false;
-                                  if (auto response = cluster::decode_repair_response(bytes.value_or(""));
-                                      response && !stopped())
-                                    repair(keys, *std::move(response));
-                                });
+// Requests all corrupt records from one member, then from the next, so that records which nobody has block nothing.
+void DatabaseRepair::fetch_records() {
+  std::vector<std::string> keys =
+      parts_.member.backend()->corruption().records(cluster::RepairRequest::kKeysMax, last_requested_);
+  is_fetching_ = !keys.empty() && !stopped();
+  if (!is_fetching_) {
+    if (!std::exchange(last_requested_, "").empty()) ++record_turns_;
+    return;
+  }
+  send(record_turns_, {.keys = keys}, [this, keys](absl::StatusOr<cluster::RepairResponse> response) {
+    if (response.ok() && !stopped()) return repair(keys, *std::move(response));
+    is_fetching_ = false;
+    last_requested_.clear();
+    ++record_turns_;
+  });
 }
 
 void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairResponse response) {
   backend::SideBatch side;
-  for (auto& [key, value] : response.records)
-    if (std::ranges::count(keys, key) != 0) side.repairs.push_back({backend::Bucket::key, key, std::move(value)});
-  if (side.repairs.empty()) return;
-  busy_ = true;
+  for (backend::StoredRecord& record : response.records)
+    if (record.bucket == backend::Bucket::key && std::ranges::count(keys, record.key) != 0)
+      side.repairs.push_back(std::move(record));
+  last_requested_ = side.repairs.empty() ? keys.back() : side.repairs.back().key;
+  if (side.repairs.empty()) return fetch_records();
   const size_t count = side.repairs.size();
   parts_.member.backend()->commit_side(std::move(side), [this, count] {
     repaired_records_.add(static_cast<double>(count));
     parts_.log.warn("repaired damaged records from another member", {{"records", static_cast<uint64_t>(count)}});
-    parts_.executor.post([this] { busy_ = false; });
+    parts_.executor.post([this] { fetch_records(); });
+  });
+}
+
+void DatabaseRepair::rebuild(std::vector<backend::StoredRecord> offered) {
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  const absl::Status corruption = backend->corruption().structure();
+  is_rebuilding_ = !corruption.ok() && !stopped();  // a snapshot may have replaced the database
+  if (!is_rebuilding_) return;
+  if (std::exchange(rebuilt_for_, corruption) != corruption) repetitions_ = 0;
+  if (repetitions_ >= kRepetitionsMax) {
+    repetitions_ = 0;
+    return on_rebuild_step(absl::DataLossError("the same corruption returns after each rebuild"), false);
+  }
+  const bool has_offered = !offered.empty();
+  backend->rebuild(mvcc::kRecordFormat, parts_.thresholds.import_commit_bytes, std::move(offered),
+                   [this, has_offered](auto progress) {
+                     parts_.executor.post([this, has_offered, progress = std::move(progress)]() mutable {
+                       on_rebuild_step(std::move(progress), has_offered);
+                     });
+                   });
+}
+
+void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered) {
+  const env::Instant now = parts_.executor.now();
+  if (progress.ok() && progress->gaps.empty()) {
+    if (has_offered) stuck_since_.reset();
+    if (!progress->is_done) return rebuild({});
+    coverage_probe<"jobs.database_rebuilt">();
+    parts_.log.warn("rebuilt the corrupt database");
+    rebuilds_.increment();
+    ++repetitions_;
+    stuck_since_.reset();
+    is_rebuilding_ = false;
+    return;
+  }
+  const env::Instant stuck_since = stuck_since_.emplace(stuck_since_.value_or(now));
+  if (!progress.ok()) {
+    parts_.log.warn("can't rebuild the database", {{"error", message(progress.status())}});
+    next_rebuild_ = now + std::clamp<env::Duration>(now - stuck_since, kRebuildPause, std::chrono::hours(1));
+  }
+  is_rebuilding_ = progress.ok() && !has_offered;
+  if (!is_rebuilding_) return;
+  send(gap_turns_++, {.kind = cluster::RepairRequest::Kind::gaps, .gaps = std::move(progress->gaps)},
+       [this](auto response) {
+         is_rebuilding_ = response.ok() && !response->records.empty();
+         if (is_rebuilding_) rebuild(std::move(response->records));
+       });
+}
+
+// With two voters that is always so. Then the restart only waits for the other one.
+bool DatabaseRepair::quorum_needs_this_member() const {
+  const std::vector<MemberId> voters = parts_.member.cluster()->voters();
+  const MemberId self = parts_.member.member_id();
+  const auto connected = std::ranges::count_if(
+      voters, [&](MemberId id) { return id != self && parts_.peers.active_since(id) != env::Instant{}; });
+  return std::ranges::count(voters, self) != 0 && 2 * connected <= std::ssize(voters) &&
+         connected + 1 < std::ssize(voters);
+}
+
+// While it fetches a whole database, this member can't vote. So the source member must have its database ready.
+void DatabaseRepair::restart_if_a_member_can_help() {
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  const bool is_blocked = backend->waits_for_rebuild();
+  const env::Instant now = parts_.executor.now();
+  // Startup can still fall back to the previous commit, or says what to do.
+  if (is_blocked && (others().empty() || now - stuck_since_.value_or(now) >= kBlockedMax))
+    backend->stop_for_repair(backend->corruption().structure());
+  // Under load, the others are always a little behind the leader.
+  const Index needed = std::exchange(applied_before_, parts_.member.applied());
+  if (needed == Index(0) || quorum_needs_this_member()) return;
+  is_restarting_ = true;
+  send(database_turns_++, {.kind = cluster::RepairRequest::Kind::open, .index = needed}, [this](const auto& response) {
+    is_restarting_ = response.ok() && !stopped();
+    if (!is_restarting_) return;
+    parts_.step_down(cluster::StepDownReason::shutdown, [this](const absl::Status&) {
+      is_restarting_ = false;
+      const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+      const absl::Status corruption = backend->corruption().structure();
+      if (!stopped() && stuck_since_ && !corruption.ok())
+        backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
+    });
   });
 }
 

@@ -1,8 +1,9 @@
 // DatabaseRepair repairs the corruption that reads and the background scan (the scrubber) have found in the database
-// (docs/decisions/0096).
-//  - It replaces a corrupt record with another member's copy, while the member keeps running.
-//  - After other corruption, it restarts the process as soon as another member has its database ready to send. Startup
-//    then fetches that database (startup::DatabaseFetcher).
+// (docs/decisions/0116). The member keeps running.
+//  - It replaces a corrupt value with any other member's copy.
+//  - After other corruption, it rebuilds the file, and fetches the records that the rebuild lacks.
+//  - If that fails, it restarts the process when another member has its database ready and the quorum can spare this
+//    member. Startup then fetches that database (startup::DataRepair).
 //  - While no peer can supply a copy, the member serves the intact data and gives up leadership, and the server log
 //    says what is corrupt and what to do.
 #pragma once
@@ -27,6 +28,8 @@ class DatabaseRepair : public PeriodicJob {
     env::Executor& bulk;  // for slow work: finding the key of a corrupt record
     const consensus::MemberView& member;
     cluster::RemoteCluster* remote;  // if null, corruption is reported but not repaired
+    const consensus::Peers& peers;
+    const Thresholds& thresholds;
     server::StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
@@ -38,22 +41,31 @@ class DatabaseRepair : public PeriodicJob {
  private:
   void run() override;
   std::vector<membership::MemberRecord> others() const;
-  void report(const absl::Status& structure, const std::vector<std::string>& records);
+  void report(const backend::CorruptionReport& corruption);
   void report_record(const std::string& key);
-  void restart_if_a_member_can_help(absl::Status corruption);
-  void fetch_records(std::vector<std::string> keys);
+  // Sends the request to the member that `turn` selects.
+  void send(size_t turn, cluster::RepairRequest request, cluster::RemoteCluster::Done<cluster::RepairResponse> done);
+  void fetch_records();
   void repair(const std::vector<std::string>& keys, cluster::RepairResponse response);
+  void rebuild(std::vector<backend::StoredRecord> offered);
+  void on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered);
+  bool quorum_needs_this_member() const;
+  void restart_if_a_member_can_help();
 
   const Parts parts_;
   const std::string advice_;
   env::Gauge& corrupt_records_;
   env::Gauge& corrupt_structure_;
   env::Counter& repaired_records_;
-  bool busy_ = false;
-  bool requests_records_ = false;  // in the last attempt
-  size_t record_turns_ = 0;        // selects the member and the records to request
-  size_t database_turns_ = 0;
-  Index applied_before_;  // at the last request for a database
+  env::Counter& rebuilds_;
+  bool is_fetching_ = false, is_rebuilding_ = false, is_restarting_ = false;
+  size_t record_turns_ = 0, gap_turns_ = 0, database_turns_ = 0;
+  std::string last_requested_;               // the key of a corrupt record
+  std::optional<env::Instant> stuck_since_;  // the rebuild has failed or lacks records
+  env::Instant next_rebuild_;
+  absl::Status rebuilt_for_;  // the corruption that the last rebuild should have removed
+  int repetitions_ = 0;       // of rebuilds for it
+  Index applied_before_;      // at the last request for a database
   std::set<std::string> reported_;
   bool has_reported_structure_ = false;
   bool has_transferred_leadership_ = false;  // because of the present corruption

@@ -229,8 +229,9 @@ void Boot::open_member() {
   if (!is_alone.ok()) return fail(is_alone.status());
   is_restored_alone_ = *is_alone;
   parts_.member_executors.apply.post([this] {
-    const backend::Sync sync = config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes;
-    auto opened = Member::open(config_, parts_.environment, parts_.member_executors, engine_opener(sync),
+    cluster::MemberConfig config = config_;
+    config.keeps_torn_tail = repair_ == nullptr && !has_etcd_database_ && !origin_;
+    auto opened = Member::open(config, parts_.environment, parts_.member_executors, engine_opener(database_sync()),
                                parts_.network, origin_);
     const absl::Status status = opened.status();
     if (status.ok()) member_ = *std::move(opened);
@@ -241,22 +242,28 @@ void Boot::open_member() {
 void Boot::on_open_failed(absl::Status status) {
   if (has_etcd_database_)  // the takeover may have converted it before the error
     if (absl::Status read = read_database_format(); !read.ok()) return fail(std::move(read));
-  const bool is_repairable = backend::is_corruption(status) && !origin_ && !has_etcd_database_;
+  const bool is_repairable = startup::is_repairable(status) && !origin_ && !has_etcd_database_;
   if (!is_repairable) return wait_for_cluster(std::move(status));
-  if (fetcher_ != nullptr)
-    parts_.environment.process.restart(fmt::format("the database is damaged again: {}", message(status)));
+  if (repair_ != nullptr && !repair_->can_try(status))
+    parts_.environment.process.restart(fmt::format("the data is corrupt again after its repair: {}", message(status)));
   repair(std::move(status));
 }
 
 void Boot::repair(absl::Status corruption) {
+  backend::LmdbOptions database = parts_.database;
+  database.path = config_.backend_path();
+  database.sync = database_sync();
+  if (repair_ == nullptr)
+    repair_ =
+        std::make_unique<startup::DataRepair>(startup::DataRepair::Parts{.executor = parts_.executor,
+                                                                         .remote = *parts_.network.remote,
+                                                                         .environment = parts_.environment.for_wal(),
+                                                                         .database = std::move(database),
+                                                                         .on_progress = parts_.on_progress},
+                                              config_);
   if (!enter(State::repairing)) return;
-  parts_.on_progress("fetching the database from another member, because this one's is damaged");
-  fetcher_ = std::make_unique<startup::DatabaseFetcher>(
-      startup::DatabaseFetcher::Parts{
-          .executor = parts_.executor, .remote = *parts_.network.remote, .environment = parts_.environment.for_wal()},
-      config_);
-  fetcher_->fetch(std::move(corruption),
-                  [this](absl::Status status) { status.ok() ? open_member() : wait_for_cluster(std::move(status)); });
+  repair_->run(std::move(corruption),
+               [this](absl::Status status) { status.ok() ? open_member() : wait_for_cluster(std::move(status)); });
 }
 
 void Boot::verify() {
@@ -267,7 +274,7 @@ void Boot::verify() {
                                                                            .bulk = backup->bulk},
                                                    backup->options);
   if (!enter(State::verifying)) return;
-  // Format 1 doesn't depend on these files, so a disk that is too full for them stops nothing.
+  // This release doesn't depend on these files, so a disk that is too full for them stops nothing.
   env::FileSystem& files = parts_.environment.files;
   for (const absl::Status& status : {datadir::store_data_format(files, config_),
                                      datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})

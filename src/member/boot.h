@@ -18,7 +18,7 @@
 #include "member/backup_restore.h"
 #include "member/member.h"
 #include "startup/auto_finder.h"
-#include "startup/database_fetcher.h"
+#include "startup/data_repair.h"
 
 namespace holdfast::member {
 
@@ -32,7 +32,7 @@ class Boot {
     restoring,            // --restore-from-backup
     checking_takeover,    // the data is etcd's: checks that no peer runs etcd 3.4 or older
     opening,              // reads the WAL and the database, and converts etcd's
-    repairing,            // fetches a peer's database in place of a corrupt one
+    repairing,            // repairs the WAL or the database with the peers' help
     verifying,            // compares hashes with the peers, if InitialCorruptCheck is on
     waiting_for_leader,
     waiting_for_second_voter,  // after a restore, serves no clients until another voter has the data
@@ -73,6 +73,7 @@ class Boot {
   bool is_restored_alone() const { return is_restored_alone_; }
   const std::optional<cluster::ClusterOrigin>& origin() const { return origin_; }  // of a new member
   startup::AutoFinder* auto_finder() { return auto_finder_.get(); }                // null before `waiting_for_cluster`
+  startup::DataRepair* data_repair() { return repair_.get(); }                     // null before `repairing`
   Member* member() { return member_.get(); }                                       // null before `verifying`
   // Null before `verifying`, and if no backup is configured.
   backup::Uploader* uploader() { return uploader_.get(); }
@@ -95,6 +96,7 @@ class Boot {
   void verify();
   void on_member_ready();
   void wait_for_second_voter(uint64_t polls);
+  backend::Sync database_sync() const { return config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes; }
   cluster::OpenEngine engine_opener(backend::Sync sync) const;
 
   const Parts parts_;
@@ -106,10 +108,10 @@ class Boot {
   bool is_restored_alone_ = false;  // see datadir::Marker::restored_alone
   std::optional<cluster::ClusterOrigin> origin_;
 
-  // Each exists from its state on, so a run repairs and replaces its data at most once.
+  // Each exists from its state on, so a run replaces its data at most once.
   std::unique_ptr<startup::ClusterFinder> cluster_finder_;
   std::unique_ptr<startup::AutoFinder> auto_finder_;
-  std::unique_ptr<startup::DatabaseFetcher> fetcher_;
+  std::unique_ptr<startup::DataRepair> repair_;
   std::unique_ptr<BackupRestore> restore_;
   std::unique_ptr<Member> member_;
   std::unique_ptr<backup::Uploader> uploader_;

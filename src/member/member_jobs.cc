@@ -18,7 +18,7 @@
 #include "jobs/version_monitor.h"
 #include "membership/cluster.h"
 #include "server/leader_transfer.h"
-#include "startup/database_fetcher.h"
+#include "startup/data_repair.h"
 
 namespace holdfast::member {
 
@@ -335,10 +335,20 @@ void MemberJobs::add_disk_monitors() {
                                                                            .bulk = executors.bulk,
                                                                            .member = view,
                                                                            .remote = remote_,
+                                                                           .peers = peers,
+                                                                           .thresholds = config.thresholds,
                                                                            .step_down = step_down_on(executors.timers),
                                                                            .metrics = environment.metrics,
                                                                            .log = environment.log},
                                                startup::advice_without_peers(config)));
+  if (config.maintains_database)
+    scrubber = &add(std::make_unique<jobs::Scrubber>(
+        jobs::Scrubber::Parts{.executor = executors.bulk,
+                              .member = view,
+                              .proposer = services_.proposer,
+                              .release_segment = [this](uint64_t sequence) { consensus_.release_segment(sequence); },
+                              .environment = environment},
+        config));
   if (executors.apply_cpu_time)
     add(std::make_unique<jobs::StallMonitor>(
         jobs::StallMonitor::Parts{.executor = executors.raft,

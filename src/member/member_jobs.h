@@ -17,6 +17,7 @@
 #include "jobs/lease_jobs.h"
 #include "jobs/prefix_quotas.h"
 #include "jobs/revision_timeline.h"
+#include "jobs/scrubber.h"
 #include "member/member.h"
 #include "member/member_services.h"
 
@@ -47,8 +48,9 @@ class MemberJobs {
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
 
-  std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
-  jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
+  std::atomic<Index> backup_index;     // the oldest log index that the backup still needs from the WAL; 0: none
+  jobs::RevisionTimeline timeline;     // maps past times to revisions; sampled once a second
+  jobs::Scrubber* scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database
 
  private:
   std::vector<consensus::RetentionRequest> log_needs() const;

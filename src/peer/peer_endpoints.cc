@@ -241,9 +241,24 @@ PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> st
   };
 }
 
+namespace {
+void serve_repair(auto& source, const http::HttpExchangeRef& exchange) {
+  if (!http::HttpReply(exchange, {}).require_method("POST")) return;
+  const std::string_view request = exchange->request().body;
+  source.respond(request, [exchange = exchange](absl::StatusOr<std::string> response) mutable {
+    env::Executor& thread = exchange->executor();
+    thread.post([exchange = std::move(exchange), response = std::move(response)]() mutable {
+      if (!response.ok()) return reply_plain_error(*exchange, 503, message(response.status()));
+      exchange->respond(200, {{"Content-Type", "application/octet-stream"}}, *std::move(response));
+    });
+  });
+}
+}  // namespace
+
 net::ChooseProtocol WaitingEndpoints::choose_protocol() {
   return [this](net::Connection& connection, std::string_view begin) -> std::optional<std::unique_ptr<net::Protocol>> {
     if (!begin.starts_with(fmt::format("GET {} ", kStatusPath)) &&
+        !begin.starts_with(fmt::format("POST {} ", kRepairPath)) &&
         !begin.starts_with(fmt::format("GET {}", kStreamPrefix)))
       return std::nullopt;
     return std::make_unique<http::Http1Session>(connection, *this, options_);
@@ -251,26 +266,19 @@ net::ChooseProtocol WaitingEndpoints::choose_protocol() {
 }
 
 void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
-  if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok())
-    finder_.on_call_from(*urls);
-  const cluster::MemberStatus status = finder_.status();
+  if (startup::DataRepair* repair = repair_; repair != nullptr && exchange->request().path() == kRepairPath)
+    return serve_repair(*repair, exchange);
+  startup::AutoFinder* const finder = finder_;
+  if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok() && finder != nullptr)
+    finder->on_call_from(*urls);
+  const cluster::MemberStatus status = finder != nullptr ? finder->status() : cluster::MemberStatus();
   if (exchange->request().path() != kStatusPath || !status.id)
     return reply_plain_error(*exchange, 503, "the member hasn't started yet");
   exchange->respond(200, {{"Content-Type", std::string(kJson)}}, cluster::to_json(status) + "\n");
 }
 
 PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {
-  return [&source](http::HttpExchangeRef exchange) {
-    if (!http::HttpReply(exchange, {}).require_method("POST")) return;
-    const std::string_view request = exchange->request().body;
-    source.respond(request, [exchange](absl::StatusOr<std::string> response) mutable {
-      env::Executor& thread = exchange->executor();
-      thread.post([exchange = std::move(exchange), response = std::move(response)]() mutable {
-        if (!response.ok()) return reply_plain_error(*exchange, 503, message(response.status()));
-        exchange->respond(200, {{"Content-Type", "application/octet-stream"}}, *std::move(response));
-      });
-    });
-  };
+  return [&source](const http::HttpExchangeRef& exchange) { serve_repair(source, exchange); };
 }
 
 }  // namespace holdfast::peer

@@ -5,6 +5,7 @@
 // the JSON of /members/hashkv.
 #pragma once
 
+#include <atomic>
 #include <functional>
 #include <map>
 #include <memory>
@@ -27,6 +28,7 @@
 #include "server/membership_changes.h"
 #include "server/single_flight.h"
 #include "startup/auto_finder.h"
+#include "startup/data_repair.h"
 
 namespace holdfast::peer {
 
@@ -99,27 +101,32 @@ inline constexpr const char* kStatusPath = "/holdfast/status";
 // Returns the handler for PeerEndpoints::add(kStatusPath, ...), which responds with the result of `status` as JSON.
 PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> status);
 
-// WaitingEndpoints serves the peer port while startup::AutoFinder is still looking for a cluster to bootstrap or join.
-// It serves kStatusPath, and tells the finder when a running member sends a request, because that proves that a cluster
-// exists. Thread-safe.
+// WaitingEndpoints serves the peer port before the member runs. While startup::AutoFinder looks for a cluster, it serves
+// kStatusPath, and tells the finder when a running member sends a request, because that proves that a cluster exists.
+// While startup::DataRepair runs, it serves kRepairPath. Thread-safe.
 class WaitingEndpoints final : public http::HttpHandler {
  public:
-  // `finder` must outlive the listeners.
-  WaitingEndpoints(startup::AutoFinder& finder, http::HttpOptions options) : finder_(finder), options_(options) {
+  explicit WaitingEndpoints(http::HttpOptions options) : options_(options) {
     options_.keep_alive = false;  // the next request may be for the member
   }
-  // Returns the callback for Listener::start_early(). It accepts status requests, and raft stream requests, which get a
-  // 503. Other connections wait until the member has started.
+  // Both may be null, and must outlive the listeners.
+  void use(startup::AutoFinder* finder, startup::DataRepair* repair) {
+    finder_ = finder;
+    repair_ = repair;
+  }
+  // Returns the callback for Listener::start_early(). It accepts status, repair and raft stream requests; the last get
+  // a 503. Other connections wait until the member has started.
   net::ChooseProtocol choose_protocol();
 
  private:
   void handle(http::HttpExchangeRef exchange) override;
 
-  startup::AutoFinder& finder_;
+  std::atomic<startup::AutoFinder*> finder_ = nullptr;
+  std::atomic<startup::DataRepair*> repair_ = nullptr;
   http::HttpOptions options_;
 };
 
-// Holdfast members use this path to request the data with which they repair their databases
+// Holdfast members use this path to request the data with which they repair their WALs and databases
 // (cluster/repair_messages.h).
 inline constexpr const char* kRepairPath = "/holdfast/repair";
 // Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it.

@@ -1,79 +1,45 @@
-// DatabaseFetcher replaces a corrupt database with a copy from another member, before the member starts
-// (docs/decisions/0096).
-//
-// The WAL is kept, because Raft's safety depends on its entries and vote. The database is derived from committed
-// entries alone, so any member's copy will do if it is at least as recent as the WAL's last snapshot. The fetcher
-// records it in the WAL like a received snapshot (Raft paper 7), and startup then installs it
-// (datadir/snapshot_import.h).
+// DatabaseFetcher downloads another member's whole database at startup. It is the last resort of a repair
+// (data_repair.h). The download becomes a received snapshot (Raft paper 7): once the WAL records it, startup installs it
+// (datadir/snapshot_import.h). Use it on the executor of `peers`, which may block on the disk.
 #pragma once
 
 #include <memory>
 #include <string>
-#include <vector>
 
-#include "absl/status/statusor.h"
-#include "base/task.h"
-#include "cluster/member_config.h"
-#include "cluster/remote_cluster.h"
-#include "cluster/repair_messages.h"
-#include "env/executor.h"
-#include "raft/raftpb.h"
-#include "wal/wal.h"
+#include "startup/repair_peers.h"
 
 namespace holdfast::startup {
 
-// What an operator can do about corruption that no other member can repair.
-std::string advice_without_peers(const cluster::MemberConfig& config);
-
-// The inputs of a repair, as read from the WAL.
-struct RepairSources {
-  wal::Metadata self;  // this member's ID and cluster ID
-  Index needed;        // index of the WAL's last snapshot; the fetched database must be at least this recent
-  std::vector<std::string> urls = {};  // of the other members
-};
-// Finds the members to fetch a database from, using the WAL, the flags and any readable data. Changes nothing. Fails if
-// the WAL can't be read.
-absl::StatusOr<RepairSources> find_repair_sources(const wal::WalEnvironment& environment,
-                                                  const cluster::MemberConfig& config);
-
-// Runs on `executor`, which may block on the disk. Must be destroyed there, or after it has stopped.
 class DatabaseFetcher {
  public:
-  struct Parts {
-    env::Executor& executor;
-    cluster::RemoteCluster& remote;
-    wal::WalEnvironment environment;
-  };
-  DatabaseFetcher(Parts parts, cluster::MemberConfig config) : parts_(parts), config_(std::move(config)) {}
+  // The arguments must outlive this object.
+  DatabaseFetcher(RepairPeers& peers, const wal::WalEnvironment& environment, const cluster::MemberConfig& config)
+      : peers_(peers), environment_(environment), config_(config) {}
 
-  // `corruption` is the error of Member::open(). Queries the other members in turn until one sends its database, and
-  // then calls `done` with OK; the member can be opened again. If there are no others, `done` gets `corruption` with
-  // advice. Any thread, once.
-  void fetch(absl::Status corruption, UniqueFunction<void(absl::Status)> done);
+  // Makes one attempt to download and verify a database that has applied at least `needed`. One at a time.
+  using Done = UniqueFunction<void(absl::StatusOr<raft::Snapshot>)>;
+  void fetch(std::string url, Index needed, Done done);
+  // Makes the next open install the download in place of a corrupt database. The WAL must be intact, and keeps its
+  // entries and its vote.
+  absl::Status replace_database();
 
  private:
   void send_request(cluster::RepairRequest request,
                     absl::Status (DatabaseFetcher::*take)(const cluster::RepairResponse&));
-  void query_next_peer();
   void request_piece();
   absl::Status take_snapshot(const cluster::RepairResponse& response);
   absl::Status take_piece(const cluster::RepairResponse& response);
-  void on_failure(const absl::Status& status);
+  void finish(const absl::Status& status);
   absl::Status place_download();
-  absl::Status replace_database();
   absl::Status make_space(uint64_t bytes, bool has_replacement);
   std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
 
-  const Parts parts_;
-  const cluster::MemberConfig config_;
-  absl::Status corruption_;
-  UniqueFunction<void(absl::Status)> done_;
-  RepairSources sources_;
-  size_t asked_ = 0;  // attempts so far
-  env::Instant next_warning_;
-
-  // The current attempt.
+  RepairPeers& peers_;
+  const wal::WalEnvironment& environment_;
+  const cluster::MemberConfig& config_;
   std::string url_;
+  Index needed_;
+  Done done_;
   raft::Snapshot snapshot_;
   uint64_t bytes_ = 0, written_ = 0;
   int retries_left_ = 0;  // for the next piece

@@ -1,0 +1,194 @@
+#include "jobs/scrubber.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/coverage_probe.h"
+#include "base/crc32c.h"
+#include "base/errors.h"
+#include "base/wire.h"
+#include "cluster/repair_messages.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::jobs {
+
+namespace {
+
+constexpr env::Duration kScrubIdleInterval = std::chrono::seconds(1);
+constexpr env::Duration kScrubStepInterval = std::chrono::milliseconds(16);
+constexpr env::Duration kScrubSaveInterval = std::chrono::seconds(5);
+// The pause after a step is at least this multiple of its duration, so that a slow disk is left to the clients.
+constexpr int kScrubPauseFactor = 9;
+
+}  // namespace
+
+Scrubber::Scrubber(Parts parts, const cluster::MemberConfig& config)
+    : PeriodicJob(parts.executor, kScrubIdleInterval, FirstRun::after_interval),
+      parts_(std::move(parts)),
+      config_(config),
+      passes_(parts_.environment.metrics.counter("holdfast_backend_scrubs_total",
+                                                 "Passes in which the WAL and the whole database were verified.")),
+      completed_at_(
+          parts_.environment.metrics.gauge("holdfast_scrub_last_completed_timestamp_seconds",
+                                           "Unix time at which the last complete scrub ended. 0 if there was none.")),
+      corrupt_wal_(parts_.environment.metrics.gauge(
+          "holdfast_wal_corrupt", "1 if the scrubber has found corruption in the WAL that isn't repaired yet.")),
+      wal_repairs_(cluster::repairs_counter(parts_.environment.metrics, "wal")) {}
+
+int64_t Scrubber::unix_seconds() const { return parts_.environment.clock.unix_nanoseconds() / 1'000'000'000; }
+
+uint64_t Scrubber::request_pass() {
+  const MutexLock lock(mutex_);
+  is_requested_ = true;
+  return pass_count_;
+}
+
+// If the file can't be read or written, a pass is merely repeated.
+void Scrubber::on_start() {
+  constexpr uint64_t kBytesMax = 4096;
+  next_step_ = parts_.executor.now() + std::chrono::milliseconds(config_.thresholds.scrub_pause_ms);
+  const std::string file = env::read_file(parts_.environment.files, path(), kBytesMax).value_or("");
+  wire::Field body, checksum, time, phase, segment, position;
+  if (wire::Reader outer(file); !outer.next(body) || !outer.next(checksum) || checksum.varint != crc32c(body.bytes))
+    return;
+  wire::Reader fields(body.bytes);
+  if (!fields.next(time) || !fields.next(phase) || !fields.next(segment) || !fields.next(position)) return;
+  progress_ = {static_cast<int64_t>(time.varint), static_cast<Phase>(phase.varint), segment.varint,
+               std::string(position.bytes)};
+  saved_ = body.bytes;
+  completed_at_.set(static_cast<double>(progress_.completed_at));
+}
+
+void Scrubber::save() {
+  next_save_ = parts_.executor.now() + kScrubSaveInterval;
+  if (progress_.phase == Phase::idle && progress_.completed_at == 0) return;
+  std::string body, bytes;
+  wire::Writer fields(body), outer(bytes);
+  fields.put_int64(1, progress_.completed_at);
+  fields.put_uint64(2, static_cast<uint64_t>(progress_.phase));
+  fields.put_uint64(3, progress_.segment);
+  fields.put_bytes(4, progress_.position);
+  if (body == saved_) return;
+  outer.put_bytes(1, body);
+  outer.put_uint64(2, crc32c(body));
+  const auto file = parts_.environment.files.open(path(), env::OpenMode::create_or_open);
+  if (file.ok() && (*file)->write_at(0, bytes).ok()) saved_ = body;
+}
+
+bool Scrubber::is_pass_due() {
+  if (const MutexLock lock(mutex_); std::exchange(is_requested_, false)) {
+    next_step_ = {};
+    return true;
+  }
+  const bool is_corrupt = corrupt_segment_ || !parts_.member.backend()->corruption().empty();
+  has_seen_corruption_ = has_seen_corruption_ || is_corrupt;
+  if (progress_.phase != Phase::idle || parts_.executor.now() < next_step_ ||
+      config_.scrub_interval <= env::Duration::zero())
+    return false;
+  // Corruption comes in clusters, so a repair is followed by a pass. A wrong clock delays one by at most an interval.
+  return (has_seen_corruption_ && !is_corrupt) ||
+         std::abs(unix_seconds() - progress_.completed_at) >= config_.scrub_interval / std::chrono::seconds(1);
+}
+
+void Scrubber::run() {
+  if (is_stepping_) return;
+  if (is_pass_due()) {
+    progress_ = {.completed_at = progress_.completed_at, .phase = Phase::wal, .position = {}};
+    segment_.reset();
+    has_seen_corruption_ = false;
+  }
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  // The WAL may have the only other copy of a record, so the database is verified first.
+  if (corrupt_segment_ && progress_.phase == Phase::idle && backend->corruption().empty())
+    repair_wal(*corrupt_segment_);
+  step_began_ = parts_.executor.now();
+  if (progress_.phase == Phase::idle || step_began_ < next_step_) return;
+  if (progress_.phase == Phase::wal) return scrub_wal();
+  if (!backend->corruption().structure().ok()) return;  // until the file is rebuilt
+  is_stepping_ = true;
+  backend->scrub(progress_.position, config_.thresholds.scrub_step_bytes, [this](absl::StatusOr<std::string> position) {
+    parts_.executor.post([this, position = std::move(position)] { on_database_step(position); });
+  });
+}
+
+void Scrubber::scrub_wal() {
+  if (segment_ == nullptr) {
+    auto opened = wal::SegmentScrub::open(parts_.environment.files, config_.wal_path(), config_.witness_path(),
+                                          progress_.segment);
+    if (opened.ok()) segment_ = *std::move(opened);
+    if (opened.ok() && segment_ == nullptr) progress_.phase = Phase::database;
+    if (segment_ == nullptr) return end_step(opened.status());
+  }
+  const absl::StatusOr<bool> done = segment_->step(config_.thresholds.scrub_step_bytes);
+  const bool is_corrupt = wal::fault_of(done.status()) == wal::Fault::corrupt;
+  if (is_corrupt) {
+    parts_.environment.log.error("the WAL is corrupt; replacing the segment with a snapshot",
+                                 {{"error", message(done.status())}});
+    corrupt_segment_ = std::max(corrupt_segment_.value_or(0), segment_->sequence());
+    corrupt_wal_.set(1);
+  }
+  // Under heavy load, the WAL grows faster than it is scrubbed.
+  if (progress_.segment == 0 || last_segment_ == 0) last_segment_ = segment_->last_sequence();
+  if (done.value_or(is_corrupt)) progress_.segment = segment_->sequence() + 1;
+  if (progress_.segment > last_segment_) progress_.phase = Phase::database;
+  if (done.value_or(true)) segment_.reset();
+  end_step(is_corrupt ? absl::OkStatus() : done.status());
+}
+
+void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
+  is_stepping_ = false;
+  if (stopped()) return;
+  if (position.ok()) progress_.position = *position;
+  if (!position.ok() || !position->empty())
+    return end_step(backend::is_corruption(position.status()) ? absl::OkStatus() : position.status());
+  coverage_probe<"backend.scrubbed">();
+  progress_ = {.completed_at = unix_seconds(), .position = {}};
+  completed_at_.set(static_cast<double>(progress_.completed_at));
+  next_step_ =
+      parts_.executor.now() +
+      std::min<env::Duration>(config_.scrub_interval, std::chrono::milliseconds(config_.thresholds.scrub_pause_ms));
+  save();
+  if (corrupt_segment_) run_after({});
+  const MutexLock lock(mutex_);
+  if (is_requested_) return;  // the requester waits for a pass that begins later
+  ++pass_count_;
+  passes_.increment();
+}
+
+void Scrubber::end_step(const absl::Status& status) {
+  const env::Instant now = parts_.executor.now();
+  next_step_ =
+      now + std::clamp<env::Duration>(kScrubPauseFactor * (now - step_began_), kScrubStepInterval, kScrubSaveInterval);
+  if (!status.ok()) {
+    parts_.environment.log.warn("failed to scrub; trying again", {{"error", message(status)}});
+    next_step_ = now + kScrubSaveInterval;
+  }
+  if (now >= next_save_) save();
+  run_at(next_step_);
+}
+
+void Scrubber::repair_wal(uint64_t sequence) {
+  env::FileSystem& files = parts_.environment.files;
+  NullLogger quiet;
+  const auto segments = wal::list_segments(files, quiet, config_.wal_path());
+  if (!segments.ok() || is_proposing_) return;
+  const auto later = static_cast<size_t>(
+      std::ranges::count_if(*segments, [sequence](const auto& name) { return name.sequence > sequence; }));
+  // The WAL keeps the segments locked that it still needs.
+  const size_t purged =
+      wal::purge(files, parts_.environment.log, config_.wal_path(), {".wal", later, wal::Locks::expected}).value_or(0);
+  if (purged + later == segments->size()) {
+    coverage_probe<"jobs.corrupt_segment_purged">();
+    parts_.environment.log.warn("repaired the WAL");
+    corrupt_segment_.reset();
+    corrupt_wal_.set(0);
+    return wal_repairs_.increment();
+  }
+  parts_.release_segment(sequence);
+  // An idle cluster needs an entry for the snapshot. An empty AlarmRequest only lists the alarms.
+  is_proposing_ = true;
+  parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::alarm, {},
+                          [this](auto) { is_proposing_ = false; });
+}
+
+}  // namespace holdfast::jobs

@@ -1,0 +1,78 @@
+// Scrubber verifies the WAL and the database on the disk in the background, once per --scrub-interval
+// (docs/decisions/0116). It stores its progress in member/scrub, and continues from there after a restart.
+//
+// DatabaseRepair repairs what it finds in the database. A corrupt WAL segment is made unnecessary by a Raft snapshot and
+// then deleted, because a running member has its log in memory.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "cluster/member_config.h"
+#include "consensus/member_view.h"
+#include "consensus/request_path.h"
+#include "jobs/periodic_job.h"
+#include "wal/segment_scrub.h"
+
+namespace holdfast::jobs {
+
+class Scrubber : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;  // may block on the disk
+    const consensus::MemberView& member;
+    consensus::Proposer& proposer;
+    // Begins a new WAL segment if the given one is the last, and takes a Raft snapshot after the next entry.
+    std::function<void(uint64_t sequence)> release_segment;
+    cluster::Environment environment;
+  };
+  // `config` must outlive this object.
+  Scrubber(Parts parts, const cluster::MemberConfig& config);
+
+  // Starts a pass from the beginning, even if one is running. Returns the value that holdfast_backend_scrubs_total will
+  // exceed when that pass is complete. Thread-safe.
+  uint64_t request_pass();
+
+ private:
+  enum class Phase : uint8_t { idle, wal, database };
+  struct Progress {
+    int64_t completed_at = 0;  // Unix time of the last complete pass, in seconds; 0: never
+    Phase phase = Phase::idle;
+    uint64_t segment = 0;  // sequence number
+    std::string position;  // in the database
+  };
+  void on_start() override;
+  void on_stop() override { save(); }
+  void run() override;
+  bool is_pass_due();
+  void scrub_wal();
+  void on_database_step(const absl::StatusOr<std::string>& position);
+  void end_step(const absl::Status& status);
+  void repair_wal(uint64_t sequence);
+  void save();
+  int64_t unix_seconds() const;
+  std::string path() const { return config_.member_dir() + "/scrub"; }
+
+  const Parts parts_;
+  const cluster::MemberConfig& config_;
+  env::Counter& passes_;
+  env::Gauge& completed_at_;
+  env::Gauge& corrupt_wal_;
+  env::Counter& wal_repairs_;
+  Progress progress_;
+  std::string saved_;
+  std::unique_ptr<wal::SegmentScrub> segment_;
+  std::optional<uint64_t> corrupt_segment_;  // the highest sequence number
+  uint64_t last_segment_ = 0;                // that this pass verifies
+  bool is_stepping_ = false, is_proposing_ = false;
+  bool has_seen_corruption_ = false;  // since the last pass began
+  env::Instant step_began_, next_step_, next_save_;
+  Mutex mutex_;
+  bool is_requested_ ABSL_GUARDED_BY(mutex_) = false;
+  uint64_t pass_count_ ABSL_GUARDED_BY(mutex_) = 0;
+};
+
+}  // namespace holdfast::jobs

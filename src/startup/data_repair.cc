@@ -1,0 +1,326 @@
+#include "startup/data_repair.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "backend/lmdb_file.h"
+#include "base/check.h"
+#include "base/coverage_probe.h"
+#include "base/errors.h"
+#include "base/mutant.h"
+#include "datadir/bootstrap.h"
+#include "datadir/data_format.h"
+#include "datadir/member_identity.h"
+#include "fmt/format.h"
+#include "mvcc/store.h"
+#include "wal/snap_file.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+using Kind = cluster::RepairRequest::Kind;
+
+constexpr env::Duration kRepairPause = std::chrono::milliseconds(250);
+constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
+constexpr int kPatienceElectionTimeouts = 10;
+constexpr int kQueuedRequestsMax = 16;
+// With more entries than this in memory, a snapshot is the better way to catch up.
+constexpr size_t kFragmentBytesMax = 1 << 30;
+
+size_t bytes_in(const wal::LogFragments& fragments) {
+  size_t bytes = 0;
+  for (const auto& [id, entry] : fragments.entries) bytes += sizeof id + sizeof entry + entry.data.size();
+  return bytes;
+}
+
+// Visits the readable records in the gap until `visit` returns false.
+void scan_readable(backend::DatabaseFile& file, const backend::Gap& gap, backend::Visitor visit) {
+  const auto cursor = file.cursor_near(gap.bucket, gap.from);
+  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(backend::is_corruption(more.status()));
+       more = cursor->next())
+    if (more.ok() && cursor->key() >= gap.from &&
+        !(gap.contains(cursor->key()) && visit(cursor->key(), cursor->value())))
+      return;
+}
+
+}  // namespace
+
+std::string advice_without_peers(const cluster::MemberConfig& config) {
+  return fmt::format(
+      "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds a young database from the "
+      "log; with --drop-damaged, it keeps the readable records",
+      config.data_dir);
+}
+
+bool is_repairable(const absl::Status& status) {
+  const wal::Fault fault = wal::fault_of(status);
+  return backend::is_corruption(status) || (fault != wal::Fault::none && fault != wal::Fault::metadata_conflict &&
+                                            fault != wal::Fault::snapshot_mismatch);
+}
+
+DataRepair::DataRepair(Parts parts, const cluster::MemberConfig& config)
+    : parts_(std::move(parts)),
+      config_(config),
+      peers_(parts_.executor, parts_.remote, local_, config.election_timeout()),
+      fetcher_(peers_, parts_.environment, config) {}
+
+bool DataRepair::can_try(const absl::Status& error) const {
+  return backend::is_corruption(error) ? !has_replaced_ : !has_recovered_log_;
+}
+
+void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done) {
+  CHECK(!done_ && can_try(error));
+  error_ = std::move(error);
+  done_ = std::move(done);
+  began_ = next_warning_ = parts_.executor.now();
+  absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
+  if (!local.ok()) {
+    const absl::Status both = make_status(local.status().code(), fmt::format("{}. The log can't be used either: {}",
+                                                                             message(error_), message(local.status())));
+    return finish(datadir::needs_new_id(local.status()) ? datadir::make_needs_new_id(both) : both);
+  }
+  local_ = *std::move(local);
+  wal::SalvagedLog& log = local_.log;
+  // The WAL comes first, because it must record a fetched database.
+  const bool is_database = backend::is_corruption(error_);
+  if (!is_database && wal::fault_of(error_) != wal::Fault::torn_tail) log.corruption.Update(error_);
+  is_for_log_ = !has_recovered_log_ && (!is_database || !log.corruption.ok() || log.end != wal::LogEnd::intact);
+  if (is_for_log_ && !log.corruption.ok()) error_ = log.corruption;
+  const char* const task = !is_for_log_ ? "the database is corrupt; repairing it"
+                           : log.corruption.ok()
+                               ? "the last write to the WAL was interrupted; comparing it with the other members"
+                               : "the WAL is corrupt; repairing it";
+  parts_.on_progress(task);
+  parts_.environment.logger.warn(task, {{"error", message(error_)}, {"peer-urls", local_.peer_urls}});
+  bases_ = {{.metadata = {log.snapshot.conf_state.value_or(raft::ConfState()), log.snapshot.index, log.snapshot.term}}};
+  if (local_.applied.metadata.index > log.snapshot.index) bases_.push_back(local_.applied);
+  begin_round();
+}
+
+void DataRepair::begin_round() {
+  peers_.survey([this](RepairPeers::Survey survey) {
+    survey_ = std::move(survey);
+    is_for_log_ ? recover_log() : rebuild_database(0, {});
+  });
+}
+
+bool DataRepair::is_overdue() const {
+  return parts_.executor.now() - began_ >= kPatienceElectionTimeouts * config_.election_timeout();
+}
+
+void DataRepair::end_round(const std::string& obstacle) {
+  if (local_.peer_urls.empty())
+    return give_up(fmt::format("There is no other member to repair it from. {}", advice_without_peers(config_)));
+  // With automatic membership, the member rejoins under a new ID. If the marker can't be checked, a later round decides.
+  if (config_.is_auto() && !survey_.removed_by.empty() &&
+      !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(true))
+    return give_up(survey_.removed_by + " has removed this member");
+  if (config_.is_auto() && is_for_log_ && plan_.targets.empty() && survey_.has_leader && is_overdue())
+    return give_up(obstacle);
+  parts_.on_progress(fmt::format("waiting to repair the {}: {}", is_for_log_ ? "WAL" : "database", obstacle));
+  if (const env::Instant now = parts_.executor.now(); now >= next_warning_) {
+    next_warning_ = now + kRepairWarningInterval;
+    parts_.environment.logger.warn(
+        "can't repair this member yet; trying again. Start the other members. If the cluster has a quorum, you can "
+        "replace this member instead. If it has none and the others are lost, use `holdfastutl recover`",
+        {{"reason", obstacle},
+         {"corruption", message(error_)},
+         {"peer-error",
+          survey_.etcd_urls != 0 ? "etcd members can't send data for a repair" : message(survey_.error)}});
+  }
+  parts_.executor.post_after(kRepairPause, [this] { begin_round(); });
+}
+
+void DataRepair::give_up(std::string_view reason) {
+  const absl::Status status = make_status(error_.code(), fmt::format("{}. {}", message(error_), reason));
+  finish(local_.peer_urls.empty() ? status : datadir::make_needs_new_id(status));
+}
+
+void DataRepair::finish(absl::Status status) {
+  has_recovered_log_ = has_recovered_log_ || is_for_log_;
+  rebuild_.reset();
+  local_.log = {};
+  std::exchange(done_, nullptr)(std::move(status));
+}
+
+// Ends the round unless the download succeeds.
+void DataRepair::fetch_database(Index needed, const std::string& obstacle,
+                                UniqueFunction<void(raft::Snapshot)> fetched) {
+  std::vector<std::string> urls;
+  for (const auto& [url, applied] : survey_.running)
+    if (applied >= needed) urls.push_back(url);
+  if (urls.empty() || parts_.executor.now() < next_download_) return end_round(obstacle);
+  const std::string& url = urls[downloads_++ % urls.size()];
+  parts_.on_progress("fetching the database from " + url);
+  fetcher_.fetch(url, needed,
+                 [this, url, fetched = std::move(fetched)](absl::StatusOr<raft::Snapshot> snapshot) mutable {
+                   if (snapshot.ok()) return fetched(*std::move(snapshot));
+                   if (absl::IsResourceExhausted(snapshot.status())) {
+                     next_warning_ = parts_.executor.now();
+                     next_download_ = next_warning_ + kRepairWarningInterval;
+                     rebuild_.reset();  // its copy takes space too
+                   }
+                   end_round(fmt::format("failed to fetch a database from {}: {}", url, message(snapshot.status())));
+                 });
+}
+
+// --- the WAL ---
+
+void DataRepair::recover_log() {
+  cluster::LogSummary self = local_.summary;
+  // An ordinary power cut must not need an operator, nor all members.
+  if (self.end == wal::LogEnd::torn &&
+      (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls + survey_.old_urls != 0 || is_overdue()))
+    self.end = wal::LogEnd::intact;
+  plan_ = cluster::plan_log_recovery(self, survey_.logs);
+  if (plan_.targets.empty()) return end_round(plan_.waits_for);
+  if (local_.log.corruption.ok() && plan_.targets.front() == self.last) return finish(absl::OkStatus());
+  missing_ = Index(UINT64_MAX);
+  complete_log(0, 1);
+}
+
+// Fetches the entries of one target, from its end backwards, as long as the peers have them. `window` is the minimum
+// number of indexes to request.
+void DataRepair::complete_log(size_t target, uint64_t window) {
+  if (target == plan_.targets.size()) return on_log_incomplete();
+  const wal::LogFragments& fragments = local_.log.fragments;
+  Index missing;
+  for (const raft::Snapshot& base : bases_) {
+    const wal::LogFragments::Trace trace =
+        fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
+    missing = trace.missing;
+    if (missing) continue;
+    const absl::Status status = rewrite_log(base, trace.entries);
+    return finish(local_.log.corruption.ok() && absl::IsResourceExhausted(status) ? absl::OkStatus() : status);
+  }
+  const auto above = fragments.entries.lower_bound({missing, Term()});
+  const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
+  const Index after =
+      std::max(bases_.back().metadata.index, std::min(known, missing - std::min(window, missing.value)));
+  const bool has_memory = bytes_in(fragments) < kFragmentBytesMax;
+  peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
+              {.kind = Kind::entries, .index = missing, .first = after + 1},
+              [this, target, window, missing](RepairPeers::Responses responses) {
+                bool has_grown = false;
+                for (auto& response : responses)
+                  if (response.ok()) has_grown |= local_.log.fragments.merge(std::move(response->fragments));
+                if (!has_grown) missing_ = std::min(missing_, missing);
+                has_grown ? complete_log(target, std::min(2 * window, missing.value)) : complete_log(target + 1, 1);
+              });
+}
+
+void DataRepair::on_log_incomplete() {
+  const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
+  if (local_.log.corruption.ok()) return end_round(obstacle);
+  fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
+    coverage_probe<"startup.wal_repaired_with_snapshot">();
+    bases_ = {std::move(snapshot)};
+    recover_log();
+  });
+}
+
+absl::Status DataRepair::rewrite_log(const raft::Snapshot& base, std::span<const raft::Entry> entries) {
+  const wal::WalEnvironment& environment = parts_.environment;
+  const raft::SnapshotMetadata& at = base.metadata;
+  const Index last = at.index + entries.size();
+  raft::HardState state = local_.log.state;
+  const Term term = std::max({state.term, plan_.term, entries.empty() ? at.term : entries.back().term});
+  if (term != state.term) state = {.term = term, .commit = state.commit};
+  if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
+  state.commit = std::clamp(state.commit, at.index, last);
+  RETURN_IF_ERROR(datadir::store_data_format(environment.files, config_));
+  if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
+  const wal::SnapshotRecord record =
+      base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};
+  RETURN_IF_ERROR(wal::Wal::rewrite(environment, datadir::wal_options(config_), config_.wal_path(), local_.log, record,
+                                    state, entries));
+  coverage_probe<"startup.wal_repaired">();
+  if (!local_.log.corruption.ok()) cluster::repairs_counter(environment.metrics, "wal").increment();
+  environment.logger.warn("repaired the WAL", {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});
+  return absl::OkStatus();
+}
+
+// --- the database ---
+
+// Continues the rebuild. If it has gaps, asks the peers in turn, from `donor` on.
+void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered) {
+  const wal::WalEnvironment& environment = parts_.environment;
+  if (has_rebuilt_) return replace_database("no member can send its database");
+  absl::StatusOr<backend::RebuildProgress> progress;
+  if (rebuild_ == nullptr) {
+    auto begun = backend::begin_rebuild(parts_.database, mvcc::kRecordFormat, environment.files, environment.logger);
+    if (begun.ok())
+      rebuild_ = *std::move(begun);
+    else
+      progress = begun.status();
+  }
+  if (rebuild_ != nullptr) progress = rebuild_->step(config_.thresholds.import_commit_bytes, std::move(offered));
+  if (!progress.ok()) {
+    // Only corruption and a lack of space are reasons to take another member's database.
+    if (absl::IsUnknown(progress.status()) || absl::IsPermissionDenied(progress.status()) ||
+        absl::IsUnavailable(progress.status()))
+      return finish(progress.status());
+    environment.logger.warn("can't rebuild the database", {{"error", message(progress.status())}});
+    rebuild_.reset();
+    has_rebuilt_ = true;
+    return rebuild_database(0, {});
+  }
+  if (progress->is_done) {
+    coverage_probe<"startup.database_rebuilt">();
+    has_rebuilt_ = true;
+    cluster::repairs_counter(environment.metrics, "page").increment();
+    environment.logger.warn("rebuilt the corrupt database");
+    return finish(absl::OkStatus());
+  }
+  if (progress->gaps.empty()) return parts_.executor.post([this, donor] { rebuild_database(donor, {}); });
+  if (donor == survey_.donors.size())
+    return replace_database(fmt::format("no reachable member has the lost records of the bucket \"{}\"",
+                                        backend::name(progress->gaps.front().bucket)));
+  peers_.send({survey_.donors[donor]}, {.kind = Kind::gaps, .gaps = std::move(progress->gaps)},
+              [this, donor](RepairPeers::Responses responses) {
+                rebuild_database(donor + 1, std::move(responses.front()).value_or(cluster::RepairResponse()).records);
+              });
+}
+
+void DataRepair::replace_database(const std::string& obstacle) {
+  fetch_database(std::max(local_.log.snapshot.index, Index(1)), obstacle, [this](const raft::Snapshot&) {
+    rebuild_.reset();
+    has_replaced_ = true;
+    finish(fetcher_.replace_database());
+  });
+}
+
+// --- requests of other members ---
+
+void DataRepair::respond(std::string_view bytes, UniqueFunction<void(absl::StatusOr<std::string>)> done) {
+  std::optional<cluster::RepairRequest> request = cluster::decode_repair_request(bytes);
+  if (!request) return done(invalid_argument(cluster::kMalformedRepairRequest));
+  if (queued_requests_ >= kQueuedRequestsMax) return done(error(EtcdError::too_many_requests));
+  ++queued_requests_;
+  parts_.executor.post([this, request = *std::move(request), done = std::move(done)]() mutable {
+    --queued_requests_;
+    const absl::StatusOr<cluster::RepairResponse> response = donate(request);
+    response.ok() ? done(cluster::encode(*response)) : done(response.status());
+  });
+}
+
+absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::RepairRequest& request) const {
+  if (!done_ || request.kind == Kind::open || request.kind == Kind::piece || mutant("repair.needs_intact_donor"))
+    return absl::UnavailableError("this member is starting");
+  if (request.cluster != local_.self.cluster_id) return error(EtcdError::cluster_id_mismatch);
+  if (local_.removed.contains(request.member)) return error(EtcdError::member_not_found);
+  env::FileSystem& files = parts_.environment.files;
+  if (request.kind == Kind::summary) return cluster::RepairResponse{.summary = local_.summary};
+  coverage_probe<"startup.corrupt_member_donates">();
+  if (request.kind == Kind::entries) return cluster::donate_entries(files, config_, request);
+  // The copy also has the records that were found in corrupt pages.
+  const auto file =
+      backend::open_corrupt_lmdb_file(files, rebuild_ != nullptr ? rebuild_->copy_path() : config_.backend_path());
+  RETURN_IF_ERROR(file.status());
+  return cluster::donate_records(request, config_.thresholds, [&](const backend::Gap& gap, backend::Visitor visit) {
+    scan_readable(**file, gap, visit);
+  });
+}
+
+}  // namespace holdfast::startup

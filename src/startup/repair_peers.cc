@@ -1,0 +1,192 @@
+#include "startup/repair_peers.h"
+
+#include <algorithm>
+
+#include "backend/lmdb_file.h"
+#include "base/errors.h"
+#include "base/wire.h"
+#include "datadir/bootstrap.h"
+#include "datadir/data_check.h"
+#include "datadir/snapshot_import.h"
+#include "fmt/format.h"
+#include "membership/v2_store.h"
+
+namespace holdfast::startup {
+
+namespace {
+
+using backend::Bucket;
+
+absl::StatusOr<membership::RaftCluster> read_cluster(backend::DatabaseFile& database, ClusterId id) {
+  membership::StoredRecords records;
+  RETURN_IF_ERROR(database.for_each(Bucket::members, [&](const auto& at) {
+    records.members.emplace_back(at.key(), at.value());
+    return absl::OkStatus();
+  }));
+  RETURN_IF_ERROR(database.for_each(Bucket::members_removed, [&](const auto& at) {
+    records.members_removed.emplace_back(at.key());
+    return absl::OkStatus();
+  }));
+  const auto version = database.get(Bucket::cluster, membership::kClusterVersionKey);
+  RETURN_IF_ERROR(version.status());
+  records.cluster_version = *version;
+  return membership::RaftCluster::from_records(id, records);
+}
+
+absl::StatusOr<raft::Snapshot> describe_database(env::FileSystem& files, const std::string& path, ClusterId id) {
+  const auto database = backend::open_corrupt_lmdb_file(files, path);
+  RETURN_IF_ERROR(database.status());
+  const auto cluster = read_cluster(**database, id);
+  const auto index = datadir::consistent_index_of(**database);
+  const auto term = (*database)->get(Bucket::meta, backend::kTermKey);
+  for (const absl::Status& status : {cluster.status(), index.status(), term.status()}) RETURN_IF_ERROR(status);
+  const std::string term_bytes = term->value_or("");
+  if (term_bytes.size() != sizeof(uint64_t) || !cluster->is_established()) return raft::Snapshot();
+  return raft::Snapshot{SharedBytes(membership::to_v2_store_json(*cluster)),
+                        {cluster->conf_state(), *index, Term(wire::read_be64(term_bytes.data()))}};
+}
+
+// Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
+absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& config, const raft::Snapshot& newest,
+                        LocalData& local) {
+  std::vector<membership::MemberRecord> records;
+  if (const auto cluster = membership::from_v2_store_json(newest.data.view(), local.self.cluster_id)) {
+    records = cluster->members_except(local.self.node_id);
+    local.removed = cluster->removed();
+  }
+  std::set<MemberId> members = datadir::members_of(newest.metadata.conf_state, {});
+  // A removal in the log may have been refused, or may not be committed, so it doesn't count.
+  for (const auto& [id, entry] : local.log.fragments.entries) {
+    if (entry.type != raft::EntryType::conf_change || entry.index <= newest.metadata.index) continue;
+    const auto change = raft::decode_conf_change(entry.data);
+    const auto context = change.ok() ? membership::parse_conf_change_context(change->context.view()) : std::nullopt;
+    if (!context) continue;
+    members.insert(change->node_id);
+    records.push_back(context->member);
+  }
+  if (config.force_new_cluster || members == std::set{local.self.node_id}) return absl::OkStatus();
+  const auto stored = env::list_if_present(files, config.snap_dir());
+  RETURN_IF_ERROR(stored.status());
+  // If the data directory is empty, only the flags say which cluster is meant: --wal-dir may name another cluster's
+  // WAL.
+  if (config.is_auto() && !config.wal_dir.empty() && stored->empty()) {
+    if (config.initial_cluster.size() <= 1)
+      return failed_precondition("it has other members, but the list has none; check --wal-dir, or list them");
+    records.clear();
+  }
+  std::set<std::string> urls;
+  for (const membership::MemberRecord& record : records)
+    if (record.id != local.self.node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());
+  for (const auto& [name, listed] : config.initial_cluster)
+    if (name != config.name) urls.insert(listed.begin(), listed.end());
+  for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
+  local.peer_urls.assign(urls.begin(), urls.end());
+  return absl::OkStatus();
+}
+
+}  // namespace
+
+absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+  env::FileSystem& files = environment.files;
+  RETURN_IF_ERROR(wal::settle_tail(files, environment.logger, config.wal_path()));
+  auto salvaged = wal::salvage(files, config.wal_path(), config.witness_path());
+  RETURN_IF_ERROR(salvaged.status());
+  const auto self = wal::decode_metadata(salvaged->metadata);
+  if (!self.ok() || !self->node_id)
+    return absl::DataLossError("no segment in " + config.wal_path() + " has readable metadata");
+  LocalData local{.self = *self, .log = *std::move(salvaged)};
+  wal::SalvagedLog& log = local.log;
+  const auto applied = describe_database(files, config.backend_path(), self->cluster_id);
+  if (absl::IsUnknown(applied.status()) || absl::IsPermissionDenied(applied.status())) return applied.status();
+  local.applied = applied.value_or(raft::Snapshot());
+
+  raft::Snapshot newest = local.applied;
+  if (log.snapshot.index > newest.metadata.index) {
+    newest.metadata = {log.snapshot.conf_state.value_or(raft::ConfState()), log.snapshot.index, log.snapshot.term};
+    const auto with_members = datadir::with_snap_file(files, environment.logger, config.snap_dir(), newest.metadata);
+    if (with_members.ok() && !with_members->data.empty()) newest = *with_members;
+  }
+  const raft::SnapshotMetadata& at = newest.metadata;
+  // The database is committed only after the WAL's fsync, so it is a witness too.
+  if (const absl::Status lost = datadir::check_log_reaches(log.last.index, at.index); !lost.ok()) {
+    log.corruption.Update(lost);
+    log.last = {at.term, at.index};
+    log.end = std::max(log.end, wal::LogEnd::truncated);
+  }
+  local.summary = {.member = self->node_id,
+                   .term = std::max(log.state.term, at.term),
+                   .last = log.last,
+                   .end = log.end,
+                   .committed = {at.term, at.index},
+                   .applied = at.index,
+                   .voters = {at.conf_state.voters.begin(), at.conf_state.voters.end()}};
+  RETURN_IF_ERROR(find_peers(files, config, newest, local));
+  return local;
+}
+
+void RepairPeers::send(const std::vector<std::string>& urls, cluster::RepairRequest request,
+                       UniqueFunction<void(Responses)> done) {
+  if (urls.empty()) return executor_.post([done = std::move(done)]() mutable { done({}); });
+  struct Pending {
+    Responses responses;
+    size_t left;
+    UniqueFunction<void(Responses)> done;
+  };
+  // Shared by the callbacks.
+  const auto pending = std::make_shared<Pending>(Pending{Responses(urls.size()), urls.size(), std::move(done)});
+  request.cluster = local_.self.cluster_id;
+  request.member = local_.self.node_id;
+  const env::Duration timeout =
+      request.kind == cluster::RepairRequest::Kind::summary ? survey_timeout_ : cluster::kRepairTimeout;
+  for (size_t i = 0; i < urls.size(); ++i)
+    cluster::send_repair_request(remote_, {urls[i], timeout, &executor_}, request, [pending, i](auto response) {
+      pending->responses[i] = std::move(response);
+      if (--pending->left == 0) pending->done(std::move(pending->responses));
+    });
+}
+
+void RepairPeers::add_status(Survey& survey, const std::string& url,
+                             const absl::StatusOr<cluster::MemberStatus>& status) {
+  if (cluster::runs_etcd(status)) ++survey.etcd_urls;
+  if (!status.ok() || !status->is_running() || status->cluster != local_.self.cluster_id ||
+      local_.removed.contains(status->id))
+    return;
+  survey.running[url] = status->applied;
+  survey.has_leader = survey.has_leader || status->leads();
+  if (status->removed.contains(local_.self.node_id)) survey.removed_by = url;
+  for (const membership::MemberRecord& member : status->members)
+    if (member.id != local_.self.node_id) learned_urls_.insert(member.peer_urls.begin(), member.peer_urls.end());
+}
+
+void RepairPeers::survey(UniqueFunction<void(Survey)> done) {
+  learned_urls_.insert(local_.peer_urls.begin(), local_.peer_urls.end());
+  const std::vector<std::string> urls(learned_urls_.begin(), learned_urls_.end());
+  send(
+      urls, {.kind = cluster::RepairRequest::Kind::summary},
+      [this, urls, done = std::move(done)](Responses responses) mutable {
+        Survey survey;
+        std::vector<std::vector<std::string>> machines;
+        for (size_t i = 0; i < urls.size(); ++i) {
+          machines.push_back({urls[i]});
+          if (!responses[i].ok()) {
+            survey.error.Update(absl::UnavailableError(fmt::format("{}: {}", urls[i], message(responses[i].status()))));
+            if (message(responses[i].status()).find(cluster::kMalformedRepairRequest) != std::string_view::npos)
+              ++survey.old_urls;
+            continue;
+          }
+          // After --force-new-cluster, the removed members have a different history under the same cluster ID.
+          cluster::LogSummary& log = responses[i]->summary;
+          if (log.member == local_.self.node_id || local_.removed.contains(log.member)) continue;
+          survey.logs.push_back(std::move(log));
+          survey.donors.push_back(urls[i]);
+        }
+        cluster::StatusSurvey{executor_, &remote_, survey_timeout_}.query(
+            std::move(machines),
+            [this, urls, survey = std::move(survey), done = std::move(done)](const auto& statuses) mutable {
+              for (size_t i = 0; i < urls.size(); ++i) add_status(survey, urls[i], statuses[i]);
+              done(std::move(survey));
+            });
+      });
+}
+
+}  // namespace holdfast::startup

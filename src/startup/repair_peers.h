@@ -1,0 +1,61 @@
+// RepairPeers sends the requests of a member that repairs its data at startup. read_local_data() collects what that
+// member can still read about itself and its cluster.
+#pragma once
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "base/task.h"
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
+#include "cluster/repair_messages.h"
+
+namespace holdfast::startup {
+
+struct LocalData {
+  wal::Metadata self;
+  wal::SalvagedLog log;
+  raft::Snapshot applied = {};  // describes the database's state; empty if that can't be read
+  cluster::LogSummary summary = {};
+  std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
+  std::set<MemberId> removed = {};
+};
+// Changes nothing, and blocks on the disk. DataLoss if not even the member's ID can be read.
+absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+
+// Use it on `executor`, where all callbacks run, never inside the call.
+class RepairPeers {
+ public:
+  // `local` must outlive this object, and may change between requests.
+  RepairPeers(env::Executor& executor, cluster::RemoteCluster& remote, const LocalData& local,
+              env::Duration survey_timeout)
+      : executor_(executor), remote_(remote), local_(local), survey_timeout_(survey_timeout) {}
+
+  struct Survey {
+    std::vector<cluster::LogSummary> logs;
+    std::vector<std::string> donors;       // the URLs of the members in `logs`
+    std::map<std::string, Index> running;  // the URLs of members that can send a snapshot, with their applied indexes
+    bool has_leader = false;
+    size_t etcd_urls = 0, old_urls = 0;  // of members that can't report their logs: etcd, and Holdfast 0.1.0
+    std::string removed_by;              // the URL of a member that has removed this one
+    absl::Status error;                  // of the first URL that failed
+  };
+  // Asks all peers for their state.
+  void survey(UniqueFunction<void(Survey)> done);
+
+  // Sends `request` to all `urls` concurrently, and returns the responses in the same order.
+  using Responses = std::vector<absl::StatusOr<cluster::RepairResponse>>;
+  void send(const std::vector<std::string>& urls, cluster::RepairRequest request, UniqueFunction<void(Responses)> done);
+
+ private:
+  void add_status(Survey& survey, const std::string& url, const absl::StatusOr<cluster::MemberStatus>& status);
+
+  env::Executor& executor_;
+  cluster::RemoteCluster& remote_;
+  const LocalData& local_;
+  const env::Duration survey_timeout_;
+  std::set<std::string> learned_urls_;  // including those of members that have joined since this one stopped
+};
+
+}  // namespace holdfast::startup
