@@ -76,4 +76,14 @@ MetaFault decode_meta(std::string_view bytes, Meta& meta) {
   return MetaFault::none;
 }
 
+void append_digest_link(std::string& out, uint64_t digest_offset) {
+  append64(out, load64(out.data() + out.size() - sizeof(uint64_t)));
+  append64(out, digest_offset);
+}
+
+uint64_t decode_digest_link(const char* meta) {
+  const char* link = meta + kMetaBytes;
+  return load64(link) == load64(meta + kChecksummedBytes) ? load64(link + sizeof(uint64_t)) : 0;
+}
+
 }  // namespace holdfast::backend::bbolt

@@ -8,6 +8,12 @@
 //   leaf    | flags u32 | pos u32 | key size u32 | value size u32 | for each element, then keys and values
 //           `pos` counts from the beginning of the element's header to its key; the value follows the key
 //   bucket  | root page u64 | sequence u64 |    a leaf value with flag 1; root page 0: an inline leaf page follows
+//
+// Holdfast adds a digest of all records (RecordsDigest), in padding that bbolt ignores. A link follows each meta:
+//
+//   link    | copy of the meta's checksum u64 | file offset of the digest u64 |
+//
+// bbolt zeroes the padding of each meta page that it writes, so a file that etcd has changed or copied has no digest.
 #pragma once
 
 #include <cstddef>
@@ -24,6 +30,8 @@ inline constexpr size_t kPageHeaderBytes = 16;
 inline constexpr size_t kElementHeaderBytes = 16;
 inline constexpr size_t kBucketHeaderBytes = 16;
 inline constexpr size_t kMetaBytes = 64;  // after the page header
+inline constexpr size_t kDigestLinkBytes = 16;
+inline constexpr size_t kDigestBytes = 8;
 inline constexpr uint64_t kNoFreelist = ~uint64_t{0};
 
 enum PageFlags : uint16_t { kBranchPage = 0x01, kLeafPage = 0x02, kMetaPage = 0x04, kFreelistPage = 0x10 };
@@ -59,5 +67,10 @@ void append_meta(std::string& out, const Meta& meta);
 enum class MetaFault : uint8_t { none, magic, version, checksum };
 // `bytes` must be the kMetaBytes after a page header. `meta` is set only if the result is MetaFault::none.
 MetaFault decode_meta(std::string_view bytes, Meta& meta);
+
+// `out` must end with a meta.
+void append_digest_link(std::string& out, uint64_t digest_offset);
+// Returns the offset of the digest, or 0 if there is none. `meta` must be followed by kDigestLinkBytes.
+uint64_t decode_digest_link(const char* meta);
 
 }  // namespace holdfast::backend::bbolt

@@ -50,13 +50,14 @@ absl::Status BboltFile::corrupted(uint64_t page, std::string_view what) const {
 absl::StatusOr<std::unique_ptr<BboltFile>> BboltFile::open(std::unique_ptr<env::File> file, std::string path) {
   auto self = std::unique_ptr<BboltFile>(new BboltFile(std::move(file), std::move(path)));
   RETURN_IF_ERROR(self->read_meta());
+  RETURN_IF_ERROR(self->read_digest());
   RETURN_IF_ERROR(self->read_buckets());
   return self;
 }
 
 // Returns true if there is a valid meta page at `offset`. Stores it in meta_ if it is the newest so far.
 absl::StatusOr<bool> BboltFile::try_meta(uint64_t offset, MetaFault& fault) {
-  constexpr size_t kBytes = kPageHeaderBytes + kMetaBytes;
+  constexpr size_t kBytes = kPageHeaderBytes + kMetaBytes + kDigestLinkBytes;
   if (offset + kBytes > file_bytes_) return false;
   char head[kBytes];
   RETURN_IF_ERROR(read_exactly(*file_, offset, head, kBytes, path_));
@@ -69,7 +70,10 @@ absl::StatusOr<bool> BboltFile::try_meta(uint64_t offset, MetaFault& fault) {
                      meta.root_page < meta.pages;
   if (!sound) return false;
   if (found_ && meta.page_bytes != meta_.page_bytes) return false;
-  if (!found_ || meta.transaction > meta_.transaction) meta_ = meta;
+  if (!found_ || meta.transaction > meta_.transaction) {
+    meta_ = meta;
+    digest_offset_ = decode_digest_link(head + kPageHeaderBytes);
+  }
   found_ = true;
   return true;
 }
@@ -97,6 +101,26 @@ absl::Status BboltFile::read_meta() {
     return make_status(absl::StatusCode::kDataLoss,
                        fmt::format("bbolt file {}: is cut off: {} bytes instead of {} pages of {} bytes", path_,
                                    file_bytes_, meta_.pages, meta_.page_bytes));
+  return absl::OkStatus();
+}
+
+absl::Status BboltFile::read_digest() {
+  if (digest_offset_ == 0) return absl::OkStatus();
+  if (digest_offset_ > bytes() - kDigestBytes) return corrupted(0, "the digest lies outside of the file");
+  char stored[kDigestBytes];
+  RETURN_IF_ERROR(read_exactly(*file_, digest_offset_, stored, sizeof stored, path_));
+  set_digest(RecordsDigest{load64(stored)});
+  return absl::OkStatus();
+}
+
+absl::Status BboltFile::store_digest(RecordsDigest digest) {
+  for (const uint64_t offset : {kPageHeaderBytes, meta_.page_bytes + kPageHeaderBytes}) {
+    std::string meta(kMetaBytes, '\0');
+    RETURN_IF_ERROR(read_exactly(*file_, offset, meta.data(), meta.size(), path_));
+    append_digest_link(meta, offset + kMetaBytes + kDigestLinkBytes);
+    append64(meta, digest.value);
+    RETURN_IF_ERROR(file_->write_at(offset, meta));
+  }
   return absl::OkStatus();
 }
 

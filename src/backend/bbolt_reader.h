@@ -2,7 +2,8 @@
 // file to restore from. The contents are not trusted: every size and position is checked before use, and a run (a page
 // with its overflow pages) longer than kBboltRunBytesMax is rejected. BboltCursor iterates over one bucket.
 //
-// The format has no checksums for values. The reader checks that the pages form a tree of ascending keys.
+// The format has no checksums for values. A cursor checks that the pages form a tree of ascending keys. check() also
+// verifies the digest that Holdfast adds (bbolt_format.h).
 //
 // Errors: DataLoss for a corrupt file, with the file's name and usually the page and its offset; FailedPrecondition for
 // a bucket that etcd doesn't have; otherwise the file system's errors.
@@ -38,6 +39,8 @@ class BboltFile final : public DatabaseFile {
   std::unique_ptr<Cursor> cursor(Bucket bucket) override { return cursor_near(bucket, {}); }
   std::unique_ptr<Cursor> cursor_near(Bucket bucket, const std::string& key) override;
   absl::Status punch_passed_pages(Cursor& cursor) override;  // the file must be open for writing
+  // Stores `digest` in the meta pages, without an fsync. The file must be a snapshot, and open for writing.
+  absl::Status store_digest(RecordsDigest digest);
 
  private:
   friend class BboltCursor;
@@ -56,6 +59,7 @@ class BboltFile final : public DatabaseFile {
   absl::StatusOr<bool> is_intact() override;
   absl::Status read_meta();
   absl::StatusOr<bool> try_meta(uint64_t offset, bbolt::MetaFault& fault);
+  absl::Status read_digest();
   absl::Status read_buckets();
   absl::Status refuse_unknown(const Named& bucket);
   absl::Status corrupted(uint64_t page, std::string_view what) const;
@@ -67,6 +71,7 @@ class BboltFile final : public DatabaseFile {
   uint64_t file_bytes_ = 0;
   bool found_ = false;
   bbolt::Meta meta_;
+  uint64_t digest_offset_ = 0;  // 0: meta_ links to no digest
   std::vector<Named> buckets_;
 };
 

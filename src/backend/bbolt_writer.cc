@@ -4,6 +4,7 @@
 #include <cstring>
 #include <vector>
 
+#include "backend/database_file.h"
 #include "base/check.h"
 
 namespace holdfast::backend {
@@ -136,6 +137,7 @@ class BboltWriter::Walk {
       } else if (bytes_ + e.bytes() > free_bytes || elements_.size() == kRunElementsMax) {
         break;
       }
+      if (purpose_ == Purpose::write) digest_.add(kBucketsByName[bucket_], e.key, e.value);
       elements_.push_back(e);
       bytes_ += e.bytes();
     }
@@ -193,9 +195,12 @@ class BboltWriter::Walk {
       elements_.push_back({name(kBucketsByName[i]), values[i], bbolt::kBucketElement});
       bytes_ += elements_.back().bytes();
     }
-    CHECK(bytes_ <= kPageBytes);
+    CHECK(bytes_ + bbolt::kDigestBytes <= kPageBytes);
     const uint64_t page = take_pages(bytes_);
-    if (purpose_ == Purpose::write) append_leaf(out, page, elements_, bytes_);
+    if (purpose_ == Purpose::count) return;
+    append_leaf(out, page, elements_, bytes_);
+    out.resize(out.size() - bbolt::kDigestBytes);
+    bbolt::append64(out, digest_.value);
   }
 
   Engine::Reader& state_;
@@ -209,6 +214,7 @@ class BboltWriter::Walk {
   size_t bytes_ = 0;
   std::vector<Level> levels_;    // of this bucket, the lowest first
   std::vector<uint64_t> roots_;  // of the finished buckets
+  RecordsDigest digest_;
   bool done_ = false;
 };
 
@@ -240,6 +246,7 @@ void BboltWriter::begin() {
                                 .freelist_page = kFreelistPageId,
                                 .pages = pages_,
                                 .transaction = kTransaction - page});
+    bbolt::append_digest_link(ready_, size() - bbolt::kDigestBytes);
     ready_.resize((page + 1) * kPageBytes);
   }
   // An empty freelist. Without one, bbolt would scan the whole file when it opens it for writing.

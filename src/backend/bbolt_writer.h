@@ -5,7 +5,7 @@
 // that lists them. Each bucket's tree is built from the bottom up: leaves in ascending order, and each branch page
 // directly after the last of its children. So the writer keeps only one unfinished page for each level in memory.
 // The first page contains the number of the root page, so the state is scanned twice: once to count the pages, once to
-// write them.
+// write them. The last bytes of the root page are the digest of all records (bbolt_format.h).
 #pragma once
 
 #include <cstdint>

@@ -20,6 +20,15 @@
 
 namespace holdfast::backend {
 
+// RecordsDigest computes a checksum of all records of a database, which doesn't depend on the file format. Add the
+// records in the order of kBucketsByName and of their keys. Snapshots store the value, so the algorithm must not change.
+struct RecordsDigest {
+  uint64_t value = 1;
+
+  void add(Bucket bucket, std::string_view key, std::string_view record);
+  bool operator==(const RecordsDigest&) const = default;
+};
+
 // Only one thread at a time may use a file and its cursors.
 class DatabaseFile {
  public:
@@ -48,8 +57,15 @@ class DatabaseFile {
   absl::Status for_each(Bucket bucket, absl::FunctionRef<absl::Status(const Cursor&)> visit);
   // Finds one key by scanning the bucket from its beginning. Meant for small buckets.
   absl::StatusOr<std::optional<std::string>> get(Bucket bucket, std::string_view key);
-  // Reads all records once. Returns the first error that a cursor finds, or DataLoss if `is_valid` rejects a record.
+  // Reads all records once. Returns the first error that a cursor finds, or DataLoss if `is_valid` rejects a record
+  // or the records don't match digest().
   absl::Status check(absl::FunctionRef<bool(Bucket, std::string_view key, std::string_view value)> is_valid);
+  // Like check(), but accepts any record. Returns the digest.
+  absl::StatusOr<RecordsDigest> verify();
+
+  // The digest that the records must have: the one stored in the file, or else the result of the first check().
+  std::optional<RecordsDigest> digest() const { return digest_; }
+  void set_digest(std::optional<RecordsDigest> digest) { digest_ = digest; }
 
  protected:
   explicit DatabaseFile(std::string path) : path_(std::move(path)) {}
@@ -57,6 +73,9 @@ class DatabaseFile {
   virtual absl::StatusOr<bool> is_intact() = 0;
 
   const std::string path_;  // for messages
+
+ private:
+  std::optional<RecordsDigest> digest_;
 };
 
 enum class FileFormat : uint8_t { missing, empty, bbolt, lmdb, unknown };
@@ -68,6 +87,9 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_database_file(env::FileSystem
 // Copies all buckets into `engine`, in commits of `commit_bytes`. Calls `after_commit` after each, and stops if that
 // returns an error. Other errors come from the file or the engine. The engine must be empty, or hold a part of the same
 // import, which is then continued.
+//
+// Finally reads the engine's records back, and returns a corruption error unless they match file.digest(). A file
+// without a digest is read once more beforehand to compute it, unless the import is being continued.
 //
 // With Source::consumed, the space of imported records is returned to the file system. The engine's commits must then
 // be durable, because those records are destroyed in `file`. Afterwards, `file` can only be used to resume this import.

@@ -116,5 +116,48 @@ TEST(BboltError, ImportReportsEveryError) {
   });
 }
 
+const Contents kDigestedContents = {{{"key", "a"}, "replicas=1"}, {{"key", "b"}, "v"}, {{"meta", "k"}, "v"}};
+
+TEST(BboltDigest, NoFlippedBitChangesTheRecordsUnnoticed) {
+  std::string bytes = write_bbolt(kDigestedContents);
+  for (char& byte : bytes) {
+    if (byte == 0) continue;
+    byte ^= 1;
+    const auto file = open_bbolt(bytes);
+    ASSERT_TRUE(!file.ok() || !(*file)->verify().ok() || *read_bbolt(bytes) == kDigestedContents);
+    byte ^= 1;
+  }
+}
+
+TEST(BboltDigest, IsRequiredUntilEtcdCommits) {
+  std::string bytes = write_bbolt(kDigestedContents);
+  EXPECT_EQ((*open_bbolt(bytes))->verify()->value, 0xFFFFu) << "existing backups store this digest";
+  std::fill(bytes.end() - 512, bytes.end(), '\0');
+  EXPECT_TRUE(is_corruption((*open_bbolt(bytes))->verify().status()));
+  const uint64_t pages = bytes.size() / bbolt::kPageBytes;
+  std::string meta;
+  bbolt::append_meta(meta, {.root_page = pages - 1, .pages = pages, .transaction = 3});
+  bytes.replace(bbolt::kPageBytes + bbolt::kPageHeaderBytes, meta.size(), meta);
+  EXPECT_TRUE((*open_bbolt(bytes))->verify().ok());
+}
+
+TEST(BboltDigest, ImportNoticesThatASourceWithoutDigestChanges) {
+  std::string bytes = without_digest(write_bbolt({{{"auth", "k"}, "v"}, {{"key", "a"}, "replicas=1"}}));
+  const auto engine = make_memory_engine(image_of({}));
+  EXPECT_TRUE(is_corruption(import_database(**open_bbolt(bytes), *engine, [&] {
+    bytes[bytes.find("replicas=") + 9] = '0';
+    return absl::OkStatus();
+  })));
+}
+
+TEST(BboltDigest, ContinuedImportIsReadBack) {
+  const std::string bytes = write_bbolt(kDigestedContents);
+  const auto continue_from = [&](const Contents& imported) {
+    return import_database(**open_bbolt(bytes), *make_memory_engine(image_of(imported)));
+  };
+  EXPECT_TRUE(is_corruption(continue_from({{{"key", "a"}, "replicas=0"}})));
+  EXPECT_TRUE(continue_from({{{"key", "a"}, "replicas=1"}, {{"meta", "term"}, "added after the import"}}).ok());
+}
+
 }  // namespace
 }  // namespace holdfast::backend

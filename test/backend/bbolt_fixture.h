@@ -69,6 +69,13 @@ inline std::string write_bbolt(const Contents& contents, size_t chunk = 10'000) 
   return bytes;
 }
 
+// Returns the file as etcd would send it.
+inline std::string without_digest(std::string bytes) {
+  for (const size_t page : {size_t{0}, bbolt::kPageBytes})
+    std::memset(&bytes[page + bbolt::kPageHeaderBytes + bbolt::kMetaBytes], 0, bbolt::kDigestLinkBytes);
+  return bytes;
+}
+
 inline absl::StatusOr<Contents> read_bbolt(std::string_view bytes) {
   auto file = open_bbolt(bytes);
   if (!file.ok()) return file.status();
