@@ -86,7 +86,9 @@ absl::Status write_database(Console& console, backend::Engine::Reader& state, co
   for (; (size = writer.read(piece)).value_or(0) != 0; written += *size)
     RETURN_IF_ERROR((*file)->write_at(written, std::string_view(piece).substr(0, *size)));
   RETURN_IF_ERROR(size.status());
-  return (*file)->sync();
+  RETURN_IF_ERROR((*file)->settle());  // so that the verification reads from the disk
+  const auto result = backend::open_database_file(console.files, path);
+  return result.ok() ? (*result)->verify().status() : result.status();
 }
 
 // If a conversion is interrupted, the next start of etcd or Holdfast deletes this file (DIR-03).

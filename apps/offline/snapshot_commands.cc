@@ -321,11 +321,27 @@ Revision last_stored_revision(backend::Engine& engine) {
   return Revision(last.revision.main);
 }
 
-absl::Status write_member(Console& console, const cluster::MemberConfig& config, const RestoreOptions& options) {
+// Checks the SHA-256 after the records were read, so that it covers the digest against which the import is verified.
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_checked_snapshot(Console& console, const RestoreOptions& options) {
   auto source = open_database(console, options.file);
+  absl::Status checked = source.status();
+  if (source.ok()) {
+    const auto stored = (*source)->digest();
+    if (options.skip_hash_check) (*source)->set_digest(std::nullopt);
+    checked = check_records(**source);
+    if (checked.ok() && stored && stored != (*source)->digest())
+      console.log.warn(
+          "The snapshot is corrupt: its records don't match their digest. Restoring it anyway, because "
+          "--skip-hash-check is set.");
+  }
+  if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
+  RETURN_IF_ERROR(checked);
+  return source;
+}
+
+absl::Status write_member(Console& console, const cluster::MemberConfig& config, const RestoreOptions& options) {
+  auto source = open_checked_snapshot(console, options);
   if (!source.ok()) return source.status();
-  // The hash only shows that the file is what its server has sent.
-  RETURN_IF_ERROR(check_records(**source));
   RETURN_IF_ERROR(console.files.create_directories(config.snap_dir()));
   // Fsynced once at the end. Until the WAL exists, no member starts in this directory.
   auto engine = backend::open_lmdb_engine({.path = config.backend_path(), .sync = backend::Sync::no}, console.files,
@@ -382,10 +398,8 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (options.bump_revision > uint64_t{INT64_MAX} / 2)
     return make_status(absl::StatusCode::kInvalidArgument, "--bump-revision is too large");
   if (options.dir.path.empty()) options.dir.path = options.name + ".etcd";
-  RETURN_IF_ERROR(create_data_directory(console, options, [&](const cluster::MemberConfig& config) {
-    if (!options.skip_hash_check) RETURN_IF_ERROR(check_digest(console, options.file, Digest::required));
-    return write_member(console, config, options);
-  }));
+  RETURN_IF_ERROR(create_data_directory(
+      console, options, [&](const cluster::MemberConfig& config) { return write_member(console, config, options); }));
   if (backend::format_of(console.files, options.file).value_or(backend::FileFormat::unknown) ==
       backend::FileFormat::lmdb)
     console.log.warn(
