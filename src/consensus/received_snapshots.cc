@@ -5,13 +5,45 @@
 #include "apply/database_check.h"
 #include "backend/bbolt_reader.h"
 #include "base/coverage_probe.h"
+#include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/mutant.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
 #include "datadir/snapshot_import.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
+
+namespace {
+
+absl::Status verify_bytes(SnapshotDownload& download) {
+  std::string piece(256 << 10, '\0');
+  uint32_t found = 0;
+  for (uint64_t offset = 0; offset < download.size; offset += piece.size()) {
+    const absl::StatusOr<size_t> size = download.file->read_at(offset, piece.data(), piece.size());
+    RETURN_IF_ERROR(size.status());
+    found = crc32c_extend(found, {piece.data(), *size});
+  }
+  if (found == download.checksum || mutant("backend.import_skips_digest")) return absl::OkStatus();
+  return backend::corruption_error(download.path + " is corrupt: it differs from the bytes that were received");
+}
+
+absl::Status add_missing_digest(env::FileSystem& files, SnapshotDownload& download) {
+  const absl::StatusOr<backend::FileFormat> format = backend::format_of(files, download.path);
+  if (!format.ok() || *format != backend::FileFormat::bbolt) return format.status();  // place() rejects other formats
+  auto file = files.open(download.path, env::OpenMode::read_write);
+  RETURN_IF_ERROR(file.status());
+  const auto database = backend::BboltFile::open(*std::move(file), download.path);
+  if (!database.ok() || (*database)->digest()) return database.status();
+  // In this order, the checksum covers the bytes from which the digest was computed.
+  const absl::StatusOr<backend::RecordsDigest> digest = (*database)->verify();
+  RETURN_IF_ERROR(digest.status());
+  RETURN_IF_ERROR(verify_bytes(download));
+  return (*database)->store_digest(*digest);
+}
+
+}  // namespace
 
 void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
   if (!status.ok()) return;
@@ -31,12 +63,14 @@ void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
       return;
     }
   }
+  checksum = crc32c_extend(checksum, piece);
   status = env::write_gradually(*file, size, piece);
   size += piece.size();
 }
 
 absl::Status SnapshotDownload::complete(env::FileSystem& files) {
   write(files, {});
+  if (status.ok()) status = add_missing_digest(files, *this);
   if (status.ok()) status = file->sync();
   file.reset();
   if (!status.ok()) (void)files.remove(path);
@@ -52,7 +86,7 @@ namespace {
 
 absl::Status place(env::FileSystem& files, const std::string& snap_dir, const std::string& received_path, Index index) {
   if (index == Index(0)) return make_status(absl::StatusCode::kInvalidArgument, "received a snapshot without an index");
-  // The transfer has no digest, so check the file here: raft must only receive a snapshot that can be installed.
+  // Raft must only receive a snapshot that can be installed.
   {
     auto file = files.open(received_path, env::OpenMode::read);
     if (!file.ok()) return file.status();

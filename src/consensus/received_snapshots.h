@@ -30,12 +30,14 @@ struct SnapshotDownload {
   uint64_t size = 0;                // bytes written
   absl::Status status;              // after an error, write() does nothing
   bool is_expected = false;         // false if this member can't need a snapshot: it leads, or has no peers
+  uint32_t checksum = 0;            // CRC-32C of the bytes as they arrived
 
   // Appends `piece` to the file. Sets `status` to RESOURCE_EXHAUSTED before the disk is full, so that the member can
   // still write its WAL. If `is_expected` is false, it keeps more space free, so that an unneeded snapshot can't
   // trigger the NOSPACE alarm.
   void write(env::FileSystem& files, std::string_view piece);
-  // Fsyncs and closes the file. After an error, the file is deleted.
+  // Fsyncs and closes the file. A database without a digest (from etcd or Holdfast 0.1.0) is first compared with
+  // `checksum`, and gets a digest. After an error, the file is deleted.
   absl::Status complete(env::FileSystem& files);
   // Closes and deletes the file.
   void discard(env::FileSystem& files);

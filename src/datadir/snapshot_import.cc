@@ -89,11 +89,13 @@ absl::Status check_space_for_import(env::FileSystem& files, const std::string& p
 
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
-                             const Thresholds& thresholds, backend::Source source) {
+                             const Thresholds& thresholds, backend::Source source,
+                             std::optional<backend::RecordsDigest> digest) {
   auto file = files.open(path, source == backend::Source::consumed ? env::OpenMode::read_write : env::OpenMode::read);
   if (!file.ok()) return file.status();
   auto opened = backend::BboltFile::open(*std::move(file), path);
   if (!opened.ok()) return opened.status();
+  if (digest) (*opened)->set_digest(digest);
   int64_t indexed_bytes = 0;
   const auto after_commit = [&] {
     if (cancelled()) return absl::CancelledError("the import was cancelled");
@@ -115,8 +117,15 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
   const auto spare = consumable_bytes(files, path);
   const bool is_short = space.ok() && spare > 0 && space->available_bytes < 2 * spare + 2 * space->low_bytes();
   if (is_short) coverage_probe<"datadir.received_snapshot_consumed">();
-  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
-                                  is_short ? backend::Source::consumed : backend::Source::kept));
+  const absl::Status imported = import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
+                                                is_short ? backend::Source::consumed : backend::Source::kept);
+  // The file was valid when it arrived, so even an unknown bucket is corruption.
+  if (absl::IsDataLoss(imported) || absl::IsFailedPrecondition(imported)) {
+    log.error("deleting a received snapshot that is corrupt", {{"path", path}, {"error", message(imported)}});
+    files.remove(path).IgnoreError();  // the next start tries again
+    return backend::as_corruption(imported);
+  }
+  RETURN_IF_ERROR(imported);
   // A database that is ahead of its snapshot may legitimately have other members. Raft has accepted the snapshot, so it
   // can't be refused any more.
   const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
@@ -140,7 +149,10 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   const std::string path = snap_dir + "/" + wal::database_file_name(snapshot.index);
   auto present = files.exists(path);
   if (!present.ok()) return present.status();
-  if (!*present) return engine;
+  if (!*present) {
+    backend::remove_imports(files, config.backend_path());
+    return engine;
+  }
   coverage_probe<"datadir.snapshot_installed_at_start">();
   log.info("recovering the backend from a received snapshot",
            {{"path", path}, {"snapshot-index", snapshot.index}, {"consistent-index", consistent}});
@@ -150,6 +162,10 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   if (!whole.ok()) return whole.status();
   const absl::Status imported =
       import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log, config.thresholds);
+  if (backend::is_corruption(imported)) {
+    successor->reset();
+    backend::remove_imports(files, config.backend_path());
+  }
   if (absl::IsResourceExhausted(imported))
     return absl::ResourceExhaustedError(
         fmt::format("{}. Free some space; the next start continues to install the snapshot", message(imported)));

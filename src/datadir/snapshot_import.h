@@ -3,6 +3,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -23,9 +24,11 @@ namespace holdfast::datadir {
 // `path`, which belongs to `snapshot`. Members before 3.5 don't store the term, and may store an older index (BKT-03);
 // both are then taken from `snapshot`. Returns Cancelled if `cancelled` returns true. With Source::consumed, the
 // imported parts of the file are freed as the import proceeds, which destroys the file.
+// `digest`, from an earlier read of the file, saves the import from computing it.
 absl::Status import_snapshot(env::FileSystem& files, const std::string& path, const raft::SnapshotMetadata& snapshot,
                              backend::Engine& successor, absl::FunctionRef<bool()> cancelled,
-                             const Thresholds& thresholds = {}, backend::Source source = backend::Source::kept);
+                             const Thresholds& thresholds = {}, backend::Source source = backend::Source::kept,
+                             std::optional<backend::RecordsDigest> digest = std::nullopt);
 
 // Returns ResourceExhausted if the disk has no space to import the received file `path`, whose records need
 // `imported_bytes`.
@@ -34,7 +37,7 @@ absl::Status check_space_for_import(env::FileSystem& files, const std::string& p
 // Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
 // come from Engine::resume_successor(), with the snapshot's index. If the disk has no space for both files, the
 // received file is freed piece by piece during the import. After ResourceExhausted or a crash, call it again to resume
-// the import.
+// the import. After a corruption error, the file is deleted, and the member must fetch a database when it starts.
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds = {});

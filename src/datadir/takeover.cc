@@ -144,6 +144,7 @@ absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& e
   data.mismatch = check_log_reaches(data.entries.empty() ? last.index : data.entries.back().index, data.consistent);
   std::erase_if(data.entries, [&](const raft::Entry& entry) { return entry.index > data.consistent; });
   RETURN_IF_ERROR(apply::check_database(database, &data.converted_bytes));
+  data.digest = database.digest();
   return check_members(database, config, data);
 }
 
@@ -169,8 +170,9 @@ absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environmen
   // Members before 3.5 don't store the term.
   const raft::SnapshotMetadata at{
       .index = data.consistent, .term = data.entries.empty() ? data.snapshot.metadata.term : data.entries.back().term};
-  RETURN_IF_ERROR(
-      import_snapshot(environment.files, data.source, at, **successor, [] { return false; }, config.thresholds));
+  RETURN_IF_ERROR(import_snapshot(
+      environment.files, data.source, at, **successor, [] { return false; }, config.thresholds, backend::Source::kept,
+      data.digest));
   const absl::StatusOr<bool> corrected = correct_members(config, data, **successor);
   if (!corrected.ok()) return corrected.status();
   if (*corrected) environment.logger.warn(kMembersCorrected, {{"path", data.source}});

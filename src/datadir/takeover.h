@@ -33,7 +33,8 @@ struct EtcdData {
   std::optional<membership::Version> cluster_version;
   // Why the database, although intact, doesn't match the WAL: it is ahead, or lacks a member's record.
   absl::Status mismatch;
-  uint64_t converted_bytes = 0;  // an estimate of the size in Holdfast's format
+  uint64_t converted_bytes = 0;                  // an estimate of the size in Holdfast's format
+  std::optional<backend::RecordsDigest> digest;  // of `source`
 };
 
 // Checks whether the directory can be taken over; writes nothing. Errors, with the path and the reason: DataLoss,

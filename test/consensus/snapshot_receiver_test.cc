@@ -1,5 +1,6 @@
 #include "absl/status/status.h"
 #include "consensus/received_snapshots.h"
+#include "datadir/snapshot_import.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
 #include "test/backend/bbolt_fixture.h"
@@ -86,6 +87,31 @@ TEST_F(ReceivedDatabase, IsRejectedIfARecordCannotBeLoaded) {
     EXPECT_TRUE(disk.files_under("/snap").empty());
   }
   EXPECT_TRUE(receive(valid).ok());
+}
+
+TEST_F(ReceivedDatabase, CorruptionIsFoundAtEachStep) {
+  const std::string own = backend::write_bbolt({{{"meta", "k"}, "replicas=1"}});
+  for (const std::string& bytes : {own, backend::without_digest(own)})
+    for (int corrupt_step = 0; corrupt_step < 3; ++corrupt_step) {
+      const auto step = [&](int number, const std::string& path) {
+        if (number != corrupt_step) return;
+        EXPECT_TRUE((*disk.open(path, env::OpenMode::read_write))->write_at(bytes.find("=1"), "=0").ok());
+      };
+      SnapshotDownload download{.path = "/snap/tmp1"};
+      download.write(disk, bytes);
+      step(0, download.path);
+      absl::Status status = download.complete(disk);
+      step(1, download.path);
+      if (status.ok()) status = place_received_database(disk, "/snap", download.path, Index(0x2a));
+      EXPECT_EQ(status.ok(), corrupt_step == 2) << status;
+      step(2, placed[0]);
+      NullLogger log;
+      const auto engine = backend::make_memory_engine(backend::image_of({}));
+      if (status.ok())
+        status = datadir::import_received_snapshot(disk, placed[0], {}, *engine, [] { return false; }, log);
+      EXPECT_TRUE(backend::is_corruption(status)) << status;
+      EXPECT_TRUE(disk.files_under("/snap").empty());
+    }
 }
 
 }  // namespace
