@@ -21,6 +21,7 @@
 
 #include "backend/lmdb_engine.h"
 #include "base/log.h"
+#include "consensus/received_snapshots.h"
 #include "env/metrics.h"
 #include "member/boot.h"
 #include "membership/initial_cluster.h"
@@ -161,6 +162,7 @@ class Machine {
   const std::shared_ptr<watch::WatchHub>& watch_hub();
   const Thresholds& thresholds() const { return config_.thresholds; }
   env::Executor& bulk() { return *bulk_; }
+  consensus::SnapshotAdmission& snapshot_admission() { return snapshot_admission_; }
   std::string snap_dir() const { return config_.snap_dir(); }
   std::string wal_dir() const { return config_.wal_path(); }
   SimClock& clock() { return clock_; }
@@ -219,6 +221,7 @@ class Machine {
   cluster::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;
+  consensus::SnapshotAdmission snapshot_admission_;
   SimProcess::Options process_options_;  // each start draws a new seed
   SimClock clock_;
   SimDisk disk_;

@@ -307,22 +307,32 @@ void SnapshotStream::write(std::string piece) {
     download_->path =
         fmt::format("{}/tmp{:016x}-{:x}{}", to_.snap_dir(), snapshot_.message.snapshot->metadata.index.value,
                     scheduler_.now().nanoseconds, from_.address().value);
+    download_->sender = from_.name();
+    download_->announced_bytes = snapshot_.body_bytes;
+    to_.snapshot_admission().admit(to_.disk(), *download_, scheduler_.now());
   }
   download_->write(to_.disk(), piece);
+  if (!download_->status.ok()) return respond_with(download_->status);
   respond(to_.process()->effect_time(),
           [self = shared_from_this()] { self->on_sender([](SnapshotStream& s) { s.read(); }); });
 }
 
 void SnapshotStream::complete() {
-  auto outcome = raft::SnapshotStatus::failed;
-  if (download_ != nullptr && download_->size == snapshot_.body_bytes && download_->complete(to_.disk()).ok()) {
-    // From here on the member owns the file.
-    const std::string path = std::exchange(download_, nullptr)->path;
-    if (to_.member().receive_snapshot(std::move(snapshot_.message), path).ok())
-      outcome = raft::SnapshotStatus::finished;
-  }
-  respond(to_.process()->effect_time(), [self = shared_from_this(), outcome] {
-    self->on_sender([outcome](SnapshotStream& s) { s.finish(outcome); });
+  if (download_ == nullptr || download_->size != snapshot_.body_bytes)
+    return respond_with(absl::DataLossError("unexpected EOF"));
+  absl::Status result = download_->complete(to_.disk());
+  if (result.ok()) result = to_.member().receive_snapshot(std::move(snapshot_.message), download_->path);
+  respond_with(result);
+  download_ = nullptr;  // the file is deleted, or the member owns it
+}
+
+void SnapshotStream::respond_with(const absl::Status& result) {
+  if (download_ != nullptr) to_.snapshot_admission().on_result(*download_, result, scheduler_.now());
+  respond(to_.process()->effect_time(), [self = shared_from_this(), result] {
+    self->on_sender([result](SnapshotStream& s) {
+      if (absl::IsResourceExhausted(result)) s.from_.member().report_snapshot_refused(s.to_member_);
+      s.finish(result.ok() ? raft::SnapshotStatus::finished : raft::SnapshotStatus::failed);
+    });
   });
 }
 

@@ -93,6 +93,7 @@ class SnapshotStream : public std::enable_shared_from_this<SnapshotStream> {
   void watch();
   void write(std::string piece);
   void complete();
+  void respond_with(const absl::Status& result);
   void respond(env::Instant leaves, UniqueFunction<void()> then);
   void broke();
   void finish(raft::SnapshotStatus status);

@@ -97,6 +97,8 @@ class PeerListener {
   // The etcd release whose behaviour this member matches when it applies entries.
   virtual std::string rules_version() const { return {}; }
   virtual void report_snapshot(MemberId id, raft::SnapshotStatus status) = 0;
+  // Reports that the member has no disk space for a snapshot. Call it before report_snapshot().
+  virtual void report_snapshot_refused(MemberId id) {}
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.
   virtual void removed_by_peers() = 0;

@@ -1,5 +1,6 @@
 #include "consensus/received_snapshots.h"
 
+#include <algorithm>
 #include <vector>
 
 #include "apply/database_check.h"
@@ -8,14 +9,22 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "base/text.h"
 #include "consensus/published_raft_state.h"
 #include "consensus/raft_owner.h"
 #include "datadir/snapshot_import.h"
+#include "fmt/format.h"
 #include "wal/snap_file.h"
 
 namespace holdfast::consensus {
 
 namespace {
+
+// Returns the space that a download must leave free.
+uint64_t reserved_bytes(const SnapshotDownload& download, const env::DiskSpace& space) {
+  constexpr uint64_t kReserves = 3;  // more than jobs::SpaceMonitor wants
+  return download.is_expected ? space.low_bytes() / 4 : kReserves * space.low_bytes();
+}
 
 absl::Status verify_bytes(SnapshotDownload& download) {
   std::string piece(256 << 10, '\0');
@@ -54,11 +63,9 @@ void SnapshotDownload::write(env::FileSystem& files, std::string_view piece) {
     file = *std::move(opened);
   }
   constexpr uint64_t kCheckBytes = 1 << 20;
-  constexpr uint64_t kReserves = 3;  // more than jobs::SpaceMonitor wants
   if (!piece.empty() && (size == 0 || size / kCheckBytes != (size + piece.size()) / kCheckBytes)) {
     const absl::StatusOr<env::DiskSpace> space = files.disk_space(path);
-    if (space.ok() &&
-        space->available_bytes < (is_expected ? space->low_bytes() / 4 : kReserves * space->low_bytes())) {
+    if (space.ok() && space->available_bytes < reserved_bytes(*this, *space)) {
       status = make_status(absl::StatusCode::kResourceExhausted, "the disk is nearly full");
       return;
     }
@@ -80,6 +87,35 @@ absl::Status SnapshotDownload::complete(env::FileSystem& files) {
 void SnapshotDownload::discard(env::FileSystem& files) {
   file.reset();
   (void)files.remove(path);
+}
+
+void SnapshotAdmission::admit(env::FileSystem& files, SnapshotDownload& download, env::Instant now) {
+  const absl::StatusOr<env::DiskSpace> space = files.disk_space(env::parent_of(download.path));
+  if (!space.ok()) return;
+  const uint64_t reserved = reserved_bytes(download, *space);
+  const uint64_t usable = space->available_bytes - std::min(space->available_bytes, reserved);
+  const MutexLock lock(mutex_);
+  download.is_too_early = now < last_.retry_at && download.sender == last_.sender && usable <= last_.available_bytes &&
+                          download.announced_bytes >= last_.announced_bytes;
+  if (download.is_too_early)
+    download.status = absl::ResourceExhaustedError("no space left on device: the previous snapshot didn't fit");
+  else if (download.announced_bytes > usable)
+    download.status =
+        absl::ResourceExhaustedError(fmt::format("no space left on device: the snapshot needs at least {} more",
+                                                 human_bytes(static_cast<int64_t>(download.announced_bytes - usable))));
+  else
+    download.available_bytes = space->available_bytes;
+}
+
+void SnapshotAdmission::on_result(const SnapshotDownload& download, const absl::Status& result, env::Instant now) {
+  // Only another transfer shows whether etcd's database has become smaller.
+  constexpr env::Duration kBackoffMin = std::chrono::seconds(5), kBackoffMax = std::chrono::minutes(5);
+  const MutexLock lock(mutex_);
+  if (result.ok()) last_ = {};
+  if (!absl::IsResourceExhausted(result) || !download.available_bytes) return;
+  const env::Duration backoff =
+      download.sender == last_.sender ? std::clamp(2 * last_.backoff, kBackoffMin, kBackoffMax) : kBackoffMin;
+  last_ = {download.sender, download.announced_bytes, *download.available_bytes, backoff, now + backoff};
 }
 
 namespace {

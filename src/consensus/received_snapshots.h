@@ -32,6 +32,12 @@ struct SnapshotDownload {
   bool is_expected = false;         // false if this member can't need a snapshot: it leads, or has no peers
   uint32_t checksum = 0;            // CRC-32C of the bytes as they arrived
 
+  // For SnapshotAdmission:
+  std::string sender;                       // its host
+  uint64_t announced_bytes = 0;             // 0: unknown
+  std::optional<uint64_t> available_bytes;  // on the disk, when the download was admitted
+  bool is_too_early = false;                // refused because the backoff hasn't expired
+
   // Appends `piece` to the file. Sets `status` to RESOURCE_EXHAUSTED before the disk is full, so that the member can
   // still write its WAL. If `is_expected` is false, it keeps more space free, so that an unneeded snapshot can't
   // trigger the NOSPACE alarm.
@@ -41,6 +47,28 @@ struct SnapshotDownload {
   absl::Status complete(env::FileSystem& files);
   // Closes and deletes the file.
   void discard(env::FileSystem& files);
+};
+
+// SnapshotAdmission refuses a snapshot that won't fit on the disk, before its transfer. etcd announces no size, and an
+// import may need more space than the file. So after a download has run out of space, its sender is also refused until
+// the disk has more space, the snapshot is smaller, or a backoff has expired. Thread-safe.
+class SnapshotAdmission {
+ public:
+  // Call it before the first write(). Refuses by setting download.status to RESOURCE_EXHAUSTED. Blocks on the disk.
+  void admit(env::FileSystem& files, SnapshotDownload& download, env::Instant now);
+  // Call it once, when a write has failed or ReceivedSnapshots::receive() has returned.
+  void on_result(const SnapshotDownload& download, const absl::Status& result, env::Instant now);
+
+ private:
+  struct Failure {
+    std::string sender;
+    uint64_t announced_bytes = 0;
+    uint64_t available_bytes = 0;
+    env::Duration backoff{};
+    env::Instant retry_at;
+  };
+  Mutex mutex_;
+  Failure last_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Checks a received, fsynced file and the free space for its import, and renames it durably to {index:016x}.snap.db. If

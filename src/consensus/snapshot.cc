@@ -13,6 +13,7 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "base/mutex.h"
+#include "base/text.h"
 #include "consensus/log_writer.h"
 #include "consensus/raft_owner.h"
 #include "consensus/replicated_state.h"
@@ -231,6 +232,14 @@ void SnapshotSender::request(raft::Message message) {
 void SnapshotSender::send(raft::Message message) {
   if (stopped_) return;
   const MemberId to = message.to;
+  if (const auto backoff = backoffs_.find(to);
+      backoff != backoffs_.end() && parts_.apply.now() < backoff->second.retry_at) {
+    // Raft repeats its request at the first heartbeat after the failure.
+    parts_.apply.post_after(std::chrono::seconds(1), [this, to] {
+      if (!stopped_) fail(to);
+    });
+    return;
+  }
   if (under_way_ >= kSnapshotsInFlightMax) {
     parts_.log.warn("too many snapshots are being sent; not sending another one", {{"to", to}});
     return fail(to);
@@ -252,6 +261,20 @@ void SnapshotSender::send(raft::Message message) {
 
 void SnapshotSender::fail(MemberId to) {
   parts_.raft.executor().post([raft = &parts_.raft, to] { raft->report_snapshot(to, raft::SnapshotStatus::failed); });
+}
+
+void SnapshotSender::on_refused(MemberId follower) {
+  parts_.apply.post([this, follower] {
+    // Each attempt scans the database, but a follower that has space again shouldn't wait long.
+    constexpr env::Duration kDelayMin = std::chrono::seconds(1), kDelayMax = std::chrono::seconds(30);
+    const env::Instant now = parts_.apply.now();
+    std::erase_if(backoffs_, [&](const auto& each) { return each.second.retry_at + 2 * kDelayMax < now; });
+    Backoff& backoff = backoffs_[follower];
+    backoff.delay = std::clamp(2 * backoff.delay, kDelayMin, kDelayMax);
+    backoff.retry_at = now + backoff.delay;
+    parts_.log.warn("a follower has no disk space for a snapshot; free some space on it",
+                    {{"to", follower}, {"retry-in", go_duration(backoff.delay)}});
+  });
 }
 
 void SnapshotSender::on_transfer_ended() {

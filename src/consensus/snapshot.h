@@ -21,6 +21,7 @@
 #include <algorithm>
 #include <atomic>
 #include <cstdint>
+#include <map>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -178,15 +179,22 @@ class SnapshotSender : public SnapshotSink {
   void request(raft::Message message) override;
   // Any thread. Reports that a transfer has ended.
   void on_transfer_ended();
+  // Any thread. Reports that the follower has no space. Further snapshots to it are sent with exponential backoff.
+  void on_refused(MemberId follower);
   void stop() { stopped_ = true; }
 
  private:
+  struct Backoff {
+    env::Duration delay{};
+    env::Instant retry_at;
+  };
   void send(raft::Message message);
   void fail(MemberId to);
 
   Parts parts_;
   bool stopped_ = false;
   size_t under_way_ = 0;
+  std::map<MemberId, Backoff> backoffs_;
 };
 
 // SnapshotInstaller replaces the member's state with a received snapshot, while the old state still serves reads (etcd

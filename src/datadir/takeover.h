@@ -14,6 +14,7 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "backend/database_file.h"
 #include "cluster/member_config.h"
 #include "env/file_system.h"
 #include "membership/cluster.h"

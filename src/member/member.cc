@@ -217,6 +217,8 @@ void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
   parts_->consensus.snapshot_sender->on_transfer_ended();
 }
 
+void Member::report_snapshot_refused(MemberId id) { parts_->consensus.snapshot_sender->on_refused(id); }
+
 const raft::RawNode& Member::node() const { return parts_->consensus.raft->node(); }
 bool Member::has_missed_entries() const { return parts_->consensus.raft->has_missed_entries(); }
 

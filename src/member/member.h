@@ -120,6 +120,7 @@ class Member final : public consensus::PeerListener {
   void report_version(MemberId id, std::string_view version, std::string_view rules) override;
   std::string rules_version() const override;
   void report_snapshot(MemberId id, raft::SnapshotStatus status) override;
+  void report_snapshot_refused(MemberId id) override;
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.
   const raft::RawNode& node() const;

@@ -32,6 +32,10 @@ inline constexpr std::string_view kUnlimitedVersionField = "X-Holdfast-Server-Ve
 // Sent in the response that opens a stream: the etcd release whose behaviour the member matches when it applies
 // entries.
 inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";
+// Sent with a snapshot: the size of its database, in hexadecimal. A receiver that lacks the disk space then responds
+// with kInsufficientStorage instead of etcd's 500.
+inline constexpr std::string_view kSnapshotBytesField = "X-Holdfast-Snapshot-Bytes";
+inline constexpr int kInsufficientStorage = 507;
 
 // This member, as its headers describe it.
 struct Identity {

@@ -21,6 +21,8 @@ namespace {
 
 // Limit for bytes that are received but not written yet. Above it, the peer is slowed down by flow control.
 constexpr size_t kUnwrittenMax = 4 * 1024 * 1024;
+// Larger than any disk, and small enough that sums don't overflow.
+constexpr uint64_t kAnnouncedBytesMax = uint64_t{1} << 56;
 
 // Completes the file and records how long the disk takes.
 absl::Status complete(consensus::SnapshotDownload& download, env::FileSystem& files, const env::Clock& clock,
@@ -53,6 +55,8 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
 
   limits::HostId host() const { return exchange_->peer().id.host; }
   uint64_t bytes() const { return bytes_; }
+  // Includes the announced size, so that a false one can't displace another transfer.
+  uint64_t claimed_bytes() const { return std::max(bytes_, download_->announced_bytes); }
   env::Instant last_piece() const { return last_piece_; }
   bool is_complete() const { return over_; }
 
@@ -62,6 +66,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   void on_message(std::string_view encoded);
   void write(std::string piece);
   void on_written(size_t size, const absl::Status& status);
+  void note_result(const absl::Status& status);
   void discard(std::string_view reason);
   void saved(const absl::Status& status, uint64_t bytes);
   void fail(int status, std::string_view text);
@@ -77,9 +82,10 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   std::string from_;
   std::string series_name_ = "0";                          // until the message is decoded; etcd's label
   std::unique_ptr<SnapshotReceiveSeries> series_;          // set with download_
-  std::shared_ptr<consensus::SnapshotDownload> download_;  // on environment_.background only; shared with writes
+  std::shared_ptr<consensus::SnapshotDownload> download_;  // shared with environment_.background, which changes it
   uint64_t bytes_ = 0;                                     // of the file
   size_t unwritten_ = 0;
+  int error_status_ = 500;
   bool paused_ = false;
   bool over_ = false;
 };
@@ -139,6 +145,14 @@ void SnapshotReceiver::Reception::on_message(std::string_view encoded) {
   // An old and a new leader may send snapshots with the same index at the same time.
   download_->path = fmt::format("{}/tmp{:016x}-{:x}", environment_.settings.snap_dir, index.value,
                                 static_cast<uint64_t>(began_.nanoseconds));
+  download_->sender = host_of(exchange_->peer().address);
+  download_->announced_bytes = std::min(
+      kAnnouncedBytesMax, parse_hex_id(exchange_->request().field(kSnapshotBytesField).value_or("")).value_or(0));
+  environment_.background.post(
+      [self = shared_from_this(), download = download_, environment = &environment_]() mutable {
+        self->receiver_.admission_.admit(environment->files, *download, self->began_);
+        environment->thread.post([self = std::move(self), status = download->status] { self->on_written(0, status); });
+      });
   receiver_.with_files_.push_back(this);
   receiver_.keep_limits();
 }
@@ -174,9 +188,16 @@ void SnapshotReceiver::Reception::on_written(size_t size, const absl::Status& st
     exchange_->resume_body();
   }
   if (status.ok() || over_) return;
+  note_result(status);
   // If another transfer is in the way, the sender's next attempt must find free space.
-  if (absl::IsResourceExhausted(status)) receiver_.take_back(Shortage::bytes, message(status));
+  if (absl::IsResourceExhausted(status) && !download_->is_too_early)
+    receiver_.take_back(Shortage::bytes, message(status));
   if (!over_) refuse(message(status));
+}
+
+void SnapshotReceiver::Reception::note_result(const absl::Status& status) {
+  receiver_.admission_.on_result(*download_, status, environment_.thread.now());
+  if (absl::IsResourceExhausted(status) && download_->announced_bytes != 0) error_status_ = kInsufficientStorage;
 }
 
 void SnapshotReceiver::Reception::on_end() {
@@ -197,6 +218,7 @@ void SnapshotReceiver::Reception::on_end() {
 }
 
 void SnapshotReceiver::Reception::saved(const absl::Status& status, uint64_t bytes) {
+  note_result(status);
   std::erase(receiver_.with_files_, this);
   series_->inflights.add(-1);
   if (!status.ok()) {
@@ -204,7 +226,8 @@ void SnapshotReceiver::Reception::saved(const absl::Status& status, uint64_t byt
                                                                         {"remote-snapshot-sender-id", from_},
                                                                         {"error", message(status)}});
     series_->failures.increment();
-    reply_error(*exchange_, environment_.self, 500, fmt::format("failed to save KV snapshot ({})", message(status)));
+    reply_error(*exchange_, environment_.self, error_status_,
+                fmt::format("failed to save KV snapshot ({})", message(status)));
     return;
   }
   received_bytes(environment_.metrics, series_name_).add(static_cast<double>(bytes));
@@ -235,7 +258,7 @@ void SnapshotReceiver::Reception::on_abort() {
 
 void SnapshotReceiver::Reception::refuse(std::string_view reason) {
   discard(reason);
-  reply_error(*exchange_, environment_.self, 500, fmt::format("failed to save KV snapshot ({})", reason));
+  reply_error(*exchange_, environment_.self, error_status_, fmt::format("failed to save KV snapshot ({})", reason));
 }
 
 void SnapshotReceiver::Reception::discard(std::string_view reason) {
@@ -271,7 +294,7 @@ void SnapshotReceiver::keep_limits() {
 bool SnapshotReceiver::take_back(Shortage shortage, std::string_view reason) {
   std::map<limits::HostId, uint64_t> held;
   for (const Reception* reception : with_files_)
-    held[reception->host()] += shortage == Shortage::bytes ? reception->bytes() : 1;
+    held[reception->host()] += shortage == Shortage::bytes ? reception->claimed_bytes() : 1;
   Reception* chosen = nullptr;
   const auto rank = [&held](const Reception& r) { return std::pair(held[r.host()], -r.last_piece().nanoseconds); };
   for (Reception* reception : with_files_)

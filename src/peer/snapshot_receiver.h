@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "consensus/received_snapshots.h"
 #include "http/http.h"
 
 namespace holdfast::peer {
@@ -76,6 +77,7 @@ class SnapshotReceiver {
 
   const RaftTransport& transport_;
   BufferedBytesLimit& posted_;
+  consensus::SnapshotAdmission admission_;
   std::vector<Reception*> with_files_;
 };
 

@@ -76,21 +76,27 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
   request.target = "/raft/snapshot";
   request.fields = introduction(environment_.self);
   request.fields.emplace_back("Content-Type", "application/octet-stream");
+  request.fields.emplace_back(kSnapshotBytesField, fmt::format("{:x}", body_bytes_));
   auto self = shared_from_this();
-  client_->upload(std::move(request),
-                  {.on_open =
-                       [self] {
-                         if (!self->sender_) return;
-                         self->client_->write(self->head_);
-                         self->pump();
-                       },
-                   .on_drained = [self] { self->pump(); }},
-                  [self](const absl::Status& status, const http::HttpResponse& response) {
-                    if (!self->sender_) return;
-                    self->finish(status.ok() ? check_post_response(self->environment_, self->sender_->remote_, response,
-                                                                   self->address_.url + "/raft/snapshot")
-                                             : status);
-                  });
+  client_->upload(
+      std::move(request),
+      {.on_open =
+           [self] {
+             if (!self->sender_) return;
+             self->client_->write(self->head_);
+             self->pump();
+           },
+       .on_drained = [self] { self->pump(); }},
+      [self](const absl::Status& status, const http::HttpResponse& response) {
+        if (!self->sender_) return;
+        if (status.ok() && response.status == kInsufficientStorage) {
+          self->environment_.member.report_snapshot_refused(self->sender_->remote_);
+          return self->finish(make_status(absl::StatusCode::kResourceExhausted, without_newline(response.body)));
+        }
+        self->finish(status.ok() ? check_post_response(self->environment_, self->sender_->remote_, response,
+                                                       self->address_.url + "/raft/snapshot")
+                                 : status);
+      });
 }
 
 void SnapshotUpload::Transfer::pump() {

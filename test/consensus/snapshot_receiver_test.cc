@@ -114,5 +114,29 @@ TEST_F(ReceivedDatabase, CorruptionIsFoundAtEachStep) {
     }
 }
 
+TEST_F(ReceivedDatabase, IsRefusedEarlyIfItWillNotFit) {
+  disk.set_faults({.capacity_bytes = 1 << 20});
+  SnapshotAdmission admission;
+  // Returns true if the download was admitted. It then runs out of space.
+  const auto attempt = [&](int second, uint64_t announced_bytes = 0, const char* sender = "leader") {
+    const env::Instant now = env::Instant{} + std::chrono::seconds(second);
+    SnapshotDownload download{
+        .path = "/snap/tmp1", .is_expected = true, .sender = sender, .announced_bytes = announced_bytes};
+    admission.admit(disk, download, now);
+    admission.on_result(download, absl::ResourceExhaustedError(""), now);
+    return download.status.ok();
+  };
+  EXPECT_FALSE(attempt(0, 1 << 20));
+  std::vector<int> admitted;
+  for (int second = 0; second < 40; ++second)
+    if (attempt(second)) admitted.push_back(second);
+  EXPECT_EQ(admitted, (std::vector{0, 5, 15, 35}));
+  disk.set_faults({.capacity_bytes = 2 << 20});
+  EXPECT_TRUE(attempt(40, 2000)) << "more space";
+  EXPECT_FALSE(attempt(40, 2000));
+  EXPECT_TRUE(attempt(40, 1000)) << "a smaller snapshot";
+  EXPECT_TRUE(attempt(40, 1000, "other"));
+}
+
 }  // namespace
 }  // namespace holdfast::consensus

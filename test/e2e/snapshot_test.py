@@ -6,7 +6,7 @@ import subprocess
 import unittest
 
 import harness
-from cluster_harness import Cluster
+from cluster_harness import Cluster, harness_wait
 
 BENCH = harness.BENCH
 ETCD = harness.ETCD
@@ -46,6 +46,29 @@ class CatchUp(unittest.TestCase):
             member.flags = ["--snapshot-catchup-entries=50"] if member.binary == harness.HOLDFAST else []
         return cluster.start()
 
+    def test_a_snapshot_that_does_not_fit_is_refused(self):
+        cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--snapshot-count=10", "--snapshot-catchup-entries=5"])
+        self.addCleanup(cluster.close)
+        *others, late = cluster.members
+        os.makedirs(snap := late.data_dir + "/member/snap")
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=30m", "none", snap], capture_output=True).returncode != 0:
+            self.skipTest("may not mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", snap])
+        for member in others:
+            member.start()
+        for member in others:
+            member.wait_ready()
+        for number in range(35):
+            others[0].etcdctl("put", f"key{number}", stdin="v" * 1_000_000)
+        load(others[0], 500)
+        late.start()
+        late.wait_until_said("the snapshot needs at least")
+        harness_wait(lambda: any(m.has_said('"retry-in":"4s"') for m in others), 60, cluster.leader(others).log)
+        subprocess.run(["mount", "-o", "remount,size=400m", snap], check=True)
+        late.wait_ready(90)
+        cluster.assert_equal_hashes(self)
+        self.assertLess(late.metric("etcd_network_snapshot_receive_failures"), 10)
+
     def test_behind_and_under_load(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
         late = cluster.followers()[0]
@@ -81,7 +104,7 @@ class CatchUp(unittest.TestCase):
                      "etcd 3.7, etcdctl or holdfast-bench is missing")
 @unittest.skipIf(harness.version_of(ETCD)[:2] == (3, 4), "not for this release of etcd: Holdfast refuses members of 3.4")
 class AmongEtcd(CatchUp):
-    test_behind_and_under_load = None
+    test_behind_and_under_load = test_a_snapshot_that_does_not_fit_is_refused = None
 
     def catch_up(self, binaries, puts):
         cluster = self.cluster(*binaries)
