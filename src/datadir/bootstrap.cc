@@ -326,7 +326,7 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   if (!corrected.ok()) return corrected.status();
   if (*corrected) environment.log.warn("corrected the records of members that were promoted under etcd 3.5");
   RETURN_IF_ERROR(defragment_at_start(**engine, config.bootstrap_defragment_threshold_bytes, environment.log));
-  return OpenedStorage{*std::move(log), *std::move(engine)};
+  return OpenedStorage{*std::move(log), *std::move(engine), directory->has_etcd_database};
 }
 
 absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_bytes, Logger& log) {

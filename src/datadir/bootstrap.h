@@ -86,6 +86,7 @@ absl::StatusOr<std::unique_ptr<raft::MemoryStorage>> make_raft_storage(const Sto
 struct OpenedStorage {
   StoredLog log;
   std::unique_ptr<backend::Engine> engine;
+  bool is_taken_over = false;  // converted from etcd's format at this start
 };
 
 // Takes the arguments of Member::open(). Reads and writes files. An error loses no acknowledged data. If

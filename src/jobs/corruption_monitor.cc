@@ -7,6 +7,7 @@
 #include "apply/serialize.h"
 #include "backend/corruption.h"
 #include "base/errors.h"
+#include "base/mutant.h"
 #include "base/text.h"
 #include "cluster/remote_cluster.h"
 #include "fmt/format.h"
@@ -144,6 +145,37 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
               done(absl::OkStatus());
             });
       });
+}
+
+// --- check after an import ---
+
+void CorruptionMonitor::check_import(UniqueFunction<void(absl::Status)> done) {
+  parts_.operations.hash_kv(
+      parts_.executor, Revision(0), [this, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
+        if (!own.ok()) parts_.log.warn("failed to hash the imported data", {{"error", message(own.status())}});
+        if (!own.ok() || stopped() || mutant("backend.import_skips_digest")) return done(absl::OkStatus());
+        query_others(own->hash_revision, [this, own = *own, done = std::move(done)](const PeerHashes& others) mutable {
+          done(stopped() ? absl::OkStatus() : judge_import(own, others));
+        });
+      });
+}
+
+absl::Status CorruptionMonitor::judge_import(const mvcc::HashResult& own, const PeerHashes& others) {
+  const MemberId self = parts_.member.member_id();
+  const CompactionVerdict verdict = judge(self, {own.hash, own.compact_revision, own.hash_revision}, others);
+  if (std::ranges::count(verdict.corrupt, self) != 0)
+    return backend::corruption_error(
+        fmt::format("the imported data differs from that of the majority at revision {}", own.hash_revision.value));
+  const std::initializer_list<LogField> about = {{"number-of-peers-checked", verdict.compared},
+                                                 {"number-of-peers", others.size()},
+                                                 {"revision", own.hash_revision}};
+  if (verdict.kind == CompactionVerdict::Kind::different)
+    parts_.log.error("the imported data differs from that of a peer; run `holdfastctl doctor`", about);
+  else if (verdict.compared == 0)
+    parts_.log.info("no peer has a comparable hash for the imported data", about);
+  else
+    parts_.log.info("the imported data matches the hashes of the peers", about);
+  return absl::OkStatus();
 }
 
 // --- check of the current data ---

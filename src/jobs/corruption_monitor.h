@@ -79,6 +79,11 @@ class CorruptionMonitor : public BackgroundJob {
   // starts. `done` runs on the executor.
   void check_initially(UniqueFunction<void(absl::Status)> done);
 
+  // Compares data that was just imported, by a takeover or from a Raft snapshot, with the other members: etcd offers no
+  // other checksum. Returns a corruption error only if a majority of the cluster agrees on another hash, so that one
+  // diverged member can't stop this one. Thread-safe. `done` runs on the executor.
+  void check_import(UniqueFunction<void(absl::Status)> done);
+
   void start() override;
   void stop() override;
 
@@ -88,6 +93,7 @@ class CorruptionMonitor : public BackgroundJob {
   using WithHash = UniqueFunction<void(const mvcc::HashResult&)>;
 
   void query_others(Revision revision, WithHashes then);
+  absl::Status judge_import(const mvcc::HashResult& own, const PeerHashes& others);
   void check_data();
   void compare_data(const mvcc::HashResult& before, const PeerHashes& others);
   void check_compactions();

@@ -37,6 +37,7 @@ struct Member::Parts {
   std::unique_ptr<consensus::ReceivedSnapshots> received_snapshots;
   std::unique_ptr<MemberServices> services;
   std::unique_ptr<MemberJobs> jobs;
+  bool is_taken_over = false;
   bool leader_transfer_timed_out = false;  // on the timers' executor
 };
 
@@ -50,6 +51,7 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
   auto opened_storage = datadir::open_storage(config, environment, open_engine, std::move(origin));
   if (!opened_storage.ok()) return opened_storage.status();
   auto parts = std::make_unique<Parts>(config, environment, executors, network, std::move(opened_storage->log));
+  parts->is_taken_over = opened_storage->is_taken_over;
   RETURN_IF_ERROR(parts->state.open(std::move(opened_storage->engine)));
   if (config.is_auto() && !config.force_new_cluster)
     RETURN_IF_ERROR(
@@ -69,7 +71,9 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
 }
 
 void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
-  parts_->jobs->check_for_corruption(std::move(done));
+  MemberJobs& jobs = *parts_->jobs;
+  if (!parts_->is_taken_over) return jobs.check_for_corruption(std::move(done));
+  jobs.check_import([&jobs, done = std::move(done)]() mutable { jobs.check_for_corruption(std::move(done)); });
 }
 
 void Member::start(Events events, LeaseExpiry expiry) {

@@ -109,6 +109,21 @@ class FirstCommit : public jobs::BackgroundJob, public consensus::ApplyListener 
   Task removed_;
 };
 
+// Compares each installed snapshot with the other members.
+class SnapshotCheck : public jobs::BackgroundJob, public consensus::ApplyListener {
+ public:
+  explicit SnapshotCheck(MemberJobs& jobs) : jobs_(jobs) {}
+
+  void start() override {}
+  void stop() override {}
+  void on_installed(Index) override {
+    jobs_.check_import([] {});
+  }
+
+ private:
+  MemberJobs& jobs_;
+};
+
 }  // namespace
 
 template <class C>
@@ -227,6 +242,13 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
   dependencies_.executors.timers.post([done = std::move(done)]() mutable { done(absl::OkStatus()); });
 }
 
+void MemberJobs::check_import(Task passed) {
+  corruption_.check_import([this, passed = std::move(passed)](const absl::Status& status) mutable {
+    if (!status.ok()) shared_.view.backend()->stop_for_repair(status, backend::Engine::NextOpen::refuses);
+    passed();
+  });
+}
+
 void MemberJobs::listen(Member::Events events) {
   const auto& [config, environment, executors, peers, log] = dependencies_;
   auto& versions = add(std::make_unique<jobs::VersionMonitor>(
@@ -252,6 +274,7 @@ void MemberJobs::listen(Member::Events events) {
                                       .request_leadership = leadership_request(),
                                       .log = environment.log},
         jobs::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
+  consensus_.apply->add_listener(add(std::make_unique<SnapshotCheck>(*this)));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
   consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
       jobs::Publisher::Parts{

@@ -33,6 +33,8 @@ class MemberJobs {
   // Compares a restarted member's hash with its peers', if the feature gate InitialCorruptCheck is on. `done` runs on
   // the timers executor, with an error if they differ. Call it before start().
   void check_for_corruption(UniqueFunction<void(absl::Status)> done);
+  // Runs CorruptionMonitor::check_import(). If that fails, the member restarts and fetches another member's database.
+  void check_import(Task passed);
   // Creates the jobs and registers them as listeners of raft and apply. Call it before the consensus starts.
   void listen(Member::Events events);
   // Any thread.

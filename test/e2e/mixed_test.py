@@ -98,6 +98,22 @@ class Mixed(unittest.TestCase):
         self.assertEqual([theirs.get(key) for key in "abck"], ["", "v", "v", "v"])
         self.cluster.assert_equal_hashes(self)
 
+    def test_takeover_compares_the_data_with_the_majority(self):
+        intact, corrupt, _ = self.start(*[self.etcd] * 3)
+        intact.put("deployment", "replicas=1")
+        self.cluster.assert_equal_hashes(self)
+        corrupt.stop()
+        with open(corrupt.data_dir + "/member/snap/db", "r+b") as file:
+            flipped = file.read().replace(b"replicas=1", b"replicas=0")
+            file.seek(0)
+            file.write(flipped)
+        corrupt.start().wait_ready()
+        for member, text in (intact, "differs from that of a peer"), (corrupt, "differs from that of the majority"):
+            member.stop()
+            member.binary = harness.HOLDFAST
+            member.start().wait_ready().wait_until_said(text)
+        self.cluster.assert_equal_hashes(self)
+
     # VD-36
     def test_takeover_in_a_cluster_that_has_grown_by_learners(self):
         for snapshot_count in 3, 100_000:

@@ -123,6 +123,7 @@ class AmongEtcd(CatchUp):
     def test_from_etcd(self):
         # More than the 5,000 entries that it always keeps.
         late = self.catch_up([ETCD, ETCD, harness.HOLDFAST], 6000)
+        late.wait_until_said("the imported data matches")
         self.assertGreaterEqual(late.metric("etcd_network_snapshot_receive_success"), 1)
 
     def test_to_etcd(self):
