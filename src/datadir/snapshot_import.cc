@@ -120,11 +120,7 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
   const absl::Status imported = import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
                                                 is_short ? backend::Source::consumed : backend::Source::kept);
   // The file was valid when it arrived, so even an unknown bucket is corruption.
-  if (absl::IsDataLoss(imported) || absl::IsFailedPrecondition(imported)) {
-    log.error("deleting a received snapshot that is corrupt", {{"path", path}, {"error", message(imported)}});
-    files.remove(path).IgnoreError();  // the next start tries again
-    return backend::as_corruption(imported);
-  }
+  if (absl::IsDataLoss(imported) || absl::IsFailedPrecondition(imported)) return backend::as_corruption(imported);
   RETURN_IF_ERROR(imported);
   // A database that is ahead of its snapshot may legitimately have other members. Raft has accepted the snapshot, so it
   // can't be refused any more.
@@ -163,6 +159,8 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   const absl::Status imported =
       import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log, config.thresholds);
   if (backend::is_corruption(imported)) {
+    log.error("deleting a received snapshot that is corrupt", {{"path", path}, {"error", message(imported)}});
+    files.remove(path).IgnoreError();  // the next start tries again
     successor->reset();
     backend::remove_imports(files, config.backend_path());
   }

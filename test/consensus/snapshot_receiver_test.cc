@@ -110,7 +110,7 @@ TEST_F(ReceivedDatabase, CorruptionIsFoundAtEachStep) {
       if (status.ok())
         status = datadir::import_received_snapshot(disk, placed[0], {}, *engine, [] { return false; }, log);
       EXPECT_TRUE(backend::is_corruption(status)) << status;
-      EXPECT_TRUE(disk.files_under("/snap").empty());
+      EXPECT_EQ(disk.remove(placed[0]).ok(), corrupt_step == 2);
     }
 }
 
