@@ -117,11 +117,8 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
   const auto spare = consumable_bytes(files, path);
   const bool is_short = space.ok() && spare > 0 && space->available_bytes < 2 * spare + 2 * space->low_bytes();
   if (is_short) coverage_probe<"datadir.received_snapshot_consumed">();
-  const absl::Status imported = import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
-                                                is_short ? backend::Source::consumed : backend::Source::kept);
-  // The file was valid when it arrived, so even an unknown bucket is corruption.
-  if (absl::IsDataLoss(imported) || absl::IsFailedPrecondition(imported)) return backend::as_corruption(imported);
-  RETURN_IF_ERROR(imported);
+  RETURN_IF_ERROR(import_snapshot(files, path, snapshot.metadata, successor, cancelled, thresholds,
+                                  is_short ? backend::Source::consumed : backend::Source::kept));
   // A database that is ahead of its snapshot may legitimately have other members. Raft has accepted the snapshot, so it
   // can't be refused any more.
   const bool is_ahead = consistent_index_of(successor) > snapshot.metadata.index;
@@ -164,6 +161,9 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
     successor->reset();
     backend::remove_imports(files, config.backend_path());
   }
+  // The file was valid when it arrived, so even an unknown bucket is corruption. A read error may be transient, so the
+  // file is kept while a database is fetched.
+  if (absl::IsDataLoss(imported) || absl::IsFailedPrecondition(imported)) return backend::as_corruption(imported);
   if (absl::IsResourceExhausted(imported))
     return absl::ResourceExhaustedError(
         fmt::format("{}. Free some space; the next start continues to install the snapshot", message(imported)));

@@ -37,7 +37,7 @@ absl::Status check_space_for_import(env::FileSystem& files, const std::string& p
 // Imports a snapshot that another member has sent, and corrects the member records (member_records.h). `successor` must
 // come from Engine::resume_successor(), with the snapshot's index. If the disk has no space for both files, the
 // received file is freed piece by piece during the import. After ResourceExhausted or a crash, call it again to resume
-// the import. An unreadable file gives a corruption error.
+// the import.
 absl::Status import_received_snapshot(env::FileSystem& files, const std::string& path, const raft::Snapshot& snapshot,
                                       backend::Engine& successor, absl::FunctionRef<bool()> cancelled, Logger& log,
                                       const Thresholds& thresholds = {});
@@ -47,7 +47,7 @@ Index consistent_index_of(backend::Engine& engine);
 
 // Repairs the backend at startup if a crash came after a snapshot was received and before its backend was in place
 // (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the WAL's snapshot and the received file exists,
-// returns a new backend with the file's state. Otherwise returns `engine`. After a corruption error, the file and
+// returns a new backend with the file's state. Otherwise returns `engine`. If the file is corrupt, it and
 // the partial import are deleted, and the member must fetch a database.
 absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::FileSystem& files,
                                                                           const cluster::MemberConfig& config,
