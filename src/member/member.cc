@@ -71,9 +71,10 @@ absl::StatusOr<std::unique_ptr<Member>> Member::open(const cluster::MemberConfig
 }
 
 void Member::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
-  MemberJobs& jobs = *parts_->jobs;
-  if (!parts_->is_taken_over) return jobs.check_for_corruption(std::move(done));
-  jobs.check_import([&jobs, done = std::move(done)]() mutable { jobs.check_for_corruption(std::move(done)); });
+  parts_->jobs->check_for_corruption([&p = *parts_, done = std::move(done)](absl::Status status) mutable {
+    if (!status.ok() || !p.is_taken_over) return done(std::move(status));
+    p.jobs->check_import([done = std::move(done)]() mutable { done(absl::OkStatus()); });
+  });
 }
 
 void Member::start(Events events, LeaseExpiry expiry) {

@@ -20,6 +20,15 @@ def alter(member, written=WRITTEN, altered=ALTERED):
         assert written in data
         database.seek(0)
         database.write(data.replace(written, altered))
+        for meta_page in 0, 4096:  # remove the links to the digest, as etcd's commits do
+            database.seek(meta_page + 80)
+            database.write(bytes(16))
+
+
+def diverge(member):
+    """Alters a value, and converts the database back. The feature gate stops the member before it can repair itself."""
+    alter(member)
+    member.start_in_vain("--feature-gates=InitialCorruptCheck=true")
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
@@ -87,7 +96,7 @@ class Corruption(unittest.TestCase):
         victim.start().wait_ready()
         victim.stop()
         self.assertTrue(victim.has_said("initial corruption checking passed"), victim.log())
-        alter(victim)
+        diverge(victim)
         victim.start("--feature-gates=InitialCorruptCheck=false").wait_ready()
         leader.put("key-1", "1")
         leader.etcdctl("compaction", str(leader.status()["header"]["revision"]))

@@ -14,7 +14,7 @@ import harness
 from authority import Authority
 from bench_case import BENCH
 from cluster_harness import Member, harness_wait
-from corruption_test import WRITTEN, alter
+from corruption_test import WRITTEN, diverge
 from monitor_case import TIMEOUT, MonitorCase, ctl, enable_auth, post, put
 from proxy_harness import Proxy
 
@@ -159,7 +159,7 @@ class Diagnoses(MonitorCase):
         victim.put("key", WRITTEN.decode())
         self.expect_health(first)
         victim.stop()
-        alter(victim)
+        diverge(victim)
         victim.start().wait_ready()
         self.expect(first, {"different-data": "m3"})
         self.expect(first, {"corrupt": victim.hex_id()}, load=lambda: post(
