@@ -27,7 +27,7 @@
 #include "membership/cluster.h"
 #include "membership/v2_store.h"
 #include "membership/version.h"
-#include "startup/database_fetcher.h"
+#include "startup/data_repair.h"
 #include "wal/record.h"
 #include "wal/snap_file.h"
 

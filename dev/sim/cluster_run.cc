@@ -8,6 +8,7 @@
 #include "apply/alarm_store.h"
 #include "base/check.h"
 #include "fmt/format.h"
+#include "sim/data_copies.h"
 #include "sim/peer_traffic.h"
 
 namespace holdfast::sim {
@@ -91,32 +92,25 @@ bool ClusterRun::last_voter_is_stranded() const {
   });
 }
 
-// Judges by the running member that has applied the most. A corrupt database counts only if no other voter could repair
-// it.
-bool ClusterRun::quorum_needs(const Machine& machine) const {
-  const auto is_elsewhere = [&](MemberId id) {
-    const auto other = std::ranges::find(machines_, id, &Machine::id);
-    if (id == machine.id() || other == machines_.end()) return false;
-    if (!(*other)->serving() || !machine.id()) return true;
-    // A voter that has no data yet, or only data from before `machine` joined, can't help.
-    const consensus::MemberInfo& info = (*other)->member().info();
-    return info.applied() != Index(0) && info.cluster()->find(machine.id()) != nullptr;
-  };
+// A voter whose disk has lost fsyncs was given up or can't vote, and after a membership change the quorum needs it.
+bool ClusterRun::quorum_needs_lost_voter() const {
   const auto& best = *std::ranges::max_element(
       machines_, {}, [](const auto& each) { return each->serving() ? each->member().info().applied() + 1 : Index(0); });
-  if (!best->serving()) return true;
-  if (best->member().info().cluster()->is_removed(machine.id())) return false;
+  if (!best->serving() || std::ranges::none_of(machines_, &Machine::has_lost_fsyncs)) return false;
   const std::vector<MemberId> voters = best->member().info().cluster()->voters();
-  const auto others = std::ranges::count_if(voters, is_elsewhere);
-  return machine.has_lost_fsyncs ? 2 * others <= std::ssize(voters) : others == 0;
+  const auto able = std::ranges::count_if(machines_, [&](const auto& each) {
+    return std::ranges::count(voters, each->id()) != 0 &&
+           !(each->has_lost_fsyncs && each->serving() && each->member().status().lacks_entries);
+  });
+  return 2 * able <= std::ssize(voters);
 }
 
 bool ClusterRun::cannot_recover() {
   if (last_voter_is_stranded()) return true;
-  const Machine* const victim = nemesis_->unrepaired_victim();
-  if (victim == nullptr || knobs_.between_changes.count() == 0 || !quorum_needs(*victim)) return false;
-  report_.known_issue = "after a membership change, the quorum needs a member with a faulty disk";
-  return true;
+  // Otherwise a quorum has had intact disks all along.
+  if (knobs_.between_changes.count() == 0 && !nemesis_->corrupts_all()) return false;
+  report_.lost_data = find_lost_data(machines_);
+  return !report_.lost_data.empty() || quorum_needs_lost_voter();
 }
 
 void ClusterRun::report_coverage() {

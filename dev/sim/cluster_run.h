@@ -91,7 +91,7 @@ class ClusterRun {
   Machine* find_url(const std::string& url);
   // The last voter may have lost power before persisting that it is the only one. No leader can tell it (docs/auto.md).
   bool last_voter_is_stranded() const;
-  bool quorum_needs(const Machine& machine) const;
+  bool quorum_needs_lost_voter() const;
   void report_coverage();
   // Reports a violation if a member has a CORRUPT alarm: no simulated fault corrupts the backend's data.
   void look_for_alarms();

@@ -47,6 +47,8 @@ void DiskNode::undo(const Persisted& persisted) {
 void DiskNode::write(uint64_t offset, std::string_view data) {
   if (data.empty()) return;
   allocate(offset, data.size());
+  bad_sectors.erase(bad_sectors.lower_bound(offset / kSectorBytes),
+                    bad_sectors.upper_bound((offset + data.size() - 1) / kSectorBytes));
   if (offset < mirror.size()) std::memcpy(&mirror[offset], data.data(), std::min(data.size(), mirror.size() - offset));
   while (!data.empty()) {
     const uint64_t i = offset / kPageBytes;
@@ -61,6 +63,7 @@ void DiskNode::write(uint64_t offset, std::string_view data) {
 
 void DiskNode::resize(uint64_t new_size) {
   if (new_size < size) {
+    bad_sectors.erase(bad_sectors.lower_bound((new_size + kSectorBytes - 1) / kSectorBytes), bad_sectors.end());
     const uint64_t first_gone = (new_size + kPageBytes - 1) / kPageBytes;
     for (uint64_t i = first_gone; i < pages.size(); ++i) {
       if (pages[i]) dirty_pages.insert(i);

@@ -14,6 +14,8 @@ using std::chrono::milliseconds;
 using std::chrono::seconds;
 
 constexpr int kMachinesMax = 7;
+// Few runs write more. A larger segment only takes longer to read at each start.
+constexpr uint64_t kSegmentBytesMax = 5 << 20;
 
 template <class T>
 T pick(Random& random, std::initializer_list<T> choices) {
@@ -34,7 +36,7 @@ void draw_settings(Random& random, Knobs& knobs) {
   // In some runs members never take snapshots. In most, they take them so often that an isolated member needs one.
   c.snapshot_count = pick<uint64_t>(random, {5, 5, 10, 20, 50, 100, 1'000'000'000});
   c.snapshot_catchup_entries = pick<uint64_t>(random, {1, 5, 20, 100, 1'000});
-  c.wal_segment_bytes = pick<uint64_t>(random, {8'192, 65'536, 1 << 20, 64'000'000});
+  c.wal_segment_bytes = pick<uint64_t>(random, {8'192, 65'536, 1 << 20, kSegmentBytesMax});
   c.wal_zero_ahead_bytes = std::min<uint64_t>(c.wal_segment_bytes / 8, 16'384);
   c.max_wals = pick(random, {1, 5});
   c.max_snapshots = pick(random, {1, 5});
@@ -45,6 +47,7 @@ void draw_settings(Random& random, Knobs& knobs) {
   c.priority_requests = random.chance(1, 2);
   c.catches_up_from_files = random.chance(1, 2);
   c.maintains_database = true;
+  c.scrub_interval = seconds(pick(random, {2, 15}));
   c.learner_serves_clients = random.chance(1, 2);
   c.paces_compaction = random.chance(1, 4);
   c.backend_small_batch_bytes =
@@ -152,6 +155,8 @@ void draw_auto(Random& random, Knobs& knobs) {
 
 void use_production_settings(Knobs& knobs) {
   knobs.config = cluster::default_server_config();
+  knobs.config.scrub_interval = seconds(15);  // a run lasts minutes, not days
+  knobs.config.wal_segment_bytes = kSegmentBytesMax;
   knobs.database.verified_bytes = backend::LmdbOptions().verified_bytes;
   knobs.wiring = Wiring::own_executors;
   knobs.process.inline_dispatch = knobs.detects_stalls = knobs.refused_dials = true;

@@ -267,7 +267,12 @@ void Machine::start() {
       .names = addresses,
       .database = database_options,
       .on_transition = [this](auto, auto to) { on_transition(to); },
-      .on_progress = [](const std::string&) {}};
+      .on_progress =
+          [this](const std::string& line) {
+            boot_progress_ = line;
+            if (line.find("is corrupt") != line.npos && !expects_corruption)
+              world_.violation(fmt::format("{} finds corruption at startup", name()));
+          }};
   if (backup_store != nullptr)
     parts.backup.emplace(member::BackupParts{.log = {executor("backup-log", false), *backup_store},
                                              .bulk = {executor("backup-bulk", false), *backup_store},
@@ -293,7 +298,6 @@ void Machine::on_transition(member::Boot::State to) {
   if (to == opening && boot_->origin()) expects_corruption = may_lose_id = has_lost_fsyncs = false;
   if (to == waiting_for_cluster && id_ && !may_lose_id) abandoned_ids.insert(id_);
   if (to == waiting_for_cluster) id_ = {};
-  if (to == repairing && !expects_corruption) world_.violation(fmt::format("{} finds corruption at startup", name()));
   if (to == verifying) on_opened();
 }
 
@@ -374,7 +378,8 @@ void Machine::inspect(const SimExecutor& executor) {
     if (status.ok() && !is_unborn) status = world_.cluster_invariants.check(raft);
     if (status.ok() && !is_unborn) status = world_.configurations.check(raft);
     if (const GivenVote* last = given_votes_.empty() ? nullptr : &given_votes_.back();
-        last != nullptr && raft.term() <= last->term && raft.vote() != last->candidate)
+        last != nullptr && raft.term() <= last->term && raft.vote() != last->candidate &&
+        !(may_lose_id && raft.term() == last->term && raft.vote() == id_))  // how a member with a lost vote abstains
       status.Update(absl::DataLossError(fmt::format("it has forgotten its vote in term {}", last->term.value)));
     if (!status.ok()) world_.violation(fmt::format("raft of {}: {}", name(), message(status)));
     if (world_.stepped) world_.stepped(raft);

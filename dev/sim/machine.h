@@ -149,6 +149,14 @@ class Machine {
   startup::AutoFinder* waiting() {
     return process_ != nullptr && process_->alive() && !started_ ? boot_->auto_finder() : nullptr;
   }
+  // Null unless the process repairs its data at startup.
+  startup::DataRepair* repairing() {
+    return process_ != nullptr && process_->alive() && boot_state_ == member::Boot::State::repairing
+               ? boot_->data_repair()
+               : nullptr;
+  }
+  const std::string& boot_progress() const { return boot_progress_; }
+  const cluster::MemberConfig& config() const { return config_; }
   // The last process has learned that its member was removed.
   bool was_told_of_removal() const { return told_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
@@ -191,7 +199,7 @@ class Machine {
   bool has_lost_fsyncs = false;
   std::set<MemberId> abandoned_ids;  // that it has given up without such a fault
   bool detects_stalls = false;       // for the next start
-  // Unless it is set, corruption that the member finds in its database is a violation.
+  // Unless it is set, corruption that the member finds in its files is a violation.
   bool expects_corruption = false;
   // For the next start; without the path.
   backend::LmdbOptions database_options{.map_bytes = 1 << 30, .reserve_bytes = 64 << 10};
@@ -240,7 +248,8 @@ class Machine {
   uint64_t lives_ = 0;
   env::Instant started_at_{0};
   bool died_joining_ = false;
-  bool told_ = false;           // the process has learned that its member was removed
+  bool told_ = false;  // the process has learned that its member was removed
+  std::string boot_progress_;
   bool lacks_entries_ = false;  // the process has learned that it has lost entries
   bool power_is_cut_ = false;   // but the process hasn't died yet
   uint64_t snapshots_installed_ = 0;

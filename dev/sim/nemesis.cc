@@ -10,6 +10,7 @@
 #include "backend/lmdb_engine.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
+#include "sim/data_copies.h"
 #include "sim/simulated_lmdb.h"
 
 namespace holdfast::sim {
@@ -93,7 +94,6 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
       knobs_(knobs),
       log_(log),
       random_(scheduler.random().fork()),
-      rot_random_(Random(random_).next() ^ 0x726f74),  // separate generator, so that other faults don't depend on these
       disk_random_(Random(random_).next() ^ 0x6c6965),
       fault_states_(machines.size()),
       election_faults_(
@@ -102,7 +102,6 @@ Nemesis::Nemesis(SimScheduler& scheduler, SimNetwork& network, std::vector<std::
   network_.on_send([this](const raft::Message& message) { election_faults_.saw(message); });
   for (size_t i = 0; i < machines_.size(); ++i) {
     fault_states_[i].latency = random_.fork();
-    fault_states_[i].rot = BitRot(rot_random_.next());
     machines_[i]->database_options = knobs.database;
     machines_[i]->disk().set_latency(
         [this, &machine = *machines_[i]](const DiskOperation& operation) { return latency(machine, operation); });
@@ -135,10 +134,14 @@ void Nemesis::start() {
   if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::convert_to_etcd);
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
-  if (rot_random_.chance(1, 4)) rot_later();
   victim_ = machines_[disk_random_.below(static_cast<uint64_t>(knobs_.members))].get();
   if (disk_random_.chance(1, 4)) lose_fsyncs_later();
-  if (disk_random_.chance(1, 3)) corrupt_database_later(*victim_);
+  if (disk_random_.chance(1, 2)) return;
+  for (const auto kind : {&Nemesis::corrupt_database, &Nemesis::corrupt_value, &Nemesis::corrupt_wal,
+                          &Nemesis::corrupt_other_file, &Nemesis::corrupt_snap_file})
+    if (disk_random_.chance(1, 2)) corruptions_.push_back(kind);
+  corrupts_all_ = disk_random_.chance(1, 2);
+  if (!corruptions_.empty()) corrupt_later();
 }
 
 void Nemesis::later(env::Duration delay, Task task) {
@@ -193,15 +196,6 @@ Nemesis::FaultState& Nemesis::fault_state(const Machine& machine) {
 }
 
 bool Nemesis::excuses(Machine& machine, std::string_view message) {
-  if (BitRot& rot = fault_state(machine).rot;
-      rot.named_in(message) ||
-      (rot.corrupted() && message.find("The log can't be used either") != std::string_view::npos)) {
-    machine.disk().set_faults({});
-    rot.mend(machine.disk());
-    machine.may_lose_id = machine.has_lost_fsyncs;
-    restart_later(machine);
-    return true;
-  }
   if (noticed_loss(machine, message)) {
     replace(machine);
     return true;
@@ -211,16 +205,14 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     restart_later(machine);
     return true;
   }
-  const bool repairs =
-      machine.expects_corruption && (message.starts_with("the database is damaged") ||
-                                     (message.starts_with("failed to install the snapshot") &&
-                                      message.find("is cut off or damaged") != std::string_view::npos));
+  const bool repairs = machine.expects_corruption && (message.starts_with("the database is damaged") ||
+                                                      message.starts_with("the data is corrupt again") ||
+                                                      message.starts_with("failed to install the snapshot"));
   const bool retires = knobs_.config.is_auto() && message.starts_with(datadir::kNeedsNewId);
-  // Membership changes can leave a corrupt member alone. ClusterRun::cannot_recover() checks that at the end.
-  const bool is_last_copy = machine.expects_corruption && knobs_.between_changes.count() != 0 &&
-                            message.find(startup::advice_without_peers(config_of(knobs_, 0))) != std::string_view::npos;
+  const bool is_last_copy =
+      machine.expects_corruption && message.starts_with("does not start: ") && !find_lost_data(machines_).empty();
   if (!is_last_copy && !repairs && !retires && !fault_state(machine).excused && !machine.died_joining()) return false;
-  restart_later(machine);
+  scheduler_.after(seconds(is_last_copy ? 5 : 0), [this, &machine] { restart_later(machine); });
   return true;
 }
 
@@ -242,6 +234,14 @@ env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation)
   FaultState& p = fault_state(machine);
   const bool sync = operation.action == DiskAction::sync || operation.action == DiskAction::sync_directory;
   if (sync && !p.stalls.empty() && operation.path.starts_with(p.stalls)) return stall(machine);
+  // Temporary files exist only briefly.
+  const bool is_temporary = operation.path.find("/snap/tmp") != std::string_view::npos ||
+                            operation.path.find("/snap/db.") != std::string_view::npos;
+  if (sync && is_temporary && std::ranges::count(corruptions_, &Nemesis::corrupt_other_file) != 0 &&
+      p.latency.chance(1, 8))
+    later({}, [this, &machine] {
+      if (may_corrupt(machine)) corrupt_other_file(machine);
+    });
   int64_t took = p.latency.between(1'000, sync ? kSyncMax : kOtherMax);
   if (p.disk == Disk::slow) took *= kSlowFactor;
   if (p.disk == Disk::hung && sync) took = p.latency.between(0, kHangMax);

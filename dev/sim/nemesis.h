@@ -1,8 +1,8 @@
 // Nemesis injects random faults into processes, disks, clocks and the network. It repairs most of them after a while,
 // and all of them at the end. The faults depend only on the seed.
 //
-// It has two helpers: ElectionFaultInjector triggers a fault at a critical point of an election, and BitRot flips a bit
-// in a stored file. Free functions decide whether a member can lose data without breaking raft's safety.
+// ElectionFaultInjector triggers a fault at a critical point of an election.
+// Free functions decide whether a member can lose data without breaking raft's safety.
 #pragma once
 
 #include <array>
@@ -60,33 +60,9 @@ class ElectionFaultInjector {
   Term candidate_seen_{0};
 };
 
-// Flips one bit in a stored file to simulate disk corruption, and can repair it. A reader must reject the file with an
-// error that names it, or not need it. After the error, the caller repairs the file, as an operator would from a good
-// copy.
-class BitRot {
- public:
-  explicit BitRot(uint64_t seed) : random_(seed) {}
-
-  // Flips a bit in a random file under `directory`, more often near its beginning. No process may have the files open.
-  // Returns false if there is no file, or the chosen one is empty.
-  bool corrupt_any_file(SimDisk& disk, const std::string& directory);
-  // The same for one given file.
-  bool corrupt_file(SimDisk& disk, const std::string& path);
-  // Leaves the corruption in place: mend() won't repair it.
-  void forget() { path_.clear(); }
-  bool corrupted() const { return !path_.empty(); }
-  // Returns true if the error message names the corrupt file.
-  bool named_in(std::string_view message) const;
-  // Restores the bit, unless the byte was overwritten meanwhile.
-  void mend(SimDisk& disk);
-
- private:
-  Random random_;
-  std::string path_;  // empty: no corruption
-  uint64_t offset_ = 0;
-  int bit_ = 0;
-  char corrupt_byte_ = 0;
-};
+// Flips a bit in a random file under `directory`, more often near its beginning. Returns false if there is no file, or
+// the chosen one is empty.
+bool flip_any_bit(SimDisk& disk, const std::string& directory, Random& random);
 
 // Decides whether a member may lose its synced data without harm to the cluster. It may, if a quorum without it has
 // synced everything that this member has ever promised. Then every later quorum includes a member that remembers it.
@@ -116,10 +92,10 @@ class Nemesis {
   // Returns true if an injected fault explains that a process died with `message`. The machine is then started again
   // later. If its disk lost synced data, it is removed from the run instead.
   bool excuses(Machine& machine, std::string_view message);
-  // Returns true if no member's database still has injected corruption.
-  bool databases_are_intact();
-  // Returns the machine whose database was corrupted or whose fsyncs were lost, if it hasn't recovered; otherwise null.
-  const Machine* unrepaired_victim();
+  // Returns true if no member's WAL or database still has injected corruption.
+  bool files_are_intact();
+  // True if the run corrupts the files of all members. Otherwise it corrupts only one that the quorum can spare.
+  bool corrupts_all() const { return corrupts_all_; }
   EnumSet<FaultKind> injected() const { return injected_; }
   uint64_t faults() const { return faults_; }
   // Returns true if a monotonic clock jumped. Otherwise all of them ran at 0.5 to 2 times the true rate.
@@ -133,7 +109,7 @@ class Nemesis {
     std::string stalls;          // the next fsync under this directory stalls; empty: none
     env::Instant busy_until{0};  // its I/O thread
     Random latency{0};
-    BitRot rot{0};
+    std::map<uint64_t, std::string> earlier_pages;  // of the database
   };
   using Fault = void (Nemesis::*)();
 
@@ -179,14 +155,17 @@ class Nemesis {
   void stall_at_next_sync();
   // Isolates the machine. Returns how long its current fsync takes.
   env::Duration stall(Machine& machine);
-  void corrupt_database_later(Machine& machine);
+  void corrupt_later();
+  bool may_corrupt(Machine& machine);
+  void corrupt_sector(Machine& machine, const std::string& path, uint64_t offset);
+  void corrupt_wal(Machine& machine);
+  void corrupt_other_file(Machine& machine);
+  void corrupt_value(Machine& machine);
   void corrupt_database(Machine& machine);
   void corrupt_leaves(Machine& machine, uint64_t pages, bool flips);
   bool is_expendable(const Machine& machine);
   void convert_to_etcd();
-  void rot_later();
-  void rot();
-  void rot_snapshot(Machine& machine, BitRot& rot);
+  void corrupt_snap_file(Machine& machine);
   void lose_fsyncs_later();
   void lie();
   // A disk that loses fsyncs: the machine's start count and settled_term(), and when its power may be cut.
@@ -206,16 +185,16 @@ class Nemesis {
   const Knobs knobs_;
   Logger& log_;
   Random random_;
-  Random rot_random_;
   Random disk_random_;
-  std::map<uint64_t, std::string> earlier_pages_;  // of the database that is being corrupted
-  std::vector<FaultState> fault_states_;           // same order as machines_
-  std::vector<Fault> chosen_;                      // enabled faults of this run
+  std::vector<FaultState> fault_states_;  // same order as machines_
+  std::vector<Fault> chosen_;             // enabled faults of this run
   ElectionFaultInjector election_faults_;
   // All election faults in a series are of the same kind, so that successive leaders are cut off one after the other.
   uint64_t election_fault_style_ = 0;
   env::Duration election_fault_time_{0};
-  Machine* victim_ = nullptr;  // the only one whose database is corrupted and whose fsyncs are lost
+  Machine* victim_ = nullptr;                             // the only one whose fsyncs are lost
+  std::vector<void (Nemesis::*)(Machine&)> corruptions_;  // enabled in this run
+  bool corrupts_all_ = false;
   EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;
   bool clocks_jumped_ = false;

@@ -8,8 +8,10 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "fmt/format.h"
+#include "sim/data_copies.h"
 #include "sim/nemesis.h"
 #include "sim/restoring_machine.h"
+#include "wal/decoder.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
@@ -17,43 +19,20 @@ namespace holdfast::sim {
 
 namespace {
 
-std::optional<char> byte_at(SimDisk& disk, const std::string& path, uint64_t offset) {
-  const auto file = disk.open(path, env::OpenMode::read);
-  char byte = 0;
-  if (!file.ok()) return std::nullopt;
-  const auto got = (*file)->read_at(offset, &byte, 1);
-  if (!got.ok() || *got != 1) return std::nullopt;
-  return byte;
+bool flip_bit_in(SimDisk& disk, const std::string& path, Random& random) {
+  const uint64_t size = disk.peek(path, 0, SIZE_MAX).size();
+  if (size == 0) return false;
+  // Prefers the front: most of a WAL segment may be unused.
+  const uint64_t offset = random.below((size >> random.below(16)) + 1) % size;
+  disk.flip_bit(path, offset, static_cast<int>(random.below(8)));
+  return true;
 }
 
 }  // namespace
 
-bool BitRot::corrupt_any_file(SimDisk& disk, const std::string& directory) {
+bool flip_any_bit(SimDisk& disk, const std::string& directory, Random& random) {
   const std::vector<std::string> files = disk.files_under(directory);
-  if (files.empty()) return false;
-  return corrupt_file(disk, files[random_.below(files.size())]);
-}
-
-bool BitRot::corrupt_file(SimDisk& disk, const std::string& path) {
-  const auto file = disk.open(path, env::OpenMode::read);
-  const uint64_t size = file.ok() ? (*file)->size().value_or(0) : 0;
-  if (size == 0) return false;
-  // Prefers the front: most of a WAL segment may be unused.
-  offset_ = random_.below((size >> random_.below(16)) + 1) % size;
-  bit_ = static_cast<int>(random_.below(8));
-  disk.flip_bit(path, offset_, bit_);
-  path_ = path;
-  corrupt_byte_ = byte_at(disk, path_, offset_).value_or(0);
-  return true;
-}
-
-bool BitRot::named_in(std::string_view message) const {
-  return corrupted() && message.find(fmt::format("in file '{}' at position", path_)) != std::string_view::npos;
-}
-
-void BitRot::mend(SimDisk& disk) {
-  if (corrupted() && byte_at(disk, path_, offset_) == corrupt_byte_) disk.flip_bit(path_, offset_, bit_);
-  path_.clear();
+  return !files.empty() && flip_bit_in(disk, files[random.below(files.size())], random);
 }
 
 std::optional<Term> settled_term(Machine& machine) {
@@ -154,15 +133,12 @@ bool Nemesis::is_expendable(const Machine& machine) {
   return 2 * others > std::ssize(voters);
 }
 
-const Machine* Nemesis::unrepaired_victim() {
-  if (victim_ == nullptr || !victim_->expects_corruption) return nullptr;
-  return victim_->has_lost_fsyncs || !victim_->serving() || !databases_are_intact() ? victim_ : nullptr;
-}
-
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
 void Nemesis::convert_to_etcd() {
   Machine& machine = any_machine();
-  if (&machine == victim_ || !machine.serving() || machine.boot_state() != member::Boot::State::serving) return;
+  if (&machine == victim_ || machine.expects_corruption || !machine.serving() ||
+      machine.boot_state() != member::Boot::State::serving)
+    return;
   machine.crash(Machine::Loss::process);
   break_disk(machine, {});
   restart_later(machine);
@@ -189,15 +165,116 @@ void Nemesis::convert_to_etcd() {
   (void)disk.take_busy_time();
 }
 
-void Nemesis::corrupt_database_later(Machine& machine) {
-  later(env::Duration(static_cast<int64_t>(disk_random_.below(6'000'000'000) >> disk_random_.below(4))),
-        [this, &machine] {
-          if (is_expendable(machine)) corrupt_database(machine);
-          corrupt_database_later(machine);
-        });
+// etcd's database has no checksums, and Holdfast doesn't repair a directory before it has taken it over.
+bool Nemesis::may_corrupt(Machine& machine) {
+  constexpr size_t kMagicOffset = 16;
+  return (corrupts_all_ || (&machine == victim_ && is_expendable(machine))) &&
+         !machine.disk().files_under(machine.wal_dir()).empty() &&
+         machine.disk().peek(machine.database_path(), kMagicOffset, 4) != "\xED\xDA\x0C\xED";
 }
 
-// Flips a bit, zeroes a sector, or brings back an earlier version of a page, whether the member runs or not.
+// Corrupts some members at the same moment, running or not. They may crash then too, so that startup finds it.
+void Nemesis::corrupt_later() {
+  const uint64_t pause = disk_random_.below(corrupts_all_ ? 30'000'000'000 : 6'000'000'000);
+  later(env::Duration(static_cast<int64_t>(pause >> disk_random_.below(3))), [this] {
+    const auto corrupt = corruptions_[disk_random_.below(corruptions_.size())];
+    const bool hits_all = disk_random_.chance(1, 2), crashes = disk_random_.chance(1, 3);
+    if (corrupts_all_ && hits_all) injected_.set(FaultKind::corrupt_all_members);
+    for (const auto& machine : machines_) {
+      if (!may_corrupt(*machine) || (corrupts_all_ && !hits_all && disk_random_.chance(2, 3))) continue;
+      if (crashes && !machine->down()) {
+        machine->crash(disk_random_.chance(1, 2) ? Machine::Loss::process : Machine::Loss::power);
+        restart_later(*machine);
+      }
+      if (may_corrupt(*machine)) (this->*corrupt)(*machine);
+    }
+    corrupt_later();
+  });
+}
+
+void Nemesis::corrupt_sector(Machine& machine, const std::string& path, uint64_t offset) {
+  SimDisk& disk = machine.disk();
+  const uint64_t sector = offset / kSectorBytes * kSectorBytes, kind = disk_random_.below(6);
+  std::string bytes = disk.peek(path, sector, kSectorBytes);
+  if (offset >= sector + bytes.size()) return;
+  ++faults_;
+  machine.expects_corruption = true;
+  constexpr const char* kNames[] = {"unreadable",        "zeroed",      "lost write",
+                                    "misdirected write", "flipped bit", "flipped bit"};
+  log_.warn("a sector is corrupted",
+            {{"whom", machine.name()}, {"path", path}, {"offset", offset}, {"kind", kNames[kind]}});
+  const size_t size = bytes.size();
+  if (kind == 0) {
+    injected_.set(FaultKind::unreadable_sector);
+    return disk.make_unreadable(path, offset);
+  }
+  if (kind >= 4) return disk.flip_bit(path, offset, static_cast<int>(disk_random_.below(8)));
+  bytes.resize(kind == 2 ? (offset - sector) / 8 * 8 : 0);
+  if (kind == 3) bytes = disk.peek(path, disk_random_.below(sector / kSectorBytes + 4) * kSectorBytes, size);
+  bytes.resize(size);
+  disk.overwrite(path, sector, bytes);
+}
+
+// Spares what was written after the witness, because zeros there can't be told from a power cut (docs/decisions/0115).
+void Nemesis::corrupt_wal(Machine& machine) {
+  SimDisk& disk = machine.disk();
+  const std::string witness_path = machine.config().witness_path();
+  const auto witness = wal::read_witness(*disk.clone(0), witness_path).value_or(std::nullopt);
+  if (!witness) return;
+  const wal::Position end = witness->point.position;
+  std::vector<std::pair<std::string, uint64_t>> segments;  // with their durable sizes
+  for (const std::string& path : disk.files_under(machine.wal_dir()))
+    if (const auto name = wal::parse_segment_name(path.substr(path.rfind('/') + 1));
+        name && name->sequence <= end.sequence)
+      segments.emplace_back(path, name->sequence == end.sequence ? end.offset : disk.peek(path, 0, SIZE_MAX).size());
+  if (segments.empty()) return;
+  const auto& [path, size] =
+      disk_random_.chance(1, 2) ? segments.back() : segments[disk_random_.below(segments.size())];
+  if (size == 0) return;
+  disk.write_back(witness_path);
+  machine.may_lose_id = true;
+  note(FaultKind::corrupt_wal, "the WAL is corrupted", machine.name());
+  const uint64_t distance = disk_random_.below(size);
+  corrupt_sector(machine, path, size - 1 - (distance >> 2 * disk_random_.below(4)));
+}
+
+void Nemesis::corrupt_other_file(Machine& machine) {
+  std::vector<std::string> files = machine.disk().files_under(machine.config().member_dir());
+  // The witness must survive as long as the WAL needs it.
+  std::erase_if(files, [&](const std::string& path) {
+    return path.ends_with(".wal") || path.ends_with("-lock") || path == machine.database_path() ||
+           (machine.may_lose_id && path == machine.config().witness_path());
+  });
+  for (const std::string& path : files) {
+    const std::string bytes = machine.disk().peek(path, 0, 1 << 20);
+    const size_t used = wal::without_trailing_zeros(bytes).size();
+    if (used == 0 || disk_random_.chance(1, 2)) continue;
+    size_t offset = disk_random_.below(used);
+    for (int attempt = 0; attempt < 100 && bytes[offset] == 0; ++attempt) offset = disk_random_.below(used);
+    note(FaultKind::corrupt_other_file, "a file is corrupted", machine.name());
+    corrupt_sector(machine, path, offset);
+  }
+}
+
+// Flips a bit in one record, wherever the file has it.
+void Nemesis::corrupt_value(Machine& machine) {
+  const std::unique_ptr<SimDisk> copy = machine.disk().clone(0);
+  const auto file = backend::open_database_file(*copy, machine.database_path());
+  if (!file.ok()) return;
+  std::vector<std::string> values;
+  for (const auto cursor = (*file)->cursor(backend::Bucket::key); cursor->next().value_or(false);)
+    if (cursor->key().size() == backend::kRevisionKeyBytes) values.emplace_back(cursor->value());
+  if (values.empty()) return;
+  const std::string bytes = copy->peek(machine.database_path(), 0, SIZE_MAX),
+                    &value = values[disk_random_.below(values.size())];
+  ++faults_;
+  machine.expects_corruption = true;
+  note(FaultKind::corrupt_database, "a value is corrupted", machine.name());
+  for (size_t at = bytes.find(value); at != std::string::npos && !value.empty(); at = bytes.find(value, at + 1))
+    machine.disk().flip_bit(machine.database_path(), at + value.size() - 1, 0);
+}
+
+// Flips a bit, corrupts a sector, or brings back an earlier version of a page, whether the member runs or not.
 void Nemesis::corrupt_database(Machine& machine) {
   SimDisk& disk = machine.disk();
   const std::string path = machine.database_path(), meta = disk.peek(path, 0, 2 * kPageBytes);
@@ -212,13 +289,12 @@ void Nemesis::corrupt_database(Machine& machine) {
   const uint64_t kind = disk_random_.below(10);
   if (kind >= 8) {
     corrupt_leaves(machine, pages, kind == 8);
-  } else if (kind == 0) {
-    note(FaultKind::corrupt_database, "a sector of the database is zeroed", machine.name());
-    disk.overwrite(path, page + disk_random_.below(kPageBytes / kSectorBytes) * kSectorBytes,
-                   std::string(kSectorBytes, '\0'));
-  } else if (kind == 1 && earlier_pages_.contains(page) && page >= 2 * kPageBytes) {
+  } else if (kind == 0 || kind >= 6) {
+    note(FaultKind::corrupt_database, "the database is corrupted", machine.name());
+    corrupt_sector(machine, path, page + disk_random_.below(kPageBytes));
+  } else if (kind == 1 && fault_state(machine).earlier_pages.contains(page) && page >= 2 * kPageBytes) {
     note(FaultKind::corrupt_database, "a page of the database is stale", machine.name());
-    disk.overwrite(path, page, earlier_pages_[page]);
+    disk.overwrite(path, page, fault_state(machine).earlier_pages[page]);
   } else {
     // The header is at the beginning of a page, and the records are at its end.
     const uint64_t distance = disk_random_.below(kind < 4 ? kHeaderBytes : kPageBytes >> disk_random_.below(4));
@@ -228,7 +304,7 @@ void Nemesis::corrupt_database(Machine& machine) {
   }
   for (uint64_t i = 0; i < std::min<uint64_t>(pages, 64); ++i)
     if (std::string bytes = disk.peek(path, i * kPageBytes, kPageBytes); bytes.size() == kPageBytes)
-      earlier_pages_[i * kPageBytes] = std::move(bytes);
+      fault_state(machine).earlier_pages[i * kPageBytes] = std::move(bytes);
 }
 
 // Aims at the records of keys, which random corruption rarely hits just before they are needed. Flips a bit in some of
@@ -258,55 +334,25 @@ void Nemesis::corrupt_leaves(Machine& machine, uint64_t pages, bool flips) {
   }
 }
 
-bool Nemesis::databases_are_intact() {
+bool Nemesis::files_are_intact() {
   return std::ranges::all_of(machines_, [](const std::unique_ptr<Machine>& machine) {
     if (!machine->expects_corruption || !machine->in_cluster() || !machine->is_wanted) return true;
-    if (!machine->serving() || !machine->member().backend()->corruption().empty()) return false;
-    const std::unique_ptr<SimDisk> copy = machine->disk().clone(0);
-    const auto file = backend::open_database_file(*copy, machine->database_path());
-    return file.ok() && (*file)->corruption_in_other_state().ok() && (*file)->check_pages().ok();
+    return machine->serving() && machine->member().backend()->corruption().empty() && has_intact_files(*machine);
   });
-}
-
-void Nemesis::rot_later() {
-  const env::Duration pause(static_cast<int64_t>(rot_random_.below(20'000'000'000)));
-  later(pause, [this] {
-    rot();
-    rot_later();
-  });
-}
-
-// Corrupts one machine at a time, so that the others can continue without it.
-void Nemesis::rot() {
-  const size_t i = rot_random_.below(machines_.size());
-  Machine& machine = *machines_[i];
-  for (size_t other = 0; other < machines_.size(); ++other)
-    if (fault_states_[other].rot.corrupted() && machines_[other]->down()) return;
-  if (fault_states_[i].rot.corrupted() || machine.down()) return;
-  ++faults_;
-  machine.crash(Machine::Loss::process);
-  machine.disk().set_faults({});
-  if (rot_random_.chance(1, 4)) {
-    rot_snapshot(machine, fault_states_[i].rot);
-  } else {
-    machine.may_lose_id = true;
-    note(FaultKind::corrupt_wal, "a bit of the log flips", machine.name());
-    (void)fault_states_[i].rot.corrupt_any_file(machine.disk(), machine.wal_dir());
-  }
-  restart_later(machine);
 }
 
 // Corrupts a snapshot file. A member starts from its backend and doesn't read these files, so it must not be affected.
 // Programs that read them (holdfastutl, etcd) must detect the corruption, rename the file, and use the previous one.
-void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
+void Nemesis::corrupt_snap_file(Machine& machine) {
+  if (!machine.down() || machine.expects_corruption) return;
   std::vector<std::string> files = machine.disk().files_under(machine.snap_dir());
   std::erase_if(files, [](const std::string& path) { return !path.ends_with(".snap"); });
   if (files.empty()) return;
   const auto before = env::read_file(machine.disk(), files.back(), kSnapshotFileMax);
   // The file may already be corrupt, and a second flip might repair it.
-  if (!before.ok() || !wal::decode_snapshot_file(*before).ok() || !rot.corrupt_file(machine.disk(), files.back()))
+  if (!before.ok() || !wal::decode_snapshot_file(*before).ok() ||
+      !flip_bit_in(machine.disk(), files.back(), disk_random_))
     return;
-  rot.forget();
   // The corruption is invisible if the page is cached.
   const auto after = env::read_file(machine.disk(), files.back(), kSnapshotFileMax);
   if (after.ok() && *before == *after) return;
@@ -331,7 +377,7 @@ void Nemesis::rot_snapshot(Machine& machine, BitRot& rot) {
 // run has such a disk, and its power is cut only while a majority of the others has all its data (nemesis.h): raft
 // survives that. If the database loses its commits too, the member starts from an older copy of its disk. It must not
 // continue as if nothing was missing. There are three correct results:
-//  - It refuses to start, because its WAL is corrupt or doesn't match its database.
+//  - It repairs its WAL at startup, because that is corrupt or doesn't match its database.
 //  - It finds that the leader counts on missing entries (docs/decisions/0081). The simulator kills the process later.
 //  - A new leader probes its log and sends the missing entries.
 //

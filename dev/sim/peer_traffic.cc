@@ -65,7 +65,7 @@ SimRemoteCalls::SimRemoteCalls(SimScheduler& scheduler, SimNetwork& network, Mac
     : scheduler_(scheduler), network_(network), self_(self), find_url_(std::move(find_url)) {}
 
 template <class T>
-void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) {
+void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done, bool is_repair) {
   // Shared by the response, the broken connection and the timeout.
   auto call = std::make_shared<Call<T>>(Call<T>{self_, self_.starts(), *request.reply_on, std::move(done)});
   request.reply_on->post_after(request.timeout, [call] { call->respond(unavailable("no answer in time")); });
@@ -78,13 +78,14 @@ void SimRemoteCalls::call(const Request& request, Serve<T> serve, Done<T> done) 
   SimNetwork& network = network_;
   network_.carry(
       self_.address(), to->address(), kQuestionBytes, now,
-      [call, to, &network, &scheduler = scheduler_, serve = std::move(serve)]() mutable {
+      [call, to, is_repair, &network, &scheduler = scheduler_, serve = std::move(serve)]() mutable {
         const auto reply = [call, to, &network](env::Instant leaves, absl::StatusOr<T> result) {
           network.carry(
               to->address(), call->from.address(), kResponseBytes, leaves,
               [call, result = std::move(result)]() mutable { call->respond(std::move(result)); }, [] {});
         };
-        const bool responds = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr);
+        const bool responds = to->serving() || (std::is_same_v<T, cluster::MemberStatus> && to->waiting() != nullptr) ||
+                              (is_repair && to->repairing() != nullptr);
         if (!responds) return reply(scheduler.now(), unavailable("connection refused"));
         to->rpc().post([to, reply, serve = std::move(serve)]() mutable {
           serve(*to, [to, reply](absl::StatusOr<T> result) { reply(to->process()->effect_time(), std::move(result)); });
@@ -142,9 +143,11 @@ void SimRemoteCalls::request_repair(const Request& request, std::string body, Do
   call<std::string>(
       request,
       [body = std::move(body)](Machine& to, Done<std::string> respond) {
+        if (startup::DataRepair* repair = to.repairing()) return repair->respond(body, std::move(respond));
+        if (!to.serving()) return respond(unavailable("it hasn't started yet"));
         to.member().repair_source().respond(body, std::move(respond));
       },
-      std::move(done));
+      std::move(done), /*is_repair=*/true);
 }
 
 void SimRemoteCalls::is_downgrading(const Request& request, Done<bool> done) {

@@ -54,7 +54,7 @@ class SimRemoteCalls final : public cluster::RemoteCluster, public server::Leade
   template <class T>
   using Serve = UniqueFunction<void(Machine&, Done<T>)>;
   template <class T>
-  void call(const Request& request, Serve<T> serve, Done<T> done);
+  void call(const Request& request, Serve<T> serve, Done<T> done, bool is_repair = false);
 
   SimScheduler& scheduler_;
   SimNetwork& network_;

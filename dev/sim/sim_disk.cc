@@ -412,6 +412,18 @@ void SimDisk::overwrite(const std::string& path, uint64_t offset, std::string_vi
     if (before[i] != bytes[i]) node->flip_bits(offset + i, static_cast<uint8_t>(before[i] ^ bytes[i]));
 }
 
+void SimDisk::make_unreadable(const std::string& path, uint64_t offset) {
+  MutexLock lock(mutex_);
+  find(path)->bad_sectors.insert(offset / kSectorBytes);
+}
+
+void SimDisk::write_back(const std::string& path) {
+  MutexLock lock(mutex_);
+  under_way_.reset();
+  find(path)->persist();
+  commit_names(find(env::parent_of(path)).get());
+}
+
 std::string SimDisk::peek(const std::string& path, uint64_t offset, size_t size) const {
   MutexLock lock(mutex_);
   const NodePointer node = find(path);

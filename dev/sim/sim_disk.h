@@ -123,6 +123,10 @@ class SimDisk final : public env::FileSystem {
   void flip_bit(const std::string& path, uint64_t offset, int bit);
   // The same for whole bytes, which must lie within the file.
   void overwrite(const std::string& path, uint64_t offset, std::string_view bytes);
+  // Makes reads of the sector at `offset` fail until it is written. A mirror() keeps its bytes, like the page cache.
+  void make_unreadable(const std::string& path, uint64_t offset);
+  // Makes a file and its name durable, as the kernel does after some time.
+  void write_back(const std::string& path);
   // Returns a part of a file, without the latency and the faults of a read. It is empty if the file doesn't exist.
   std::string peek(const std::string& path, uint64_t offset, size_t size) const;
   // Returns the full paths of all files under `directory`, sorted.

@@ -27,6 +27,9 @@ class SimFile final : public env::File {
     if (disk_.strikes(disk_.faults_.read_error_ppm)) return io_error("read", path_);
     if (offset >= node_->size) return size_t{0};
     size = std::min<uint64_t>(size, node_->size - offset);
+    if (const auto bad = node_->bad_sectors.lower_bound(offset / kSectorBytes);
+        bad != node_->bad_sectors.end() && *bad * kSectorBytes < offset + size)
+      return io_error("read", path_);
     node_->read(offset, buffer, size);
     return size;
   }

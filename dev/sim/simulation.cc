@@ -276,7 +276,7 @@ void Simulation::converge() {
     }
     if (probed_ < members.size()) {
       if (!probing_) probe(members[probed_]);
-    } else if (workload_->idle() && agree() && watchers_->complete() && nemesis_->databases_are_intact()) {
+    } else if (workload_->idle() && agree() && watchers_->complete() && nemesis_->files_are_intact()) {
       if (leases_left() == 0) return;
       if (leases_left() < leases) {
         leases = leases_left();
@@ -294,7 +294,8 @@ void Simulation::converge() {
     auto& machine = machines_[i];
     if (!machine->serving()) {
       state += fmt::format("\n  {} does not run{}", machine->name(),
-                           machine->waiting() != nullptr ? ": " + machine->waiting()->status().waits_for : "");
+                           machine->waiting() != nullptr ? ": " + machine->waiting()->status().waits_for
+                                                         : ": " + machine->boot_progress());
       continue;
     }
     const consensus::MemberInfo& info = machine->member().info();
@@ -376,6 +377,7 @@ std::string describe(const SimReport& r) {
       r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
       r.undecided              ? " UNDECIDED"
       : !r.known_issue.empty() ? " KNOWN ISSUE: " + r.known_issue
+      : !r.lost_data.empty()   ? " without a copy of " + r.lost_data
       : r.lost_majority        ? " without a majority"
                                : "");
 }

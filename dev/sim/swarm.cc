@@ -12,10 +12,10 @@ namespace {
 
 constexpr std::string_view kFeatureNames[] = {"auto",  "manual", "backup", "quota", "prefixes", "learners", "priority",
                                               "stall", "space",  "hashes", "auth",  "library",  "prod"};
-constexpr std::string_view kFaultNames[] = {"crash",       "power loss",  "shutdown",    "pause",
-                                            "partition",   "packet loss", "clock drift", "clock jump",
-                                            "I/O error",   "full disk",   "slow disk",   "corrupt database",
-                                            "corrupt WAL", "lost fsync",  "wiped disk",  "takeover"};
+constexpr std::string_view kFaultNames[] = {
+    "crash",       "power loss", "shutdown",   "pause",      "partition",        "packet loss", "clock drift",
+    "clock jump",  "I/O error",  "full disk",  "slow disk",  "corrupt database", "corrupt WAL", "corrupt file",
+    "corrupt all", "bad sector", "lost fsync", "wiped disk", "takeover"};
 static_assert(std::size(kFeatureNames) == static_cast<size_t>(Feature::count));
 static_assert(std::size(kFaultNames) == static_cast<size_t>(FaultKind::count));
 

@@ -40,6 +40,9 @@ enum class FaultKind : uint8_t {
   slow_disk,
   corrupt_database,
   corrupt_wal,
+  corrupt_other_file,  // such as a download or a copy of the database
+  corrupt_all_members,
+  unreadable_sector,
   lost_fsync,
   wiped_disk,
   takeover,  // the member restarts with a database in etcd's format

@@ -81,6 +81,7 @@ absl::StatusOr<FileFormat> format_of(env::FileSystem& files, const std::string& 
   for (uint64_t page = 0; page <= kPageBytesMax; page = std::max(2 * page, kPageBytesMin)) {
     char head[kMagicOffset + 4] = {};
     const auto got = (*file)->read_at(page, head, sizeof head);
+    if (absl::IsDataLoss(got.status())) continue;  // the other meta page may be readable
     if (!got.ok()) return got.status();
     if (*got == 0) return page == 0 ? FileFormat::empty : FileFormat::unknown;
     const std::string_view magic(head + kMagicOffset, 4);

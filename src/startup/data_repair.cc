@@ -21,7 +21,7 @@ namespace {
 
 using Kind = cluster::RepairRequest::Kind;
 
-constexpr env::Duration kRepairPause = std::chrono::milliseconds(250);
+constexpr env::Duration kRoundPauseMin = std::chrono::milliseconds(250), kRoundPauseMax = std::chrono::seconds(3);
 constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
@@ -129,7 +129,8 @@ void DataRepair::end_round(const std::string& obstacle) {
          {"peer-error",
           survey_.etcd_urls != 0 ? "etcd members can't send data for a repair" : message(survey_.error)}});
   }
-  parts_.executor.post_after(kRepairPause, [this] { begin_round(); });
+  parts_.executor.post_after(std::clamp((parts_.executor.now() - began_) / 10, kRoundPauseMin, kRoundPauseMax),
+                             [this] { begin_round(); });
 }
 
 void DataRepair::give_up(std::string_view reason) {

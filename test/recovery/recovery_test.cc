@@ -46,7 +46,7 @@ struct Wreck {
     }
     if (random.chance(1, 6)) disk.remove(paths.backend_path()).IgnoreError();
     if (random.chance(1, 6)) {
-      BitRot(random.next()).corrupt_any_file(disk, paths.wal_path());
+      flip_any_bit(disk, paths.wal_path(), random);
       served = {};  // corruption in the last records looks like a torn tail
     }
     directories.push_back({paths, served});

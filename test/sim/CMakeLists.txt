@@ -1,6 +1,6 @@
 holdfast_test(sim_test
-  SOURCES boot_test.cc checkers_test.cc cluster_parts_test.cc history_file_test.cc kv_model_test.cc
-          linearizability_test.cc mistakes_test.cc sim_disk_test.cc world_test.cc
+  SOURCES boot_test.cc checkers_test.cc cluster_parts_test.cc exhaustive_corruption_test.cc history_file_test.cc
+          kv_model_test.cc linearizability_test.cc mistakes_test.cc sim_disk_test.cc world_test.cc
   DEPENDS sim_disk sim_world sim)
 
 holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)

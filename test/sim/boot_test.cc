@@ -48,7 +48,7 @@ TEST_P(BootMarkers, AreNotHiddenByAnIoError) {
 
 INSTANTIATE_TEST_SUITE_P(Boot, BootMarkers,
                          testing::Values(MarkerCase{"format-1", BootState::waiting_for_leader},
-                                         MarkerCase{"format-2", BootState::failed},
+                                         MarkerCase{"format-3", BootState::failed},
                                          MarkerCase{"restoring", BootState::failed},
                                          MarkerCase{"retired", BootState::waiting_for_cluster},
                                          MarkerCase{"lacks-entries", BootState::waiting_for_cluster},
