@@ -34,13 +34,14 @@ void DatabaseFetcher::send_request(cluster::RepairRequest request,
     retries_left_ = response.ok() ? kPieceRetries : retries_left_ - 1;
     if (!response.ok()) return retries_left_ >= 0 ? request_piece() : finish(response.status());
     if (const absl::Status status = (this->*take)(*response); !status.ok()) return finish(status);
-    written_ < bytes_ ? request_piece() : finish(place_download());
+    download_.size < bytes_ ? request_piece() : finish(place_download());
   });
 }
 
 void DatabaseFetcher::request_piece() {
-  send_request({.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = written_},
-               &DatabaseFetcher::take_piece);
+  send_request(
+      {.kind = cluster::RepairRequest::Kind::piece, .index = snapshot_.metadata.index, .offset = download_.size},
+      &DatabaseFetcher::take_piece);
 }
 
 // Deletes the corrupt files if their space is needed. The current database may be the best remaining copy, so it stays
@@ -72,31 +73,30 @@ absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& respo
   if (snapshot->metadata.index < needed_) return absl::DataLossError("its database is too old");
   snapshot_ = *std::move(snapshot);
   bytes_ = response.bytes;
-  written_ = 0;
+  download_ = {.path = download_path(), .is_expected = true};
   RETURN_IF_ERROR(environment_.files.remove_all(download_path()));
-  RETURN_IF_ERROR(make_space(bytes_, false));
-  auto file = environment_.files.open(download_path(), env::OpenMode::create);
-  if (!file.ok()) return file.status();
-  file_ = *std::move(file);
-  return absl::OkStatus();
+  return make_space(bytes_, false);
 }
 
 absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response) {
-  if (response.piece.empty() || response.piece.size() > bytes_ - written_)
+  if (response.piece.empty() || response.piece.size() > bytes_ - download_.size)
     return absl::DataLossError("its database has another size than it has announced");
-  return env::write_gradually(*file_, std::exchange(written_, written_ + response.piece.size()), response.piece);
+  download_.write(environment_.files, response.piece);
+  return download_.status;
 }
 
 void DatabaseFetcher::finish(const absl::Status& status) {
-  file_ = nullptr;
+  download_ = {};
   if (!status.ok()) environment_.files.remove(download_path()).IgnoreError();
   std::exchange(done_, nullptr)(status.ok() ? absl::StatusOr<raft::Snapshot>(snapshot_) : status);
 }
 
 absl::Status DatabaseFetcher::place_download() {
   env::FileSystem& files = environment_.files;
-  RETURN_IF_ERROR(file_->sync());
-  auto database = backend::BboltFile::open(std::move(file_), download_path());
+  RETURN_IF_ERROR(download_.complete(files));
+  auto file = files.open(download_path(), env::OpenMode::read);
+  RETURN_IF_ERROR(file.status());
+  auto database = backend::BboltFile::open(*std::move(file), download_path());
   if (!database.ok()) return database.status();
   uint64_t imported_bytes = 0;
   RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));

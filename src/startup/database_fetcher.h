@@ -3,9 +3,9 @@
 // (datadir/snapshot_import.h). Use it on the executor of `peers`, which may block on the disk.
 #pragma once
 
-#include <memory>
 #include <string>
 
+#include "consensus/received_snapshots.h"
 #include "startup/repair_peers.h"
 
 namespace holdfast::startup {
@@ -41,9 +41,9 @@ class DatabaseFetcher {
   Index needed_;
   Done done_;
   raft::Snapshot snapshot_;
-  uint64_t bytes_ = 0, written_ = 0;
+  uint64_t bytes_ = 0;
   int retries_left_ = 0;  // for the next piece
-  std::unique_ptr<env::File> file_;
+  consensus::SnapshotDownload download_;
 };
 
 }  // namespace holdfast::startup
