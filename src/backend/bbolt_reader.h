@@ -41,6 +41,8 @@ class BboltFile final : public DatabaseFile {
   absl::Status punch_passed_pages(Cursor& cursor) override;  // the file must be open for writing
   // Stores `digest` in the meta pages, without an fsync. The file must be a snapshot, and open for writing.
   absl::Status store_digest(RecordsDigest digest);
+  // True if the digest comes from the member that exported the file, and not from store_digest().
+  bool has_source_digest() const { return digest_offset_ >= 2 * uint64_t{meta_.page_bytes}; }
 
  private:
   friend class BboltCursor;

@@ -73,6 +73,7 @@ class Consensus {
   // Works towards unlocking a WAL segment: begins a new one if it is the last, and takes a snapshot after the next
   // entry. Thread-safe.
   void release_segment(uint64_t sequence);
+  const SnapshotInstaller& snapshot_installer() const { return *snapshot_installer_; }
   LogWriter& log_writer() { return *writer_; }
 
   // open() creates these components; they are null until then.

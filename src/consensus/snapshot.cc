@@ -7,6 +7,7 @@
 
 #include "apply/state_machine.h"
 #include "backend/backend.h"
+#include "backend/bbolt_reader.h"
 #include "backend/bbolt_writer.h"
 #include "base/check.h"
 #include "base/coverage_probe.h"
@@ -335,6 +336,10 @@ bool SnapshotInstaller::failed(const absl::Status& status, const Job& job) {
 }
 
 void SnapshotInstaller::build(std::shared_ptr<Job> job) {
+  had_source_digest_ = false;
+  if (auto file = parts_.files.open(job->path, env::OpenMode::read); file.ok())
+    if (const auto database = backend::BboltFile::open(*std::move(file), job->path); database.ok())
+      had_source_digest_ = (*database)->has_source_digest();
   job->successor.reset();
   auto successor = job->current->resume_successor(job->snapshot.metadata.index.value);
   absl::Status imported = successor.status();

@@ -225,6 +225,8 @@ class SnapshotInstaller {
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }
+  // True if the sender of the last installed snapshot supplied a digest. Any thread.
+  bool had_source_digest() const { return had_source_digest_; }
 
  private:
   struct Job;
@@ -237,6 +239,7 @@ class SnapshotInstaller {
   const std::string snap_dir_;
   const std::string backend_path_;
   env::Gauge& in_progress_;
+  std::atomic<bool> had_source_digest_ = false;
   std::atomic<bool> stopped_ = false;
 };
 

@@ -7,6 +7,7 @@
 #include "consensus/member_info.h"
 #include "consensus/peers.h"
 #include "consensus/raft_owner.h"
+#include "consensus/snapshot.h"
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
 #include "jobs/leader_preference.h"
@@ -109,19 +110,20 @@ class FirstCommit : public jobs::BackgroundJob, public consensus::ApplyListener 
   Task removed_;
 };
 
-// Compares each installed snapshot with the other members.
+// Compares an installed snapshot with the other members, unless it was verified against its sender's digest.
 class SnapshotCheck : public jobs::BackgroundJob, public consensus::ApplyListener {
  public:
-  explicit SnapshotCheck(MemberJobs& jobs) : jobs_(jobs) {}
+  SnapshotCheck(MemberJobs& jobs, const consensus::SnapshotInstaller& installer) : jobs_(jobs), installer_(installer) {}
 
   void start() override {}
   void stop() override {}
   void on_installed(Index) override {
-    jobs_.check_import([] {});
+    if (!installer_.had_source_digest()) jobs_.check_import([] {});
   }
 
  private:
   MemberJobs& jobs_;
+  const consensus::SnapshotInstaller& installer_;
 };
 
 }  // namespace
@@ -274,7 +276,7 @@ void MemberJobs::listen(Member::Events events) {
                                       .request_leadership = leadership_request(),
                                       .log = environment.log},
         jobs::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
-  consensus_.apply->add_listener(add(std::make_unique<SnapshotCheck>(*this)));
+  consensus_.apply->add_listener(add(std::make_unique<SnapshotCheck>(*this, consensus_.snapshot_installer())));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
   consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
       jobs::Publisher::Parts{
