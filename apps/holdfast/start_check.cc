@@ -287,8 +287,14 @@ class StartCheck {
                                      [&](const std::string& path) { return backend::open_lmdb_file(files_, path); });
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = datadir::check_markers(files_, settings_);
+    NullLogger quiet;
+    const absl::Status& log = data->log.ok() ? data->both : data->log;
+    const bool tries_log_repair =
+        startup::is_repairable(log) && !backend::is_corruption(log) && !data->is_etcd && !data->is_in_use;
+    absl::StatusOr<std::string> log_repair;
+    if (tries_log_repair) log_repair = startup::predict_log_repair({files_, clock_, quiet, metrics}, settings_);
     for (const absl::Status& status : {data->log, data->both})
-      if (settings_.is_auto() && datadir::needs_new_id(status) && !backend::is_corruption(status))
+      if (settings_.is_auto() && !log_repair.ok() && datadir::needs_new_id(status) && !backend::is_corruption(status))
         unusable.Update(status);
     if (const auto own = std::ranges::find(data->members, data->identity.node_id, &membership::MemberRecord::id);
         settings_.is_auto() && own != data->members.end())
@@ -298,10 +304,15 @@ class StartCheck {
       report_.warning(message(unusable));
     }
     const auto has_others = [&] {
-      NullLogger quiet;
       const auto sources = startup::read_local_data({files_, clock_, quiet, metrics}, settings_);
       return sources.ok() && !sources->peer_urls.empty();
     };
+    if (log_repair.ok() && (data->database.ok() || (backend::is_corruption(data->database) && has_others()))) {
+      report_.warning(message(log));
+      if (!data->database.ok()) report_.warning(message(data->database));
+      check_permissions(data->is_etcd);
+      return *log_repair + (data->database.ok() ? "" : ". It would then repair its database");
+    }
     const absl::Status& corruption = !data->both.ok() ? data->both : data->database;
     if (data->log.ok() && backend::is_corruption(corruption) && !data->is_etcd && !data->is_in_use && has_others()) {
       report_.warning(message(corruption));
@@ -309,6 +320,9 @@ class StartCheck {
     }
     for (const absl::Status& status : {data->log, data->database, data->both})
       expect_access(status, settings_.data_dir);
+    if (tries_log_repair) report_.expect(log_repair.status());
+    if (backend::is_corruption(data->database) && !data->is_etcd && !data->is_in_use)
+      report_.note("a single member may start with a corrupt database, but requests for the lost records fail");
     check_permissions(data->is_etcd);
     if (data->is_in_use)
       report_.problem(fmt::format("{} is in use by another process; stop it first", settings_.data_dir));

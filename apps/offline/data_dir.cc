@@ -369,6 +369,14 @@ absl::Status check(Console& console, const DataDir& dir) {
     fmt::print("One of its two meta pages is unusable, which a start repairs from the log. {}\n",
                message(found->other_state));
   if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
+  if (const absl::Status& log = found->log.ok() ? found->both : found->log;
+      !found->is_etcd && startup::is_repairable(log) && !backend::is_corruption(log)) {
+    if (found->is_in_use)
+      return failed_precondition("the WAL is corrupt. Keep the member running, and repair it with `holdfastctl scrub`");
+    const auto repair = startup::predict_log_repair(console.wal_environment(), dir.paths());
+    fmt::print("{}.\n", repair.ok() ? "A start would " + *repair : message(repair.status()));
+    return failed_precondition(repair.ok() ? "a start would need a repair" : "a start would fail");
+  }
   const bool may_be_repaired = !found->is_etcd && found->log.ok() &&
                                (backend::is_corruption(found->database) || backend::is_corruption(found->both));
   if (may_be_repaired)

@@ -14,6 +14,8 @@
 #include "membership/version.h"
 #include "wal/record.h"
 #include "wal/replay.h"
+#include "wal/salvage.h"
+#include "wal/segment_scrub.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"
 
@@ -32,8 +34,21 @@ bool is_log_locked(const wal::WalEnvironment& environment, const cluster::Member
   return file.ok() && (*file)->find_lock().value_or(std::nullopt).has_value();
 }
 
+absl::Status scrub_log(env::FileSystem& files, const cluster::MemberConfig& config) {
+  for (uint64_t sequence = 0, last = UINT64_MAX; sequence <= last;) {
+    const auto segment = wal::SegmentScrub::open(files, config.wal_path(), config.witness_path(), sequence);
+    if (!segment.ok() || *segment == nullptr) return segment.status();
+    RETURN_IF_ERROR((*segment)->step(SIZE_MAX).status());
+    sequence = (*segment)->sequence() + 1;
+    last = std::min(last, (*segment)->last_sequence());
+  }
+  return absl::OkStatus();
+}
+
 // Reads the WAL like reopen_log(), but without repairing or locking it.
-absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                   bool is_in_use) {
+  RETURN_IF_ERROR(is_in_use ? scrub_log(environment.files, config) : check_log_intact(environment.files, config));
   const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!from.ok()) return from.status();
   auto state = wal::verify(environment, config.wal_path(), *from);
@@ -177,6 +192,15 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
   return log.reopened ? check_log_reaches(last_index(log), consistent_index) : absl::OkStatus();
 }
 
+absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfig& config) {
+  NullLogger quiet;
+  const auto segments = wal::list_segments(files, quiet, config.wal_path());
+  RETURN_IF_ERROR(segments.status());
+  const auto log =
+      wal::salvage(files, config.wal_path(), config.witness_path(), wal::newest_run(*segments).front().sequence);
+  return log.ok() ? log->corruption : log.status();
+}
+
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
                                                const cluster::MemberConfig& config,
                                                const cluster::OpenBackendFile& open_backend) {
@@ -203,7 +227,10 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
       directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
-  auto log = read_log(environment, config);
+  auto log = read_log(environment, config, check.is_in_use);
+  // A running member may purge a segment, or append a record, while it is being read.
+  for (int retries = 3; !log.ok() && check.is_in_use && retries > 0; --retries)
+    log = read_log(environment, config, check.is_in_use);
   check.log = log.status();
   if (!log.ok()) return check;
   check.state = log->contents.hard_state;

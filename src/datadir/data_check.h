@@ -34,6 +34,10 @@ absl::Status check_log_reaches(Index last, Index consistent_index);
 // doesn't contain.
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path);
 
+// Returns an error with wal::Fault::corrupt if a segment that startup reads is corrupt, or if the WAL has lost its end.
+// A torn tail is no error. The member must be stopped.
+absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfig& config);
+
 struct DataCheck {
   bool is_etcd = false;    // the database is in etcd's format, and startup would convert it
   bool is_in_use = false;  // a running process has locked the WAL or the database

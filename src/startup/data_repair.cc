@@ -48,8 +48,8 @@ void scan_readable(backend::DatabaseFile& file, const backend::Gap& gap, backend
 
 std::string advice_without_peers(const cluster::MemberConfig& config) {
   return fmt::format(
-      "Restore a backup, or stop the member and run `holdfastutl recover {}`. That rebuilds a young database from the "
-      "log; with --drop-damaged, it keeps the readable records",
+      "Restore a backup, or stop the member and run `holdfastutl recover {}`. It reports what is lost; "
+      "with --drop-damaged, it keeps the rest",
       config.data_dir);
 }
 
@@ -57,6 +57,24 @@ bool is_repairable(const absl::Status& status) {
   const wal::Fault fault = wal::fault_of(status);
   return backend::is_corruption(status) || (fault != wal::Fault::none && fault != wal::Fault::metadata_conflict &&
                                             fault != wal::Fault::snapshot_mismatch);
+}
+
+absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& environment,
+                                               const cluster::MemberConfig& config) {
+  absl::StatusOr<LocalData> local = read_local_data(environment, config);
+  RETURN_IF_ERROR(local.status());
+  const wal::SalvagedLog& log = local->log;
+  if (log.end == wal::LogEnd::torn) local->summary.end = wal::LogEnd::intact;
+  const std::vector<raft::EntryId> targets = cluster::plan_log_recovery(local->summary, {}).targets;
+  for (const raft::EntryId target : targets)
+    for (const raft::EntryId base : {raft::EntryId{log.snapshot.term, log.snapshot.index}, local->summary.committed})
+      if (!log.fragments.trace(base, target).missing)
+        return "repair its WAL by itself, because no needed entry is lost";
+  if (local->peer_urls.empty())
+    return absl::DataLossError("There is no other member to repair the WAL from. " + advice_without_peers(config));
+  return targets.empty()
+             ? "repair its WAL once every other voter responds, because its end is lost. They must all run Holdfast"
+             : "repair its WAL once a Holdfast member that has the lost entries responds";
 }
 
 DataRepair::DataRepair(Parts parts, const cluster::MemberConfig& config)

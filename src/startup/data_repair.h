@@ -17,6 +17,10 @@ namespace holdfast::startup {
 std::string advice_without_peers(const cluster::MemberConfig& config);
 // True if DataRepair may help with this error of Member::open().
 bool is_repairable(const absl::Status& status);
+// Says how startup would repair a corrupt WAL, as the end of "A start would ...", or returns why it can't. Contacts no
+// other member, and changes nothing.
+absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& environment,
+                                               const cluster::MemberConfig& config);
 
 // Must be destroyed on its executor, or after that has stopped.
 class DataRepair {
