@@ -159,6 +159,7 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
                            raft::SnapshotMetadata at) {
   auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.paths().wal_path());
   if (!opened.ok()) return opened.status();
+  RETURN_IF_ERROR(datadir::check_log_reaches(opened->from.index + opened->contents.entries.size(), at.index));
   auto metadata = wal::decode_metadata(opened->contents.metadata);
   if (!metadata.ok()) return metadata.status();
   auto cluster = read_members(state, metadata->cluster_id);
@@ -239,6 +240,19 @@ absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine
   return status;
 }
 
+// etcd rejects a gap between segments, and wouldn't keep the witness current. The WAL must be locked.
+absl::Status prepare_log_for_etcd(Console& console, const cluster::MemberConfig& paths) {
+  NullLogger quiet;
+  const auto segments = wal::list_segments(console.files, quiet, paths.wal_path());
+  RETURN_IF_ERROR(segments.status());
+  const uint64_t first = wal::newest_run(*segments).front().sequence;
+  for (const wal::SegmentName& name : *segments)
+    if (name.sequence < first) RETURN_IF_ERROR(console.files.remove(paths.wal_path() + "/" + name.text()));
+  RETURN_IF_ERROR(console.files.sync_directory(paths.wal_path()));
+  RETURN_IF_ERROR(console.files.remove_all(paths.witness_path()));
+  return console.files.sync_directory(paths.member_dir());
+}
+
 // The steps of a takeover in reverse, so that Holdfast can start after each (datadir/takeover.h).
 absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabase database, Index applied) {
   const std::string interim = dir.paths().interim_backend_path();
@@ -254,6 +268,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
   const auto log = lock_log(console, dir);
   if (!log.ok()) return log.status();
+  RETURN_IF_ERROR(prepare_log_for_etcd(console, dir.paths()));
   RETURN_IF_ERROR(env::rename_durably(console.files, dir.paths().backend_path(), interim));
   RETURN_IF_ERROR(env::rename_durably(console.files, temporary_database(dir), dir.paths().backend_path()));
   RETURN_IF_ERROR(env::rename_durably(console.files, interim, kept));
@@ -325,6 +340,13 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   const FileOwners owners(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
+  // A missing WAL is reported later, with advice about --wal-dir.
+  if (wal::exists(console.files, dir.paths().wal_path()).value_or(true))
+    if (const absl::Status log = datadir::check_log_intact(console.files, dir.paths()); !log.ok())
+      return make_status(
+          log.code(),
+          fmt::format("{}. Nothing was changed. `holdfastutl check {}` says whether a start repairs the WAL",
+                      message(log), dir.path));
   const StoredState stored = read_stored_state(*database->engine);
   const membership::Version version = target->value_or(stored.version);
   const bool is_etcd = database->etcd_log != nullptr;
