@@ -120,6 +120,13 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
     doubts.push_back(
         fmt::format("the cluster has removed the member of {}, and went on without it", plan.best->paths.data_dir));
   for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
+  if (!plan.log_losses.empty() && !options.drop_corrupt) {
+    constexpr char kRefusal[] =
+        "WAL corruption has destroyed the log entries that are listed under \"Lost\". Add the directory of a member "
+        "that has them, restore a newer backup, or accept the loss with --drop-damaged";
+    if (!options.dry_run) expect(absl::DataLossError(kRefusal));
+    fmt::print("WARNING: {}.\n", kRefusal);
+  }
   if (!doubts.empty() && options.yes && !options.dry_run)
     expect(failed_precondition(
         fmt::format("{}; name only the directories that shall count, or confirm without --yes", doubts.front())));
@@ -135,7 +142,7 @@ void print_survivor(const recovery::Survivor& survivor) {
     fmt::print("  The log ends at entry {} of term {}.\n", data.last.value,
                (data.entries.empty() ? data.snapshot_term : data.entries.back().term).value);
   else
-    fmt::print("  The log can't be used: {}\n", message(data.log));
+    fmt::print("  The log can't be used as it is: {}\n", message(data.log));
   if (data.database.ok())
     fmt::print("  The database contains the entries up to {}.\n", data.applied.value);
   else
@@ -143,12 +150,19 @@ void print_survivor(const recovery::Survivor& survivor) {
 }
 
 void examine_corrupt(Console& console, const RecoverOptions& options, const cli::Arguments& directories,
-                     recovery::Survivor& survivor) {
+                     recovery::Survivor& survivor, const std::string& rebuilt) {
   recovery::CorruptionOptions corruption{.drops_corrupt_data = options.drop_corrupt,
                                          .disables_auth = options.disable_auth};
   for (const std::string& directory : directories)
     if (directory != survivor.paths.data_dir)
       corruption.donors.push_back(cluster::MemberConfig{.data_dir = directory}.backend_path());
+  const absl::Status status =
+      recovery::rebuild_database(console.files, survivor.paths.backend_path(), corruption.donors, rebuilt);
+  if (absl::IsResourceExhausted(status)) expect(status);  // records must not be dropped for lack of space
+  if (status.ok())
+    corruption.rebuilt = rebuilt;
+  else
+    fmt::print("  It can't be rebuilt completely: {}\n", message(status));
   recovery::Survivor again =
       value_of(recovery::examine_corrupt(console.wal_environment(), survivor.paths, std::move(corruption)));
   if (!again.data.database.ok()) {
@@ -156,8 +170,7 @@ void examine_corrupt(Console& console, const RecoverOptions& options, const cli:
       fmt::print("  Nor without its damaged records: {}\n", message(again.data.database));
     return;
   }
-  fmt::print("  It can be read up to entry {}, with {} values from the other directories, and {}.\n",
-             again.data.applied.value, again.corruption->borrowed.size(),
+  fmt::print("  It can be read up to entry {}, after a repair, {}.\n", again.data.applied.value,
              again.corruption->dropped.empty() ? "without a loss" : "without the damaged records");
   survivor = std::move(again);
 }
@@ -176,8 +189,14 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
     if (backend::is_corruption(survivors.back().data.database))
-      examine_corrupt(console, options, directories, survivors.back());
+      examine_corrupt(console, options, directories, survivors.back(),
+                      fmt::format("{}/{}/rebuilt-{}", options.data_dir, kUnfinished, i));
   }
+  expect(recovery::merge_logs(console.files, survivors));
+  for (const recovery::Survivor& each : survivors)
+    if (each.corrupt_log && each.data.log.ok())
+      fmt::print("With the readable parts of all directories, the log of {} is complete up to entry {}.\n",
+                 each.paths.data_dir, each.data.last.value);
   return survivors;
 }
 
@@ -202,6 +221,9 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
         "- These damaged records. Their keys may be missing, have an earlier value, or be back after a delete. "
         "A request in the log that depends on them may have been applied differently:\n    {}\n",
         fmt::join(plan.database->corruption->dropped, "\n    "));
+  if (!plan.log_losses.empty())
+    fmt::print("- These log entries, because of WAL corruption. They may have been acknowledged:\n    {}\n",
+               fmt::join(plan.log_losses, "\n    "));
   fmt::print("- The history: earlier revisions can no longer be read or watched.\n\n");
 }
 
@@ -241,13 +263,13 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
   const auto may_start = [&](MemberId id) {
     return restart.usable.contains(id) || std::ranges::any_of(survivors, [&](const recovery::Survivor& each) {
              return each.data.identity.node_id == id && each.data.log.ok() && !each.lacks_entries &&
-                    (each.corruption || has_corrupt_file(each));
+                    (each.corruption || each.corrupt_log || has_corrupt_file(each));
            });
   };
   if (outdated.empty() && usable.size() <= missing.size() && voters.size() > 1 &&
       2 * std::ranges::count_if(voters, may_start) > std::ssize(voters))
     fmt::print(
-        "A member with damaged values can usually start, and a majority may repair them. Unless there are older copies "
+        "Members can usually repair corruption from each other when they all start. Unless there are older copies "
         "among them, try that first, and keep a copy of each directory.\n");
   for (const recovery::Survivor& each : survivors)
     if (has_corrupt_file(each) && !options.drop_corrupt)
@@ -311,7 +333,7 @@ std::pair<recovery::Plan, recovery::Salvage> salvage_best(Console& console, std:
                                                           const cluster::MemberConfig& config) {
   while (true) {
     recovery::Plan plan = value_of(recovery::make_plan(survivors));
-    expect(console.files.remove_all(config.data_dir));
+    expect(console.files.remove_all(config.member_dir()));
     expect(console.files.create_directories(config.snap_dir()));
     auto salvage = recovery::salvage(console.wal_environment(), console.process, lmdb_opener(console), plan,
                                      config.backend_path());
@@ -327,10 +349,6 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
   Console console;
   check_arguments(console, options, directories);
   refuse_hidden_directories(directories);
-  std::vector<recovery::Survivor> survivors = examine_all(console, options, directories);
-  expect(recovery::make_plan(survivors).status());
-  print_comparison(survivors, recovery::compare_copies(console.files, survivors));
-
   cluster::MemberConfig config{.data_dir = options.data_dir + "/" + kUnfinished};
   const bool existed = value_of(console.files.exists(options.data_dir));
   const FileOwners owners({.path = options.data_dir});
@@ -338,6 +356,12 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
     warn_if_not_removed(console.files.remove_all(config.data_dir));
     if (!existed) console.files.remove(options.data_dir).IgnoreError();  // only if it is empty
   };
+  expect(console.files.remove_all(config.data_dir));
+  expect(console.files.create_directories(config.data_dir));
+  std::vector<recovery::Survivor> survivors = examine_all(console, options, directories);
+  expect(recovery::make_plan(survivors).status());
+  print_comparison(survivors, recovery::compare_copies(console.files, survivors));
+
   const auto [plan, salvage] = salvage_best(console, survivors, config);
   print_kept_and_lost(plan, salvage);
   print_advice(options, survivors, salvage);
@@ -371,7 +395,8 @@ cli::Command recover_command() {
                  "`URLS` of the new member; the default is those of the best old one"},
                 {"bump-revision", &options->bump_revision,
                  "add `N` to the revision; must be more than the number of writes that may be lost"},
-                {"drop-damaged", &options->drop_corrupt, "use a damaged database without its unreadable records"},
+                {"drop-damaged", &options->drop_corrupt,
+                 "accept the loss of database records and log entries that have no intact copy"},
                 {"disable-auth", &options->disable_auth, "with --drop-damaged: turn auth off if the user root is lost"},
                 {"dry-run", &options->dry_run, "only say what would be kept and lost"},
                 {"yes", &options->yes, "don't ask for a confirmation", 'y'}},

@@ -433,11 +433,11 @@ class ClosedFileRebuild final : public OfflineRebuild {
       : options_(std::move(options)), files_(files), guard_(std::move(guard)) {}
   ~ClosedFileRebuild() override { remove_file(files_, copy_path()).IgnoreError(); }
 
-  absl::Status begin(const RecordFormat& format, Logger& log) {
-    auto file = files_.open(options_.path, env::OpenMode::read);
+  absl::Status begin(const std::string& source, const RecordFormat& format, Logger& log) {
+    auto file = files_.open(source, env::OpenMode::read);
     RETURN_IF_ERROR(file.status());
     file_ = *std::move(file);
-    auto found = lmdb::find_state(*file_, options_.path, lmdb::Needed::summary);
+    auto found = lmdb::find_state(*file_, source, lmdb::Needed::summary);
     RETURN_IF_ERROR(found.status());
     found_ = *std::move(found);
     if (found_.state.pages.count == 0) return corruption_error("the database is empty");
@@ -479,11 +479,12 @@ class ClosedFileRebuild final : public OfflineRebuild {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions& options, const RecordFormat& format,
-                                                              env::FileSystem& files, Logger& log) {
+                                                              env::FileSystem& files, Logger& log,
+                                                              const std::string& source) {
   auto guard = lock_database(files, options.path);
   if (!guard.ok()) return guard.status();
   auto rebuild = std::make_unique<ClosedFileRebuild>(options, files, *std::move(guard));
-  RETURN_IF_ERROR(rebuild->begin(format, log));
+  RETURN_IF_ERROR(rebuild->begin(source.empty() ? options.path : source, format, log));
   return rebuild;
 }
 

@@ -59,9 +59,10 @@ class OfflineRebuild {
   virtual std::string copy_path() const = 0;
 };
 // Fails if the file's summary is lost, or if the disk has no space for a copy. If the file .refused exists, the result
-// has no placeholders.
+// has no placeholders. With `source`, that file is read and left unchanged, and the result is a new file.
 absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions& options, const RecordFormat& format,
-                                                              env::FileSystem& files, Logger& log);
+                                                              env::FileSystem& files, Logger& log,
+                                                              const std::string& source = {});
 
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);

@@ -80,4 +80,14 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSy
   return open_file(files, path, lmdb::Needed::summary);
 }
 
+void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit) {
+  const bool can_continue = dynamic_cast<LmdbFile*>(&file) != nullptr;  // a bbolt cursor ends at its first error
+  const auto cursor = file.cursor_near(gap.bucket, gap.from);
+  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(can_continue && is_corruption(more.status()));
+       more = cursor->next())
+    if (more.ok() && cursor->key() >= gap.from &&
+        !(gap.contains(cursor->key()) && visit(cursor->key(), cursor->value())))
+      return;
+}
+
 }  // namespace holdfast::backend

@@ -20,4 +20,7 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& fi
 // Like open_lmdb_file(), but only the file's summary must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
 
+// Visits the readable records in the gap until `visit` returns false.
+void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit);
+
 }  // namespace holdfast::backend

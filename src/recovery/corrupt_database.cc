@@ -1,12 +1,16 @@
 #include "recovery/corrupt_database.h"
 
+#include <map>
 #include <optional>
 #include <utility>
 
 #include "auth/auth_store.h"
+#include "backend/backend.h"
+#include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "cluster/repair_messages.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
 
@@ -20,15 +24,20 @@ using backend::RevisionPair;
 
 constexpr RevisionPair kEnd{INT64_MAX, 0};
 
-// Returns the value of a record, unless it is missing or corrupt. Skips other corrupt records.
-std::optional<std::string> find_readable(DatabaseFile& file, Bucket bucket, const std::string& key) {
-  const auto cursor = file.cursor_near(bucket, key);
-  for (absl::StatusOr<bool> more; (more = cursor->next()).value_or(cursor->is_at_corrupt_value());) {
-    if (cursor->key() > key) break;
-    if (more.ok() && cursor->key() == key) return std::string(cursor->value());
+using Donors = std::vector<std::unique_ptr<DatabaseFile>>;
+using Records = std::map<std::string, std::string>;
+
+Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths) {
+  Donors donors;
+  for (const std::string& path : paths) {
+    auto donor = backend::open_corrupt_lmdb_file(files, path);
+    if (!donor.ok()) donor = backend::open_database_file(files, path);
+    if (donor.ok()) donors.push_back(*std::move(donor));
   }
-  return std::nullopt;
+  return donors;
 }
+
+std::string key_of(RevisionPair revision) { return std::string(backend::RevisionKeyBytes(revision).view()); }
 
 class CorruptDatabase final : public DatabaseFile {
  public:
@@ -39,7 +48,7 @@ class CorruptDatabase final : public DatabaseFile {
         drops_corrupt_data_(drops_corrupt_data),
         handling_(handling) {}
 
-  void add_donor(std::unique_ptr<DatabaseFile> donor) { donors_.push_back(std::move(donor)); }
+  void set_donors(Donors donors) { donors_ = std::move(donors); }
   absl::Status check_auth(bool may_disable);
 
   uint64_t bytes() const override { return file_->bytes(); }
@@ -49,12 +58,13 @@ class CorruptDatabase final : public DatabaseFile {
   class RepairingCursor;
   absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
   std::optional<std::string> borrow(const std::string& key);
-  void note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& corruption);
+  void borrow_uncompacted(RevisionPair after, RevisionPair before, Records& found);
+  Records fill_gap(RevisionPair after, RevisionPair before, const absl::Status& corruption);
 
   const std::unique_ptr<DatabaseFile> file_;
   const bool drops_corrupt_data_;
   CorruptionHandling& handling_;
-  std::vector<std::unique_ptr<DatabaseFile>> donors_;
+  Donors donors_;
   bool disables_auth_ = false;
 };
 
@@ -77,6 +87,9 @@ class CorruptDatabase::RepairingCursor final : public backend::RecordCursor {
   const Bucket bucket_;
   const std::unique_ptr<Cursor> all_;
   std::optional<std::string> borrowed_;
+  Records queued_;  // the records of a gap, and the one after it
+  Records::node_type current_;
+  bool is_at_end_ = false;
   RevisionPair revision_;  // of the last record of Bucket::key
 };
 
@@ -92,6 +105,13 @@ absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_mended() {
 }
 
 absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_readable() {
+  if (!queued_.empty()) {
+    current_ = queued_.extract(queued_.begin());
+    key_ = current_.key();
+    value_ = current_.mapped();
+    return true;
+  }
+  if (is_at_end_) return false;
   absl::Status corruption;
   absl::StatusOr<bool> more = next_mended();
   while (backend::is_corruption(more.status()) && database_.drops_corrupt_data_ && bucket_ != Bucket::meta) {
@@ -102,8 +122,13 @@ absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_readable() {
   if (bucket_ == Bucket::key) {
     backend::RevisionKey id{kEnd};
     if (*more) backend::parse_revision_key(key_, id);
-    if (!corruption.ok()) database_.note_lost_records(revision_, id.revision, corruption);
+    if (!corruption.ok()) queued_ = database_.fill_gap(revision_, id.revision, corruption);
     revision_ = id.revision;
+    if (!queued_.empty()) {
+      if (*more) queued_.emplace(key_, value_);
+      is_at_end_ = !*more;
+      return next_readable();
+    }
   } else if (!corruption.ok()) {
     database_.handling_.dropped.insert(
         fmt::format("records of the bucket \"{}\"{}", backend::name(bucket_),
@@ -120,17 +145,37 @@ std::unique_ptr<DatabaseFile::Cursor> CorruptDatabase::cursor(Bucket bucket) {
 
 // A revision has the same record on all members.
 std::optional<std::string> CorruptDatabase::borrow(const std::string& key) {
-  for (const auto& donor : donors_)
-    if (std::optional<std::string> value = find_readable(*donor, Bucket::key, key)) {
-      handling_.borrowed.insert(key);
-      return value;
-    }
-  return std::nullopt;
+  std::optional<std::string> found;
+  for (size_t i = 0; i < donors_.size() && !found; ++i)
+    backend::scan_readable(*donors_[i], {.from = key, .to = key + '\0'}, [&](std::string_view, std::string_view value) {
+      found = value;
+      return false;
+    });
+  return found;
 }
 
+// Without the index snapshot, only records after the last compaction are known to belong here. An older one could bring
+// a deleted key back.
+void CorruptDatabase::borrow_uncompacted(RevisionPair after, RevisionPair before, Records& found) {
+  const auto scheduled = file_->get(Bucket::meta, backend::kScheduledCompactKey);
+  if (!scheduled.ok() || before == kEnd) return;  // a donor may be ahead
+  backend::RevisionKey compacted{};
+  backend::parse_revision_key(scheduled->value_or(""), compacted);
+  const RevisionPair first =
+      std::max(RevisionPair{after.main, after.sub + 1}, RevisionPair{compacted.revision.main + 1, 0});
+  for (const auto& donor : donors_)
+    backend::scan_readable(*donor, {.from = key_of(first), .to = key_of(before)},
+                           [&](std::string_view key, std::string_view value) {
+                             found.emplace(key, value);
+                             return true;
+                           });
+}
+
+// Returns the lost records that donors have, and lists the others as dropped.
 // The index snapshot knows the keys of all but the last records.
-void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before, const absl::Status& corruption) {
-  const std::string from{std::string_view(backend::RevisionKeyBytes(after))};
+Records CorruptDatabase::fill_gap(RevisionPair after, RevisionPair before, const absl::Status& corruption) {
+  const std::string from = key_of(after);
+  Records found;
   RevisionPair named = after;
   bool is_complete = false;
   for (const auto chunks = file_->cursor_near(Bucket::index, from); !is_complete && chunks->next().value_or(false);) {
@@ -139,10 +184,15 @@ void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before,
       is_complete = id.revision >= before;
       if (id.revision <= after || is_complete) return;
       named = id.revision;
-      handling_.dropped.insert(
-          fmt::format("{} {} (revision {})", id.tombstone ? "delete" : "put", go_quote(key), named.main));
+      const std::string stored(backend::RevisionKeyBytes(id).view());
+      if (std::optional<std::string> value = borrow(stored))
+        found.emplace(stored, *std::move(value));
+      else
+        handling_.dropped.insert(
+            fmt::format("{} {} (revision {})", id.tombstone ? "delete" : "put", go_quote(key), named.main));
     });
   }
+  if (!is_complete) borrow_uncompacted(named, before, found);
   // The end of the bucket reveals records that are missing anywhere.
   if (!is_complete || named == after)
     handling_.dropped.insert(fmt::format("perhaps others {}: {}",
@@ -150,6 +200,7 @@ void CorruptDatabase::note_lost_records(RevisionPair after, RevisionPair before,
                                              ? "at unknown revisions"
                                              : fmt::format("between the revisions {} and {}", named.main, before.main),
                                          message(corruption)));
+  return found;
 }
 
 // Auth must not be disabled silently, and must not stay enabled without an administrator.
@@ -171,17 +222,36 @@ absl::Status CorruptDatabase::check_auth(bool may_disable) {
 
 }  // namespace
 
+absl::Status rebuild_database(env::FileSystem& files, const std::string& path, const std::vector<std::string>& donors,
+                              const std::string& target) {
+  NullLogger quiet;
+  const Thresholds thresholds;
+  RETURN_IF_ERROR(files.open(target, env::OpenMode::create).status());
+  const auto rebuild = backend::begin_rebuild({.path = target}, mvcc::kRecordFormat, files, quiet, path);
+  RETURN_IF_ERROR(rebuild.status());
+  Donors unasked = open_donors(files, donors);
+  for (std::vector<backend::StoredRecord> offered;;) {
+    const auto progress = (*rebuild)->step(thresholds.import_commit_bytes, std::exchange(offered, {}));
+    if (!progress.ok() || progress->is_done) return progress.status();
+    if (progress->gaps.empty()) continue;
+    if (unasked.empty())
+      return absl::DataLossError(fmt::format("no directory has the lost records of the bucket \"{}\"",
+                                             backend::name(progress->gaps.front().bucket)));
+    const auto scan = [&](const backend::Gap& gap, backend::Visitor visit) {
+      backend::scan_readable(*unasked.back(), gap, visit);
+    };
+    offered = cluster::donate_records({.gaps = progress->gaps}, thresholds, scan).records;
+    unasked.pop_back();
+  }
+}
+
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_database(env::FileSystem& files, const std::string& path,
                                                                     const CorruptionOptions& options,
                                                                     CorruptionHandling& handling) {
-  auto file = backend::open_corrupt_lmdb_file(files, path);
+  auto file = backend::open_corrupt_lmdb_file(files, options.rebuilt.empty() ? path : options.rebuilt);
   if (!file.ok()) return file;
   auto database = std::make_unique<CorruptDatabase>(*std::move(file), path, options.drops_corrupt_data, handling);
-  for (const std::string& other : options.donors) {
-    auto donor = backend::open_corrupt_lmdb_file(files, other);
-    if (!donor.ok()) donor = backend::open_database_file(files, other);
-    if (donor.ok()) database->add_donor(*std::move(donor));
-  }
+  database->set_donors(open_donors(files, options.donors));
   if (options.drops_corrupt_data) RETURN_IF_ERROR(database->check_auth(options.disables_auth));
   return database;
 }

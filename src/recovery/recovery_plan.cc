@@ -12,6 +12,7 @@
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
+#include "wal/salvage.h"
 
 namespace holdfast::recovery {
 
@@ -180,6 +181,100 @@ std::vector<DroppedEntry> dropped_by(const Candidate& chosen, const std::vector<
   return dropped;
 }
 
+// Like LogFragments::trace(), but reads missing entries from all WALs.
+wal::LogFragments::Trace trace_in_all(env::FileSystem& files, const std::vector<Survivor>& survivors,
+                                      wal::LogFragments& fragments, raft::EntryId base, raft::EntryId last) {
+  while (true) {
+    wal::LogFragments::Trace trace = fragments.trace(base, last);
+    if (!trace.missing) return trace;
+    bool has_grown = false;
+    for (const Survivor& donor : survivors)
+      if (auto read = wal::read_fragments(files, donor.paths.wal_path(), base.index + 1, trace.missing, SIZE_MAX);
+          read.ok())
+        has_grown |= fragments.merge(*std::move(read));
+    if (!has_grown) return trace;
+  }
+}
+
+// Replaces the log in `data`, which belongs to one of the survivors.
+CorruptLog merge_log(env::FileSystem& files, const std::vector<Survivor>& survivors, wal::SalvagedLog log,
+                     datadir::DataCheck& data) {
+  CorruptLog result{.last = log.last, .has_lost_end = log.end > wal::LogEnd::torn || data.applied > log.last.index};
+  std::map<Index, Term> bases = {{log.snapshot.index, log.snapshot.term}};
+  for (const Survivor& other : survivors)
+    if (const Position at = applied_position(other.data);
+        other.data.database.ok() && at.term && at.index > log.snapshot.index)
+      bases.emplace(at.index, at.term);
+  raft::EntryId base, last = log.last;
+  wal::LogFragments::Trace trace;
+  for (const auto& [index, term] : bases) {
+    base = {term, index};
+    trace = trace_in_all(files, survivors, log.fragments, base, last);
+    if (!trace.missing) break;
+  }
+  const auto& entries = log.fragments.entries;
+  while (trace.missing) {
+    const auto above = entries.lower_bound({trace.missing, Term()});
+    last =
+        above == entries.begin() ? base : raft::EntryId{std::prev(above)->second.term, std::prev(above)->second.index};
+    trace = trace_in_all(files, survivors, log.fragments, base, last);
+  }
+  data.log = data.both = absl::OkStatus();
+  data.state = log.state;
+  if (last.term != log.last.term) data.state.commit = base.index;  // the lost records may have replaced these entries
+  data.snapshot = base.index;
+  data.snapshot_term = base.term;
+  data.last = base.index + trace.entries.size();
+  data.entries = std::move(trace.entries);
+  for (const auto& [id, entry] : entries)
+    if (entry.index > data.last && entry.index <= log.last.index) result.cut_off[entry.index] = entry;
+  return result;
+}
+
+// True if every quorum includes a voter whose WAL still has its end, so that no committed entry can be unknown.
+bool knows_end(const std::vector<Survivor>& survivors, const Candidate& chosen) {
+  const Survivor& source = chosen.database != nullptr ? *chosen.database : *chosen.log;
+  const auto changes_members = [&](const raft::Entry& entry) {
+    return entry.index > source.data.applied && entry.type != raft::EntryType::normal;
+  };
+  if (chosen.log != nullptr && std::ranges::any_of(chosen.log->data.entries, changes_members)) return false;
+  std::map<MemberId, bool> is_lost;  // a backup doesn't stand in for its member's newer directory
+  for (const Survivor& each : survivors)
+    is_lost[each.data.identity.node_id] |= each.lacks_entries || (each.corrupt_log && each.corrupt_log->has_lost_end);
+  size_t known = 0, unknown = 0;
+  for (const membership::MemberRecord& member : source.data.members)
+    if (!member.is_learner) ++(is_lost.contains(member.id) && !is_lost[member.id] ? known : unknown);
+  return known > 0 && known >= unknown;
+}
+
+std::vector<std::string> log_losses_of(const Candidate& chosen, const std::vector<Survivor>& survivors) {
+  std::vector<std::string> losses;
+  const CorruptLog* newest = nullptr;
+  std::pair end(chosen.last.term, chosen.last.index);
+  for (const Survivor& each : survivors) {
+    if (!each.corrupt_log) continue;
+    const raft::EntryId last = each.corrupt_log->last;
+    if (each.corrupt_log->has_lost_end && !knows_end(survivors, chosen))
+      losses.push_back(fmt::format("any entries after {}: the end of the WAL of {} is lost",
+                                   std::max(last.index, chosen.committed).value, each.paths.data_dir));
+    if (last.index <= std::max(each.data.last, chosen.committed) || std::pair(last.term, last.index) <= end) continue;
+    newest = &*each.corrupt_log;
+    end = {last.term, last.index};
+  }
+  if (newest == nullptr) return losses;
+  // A later term may have replaced the uncommitted entries that are kept.
+  for (Index at = (end.first == chosen.last.term ? chosen.last.index : chosen.committed) + 1; at <= end.second;) {
+    const auto readable = newest->cut_off.lower_bound(at);
+    const Index next = readable == newest->cut_off.end() ? end.second + 1 : readable->first;
+    losses.push_back(
+        next == at       ? fmt::format("entry {}, which follows a lost entry: {}", at.value, describe(readable->second))
+        : next == at + 1 ? fmt::format("entry {}: no directory has a usable copy", at.value)
+                         : fmt::format("entries {} to {}: no directory has a usable copy", at.value, next.value - 1));
+    at = std::max(next, at + 1);
+  }
+  return losses;
+}
+
 // A copy counts the votes of the members that it knows, which may be fewer than today's.
 std::vector<const Survivor*> find_majority(const std::map<MemberId, const Survivor*>& copies) {
   for (const auto& [id, candidate] : copies) {
@@ -225,6 +320,20 @@ absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment,
               });
   if (survivor.ok()) survivor->corruption = handling;
   return survivor;
+}
+
+absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors) {
+  for (Survivor& survivor : survivors) {
+    datadir::DataCheck& data = survivor.data;
+    if (data.log.ok() && wal::fault_of(data.both) == wal::Fault::none) continue;
+    survivor.corrupt_log = CorruptLog();
+    auto log = wal::salvage(files, survivor.paths.wal_path(), survivor.paths.witness_path());
+    if (absl::IsNotFound(log.status()) || wal::fault_of(log.status()) != wal::Fault::none) continue;
+    RETURN_IF_ERROR(log.status());
+    if (!data.identity.cluster_id) data.identity = wal::decode_metadata(log->metadata).value_or(wal::Metadata{});
+    survivor.corrupt_log = merge_log(files, survivors, *std::move(log), data);
+  }
+  return absl::OkStatus();
 }
 
 uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors) {
@@ -277,9 +386,10 @@ Restart evaluate_restart(const std::vector<Survivor>& survivors) {
   std::map<MemberId, const Survivor*> behind;
   for (const Survivor& each : survivors) {
     const MemberId id = each.data.identity.node_id;
-    if (each.data.log.ok() && commits[&each] < highest) behind[id] = &each;
+    if (each.data.log.ok() && !each.corrupt_log && commits[&each] < highest) behind[id] = &each;
     const auto may_be_newer = [&](const Survivor& other) {
-      return other.data.identity.node_id == id && (!other.data.log.ok() || progress(&other) > progress(&each));
+      return other.data.identity.node_id == id &&
+             (!other.data.log.ok() || other.corrupt_log || progress(&other) > progress(&each));
     };
     if (each.data.can_start() && each.corruption == nullptr && each.outvoted + each.disputed == 0 &&
         !each.lacks_entries && std::ranges::none_of(survivors, may_be_newer))
@@ -306,7 +416,8 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
             .database = chosen.database,
             .last = chosen.last.index,
             .committed = chosen.committed,
-            .dropped = dropped_by(chosen, survivors)};
+            .dropped = dropped_by(chosen, survivors),
+            .log_losses = log_losses_of(chosen, survivors)};
   const Index applied = chosen.database != nullptr ? chosen.database->data.applied : Index(0);
   if (chosen.log != nullptr)
     for (const raft::Entry& entry : chosen.log->data.entries)

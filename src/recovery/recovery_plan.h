@@ -5,6 +5,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -14,19 +15,27 @@
 
 namespace holdfast::recovery {
 
+// What merge_logs() has found out about a corrupt WAL.
+struct CorruptLog {
+  raft::EntryId last;                    // the last entry that it is known to have had
+  bool has_lost_end = true;              // it may have had later ones
+  std::map<Index, raft::Entry> cut_off;  // readable entries after one that has no copy
+};
+
 // The data directory of one member.
 struct Survivor {
   cluster::MemberConfig paths;  // only data_dir and wal_dir
   datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // its WAL has lost acknowledged entries, so the member must not vote
-  // The records that `open_backend` has replaced or dropped. Null unless the survivor comes from examine_corrupt().
+  // The records that `open_backend` has dropped. Null unless the survivor comes from examine_corrupt().
   // Shared with `open_backend`.
   std::shared_ptr<CorruptionHandling> corruption = nullptr;
   // Set by compare_copies(), in which the databases vote on each record. `outvoted` counts the records where this
   // database's version lost the vote, and `disputed` those where it tied with a different version.
   uint64_t outvoted = 0, disputed = 0;
-  Revision first_difference = {};  // of the first outvoted or disputed record
+  Revision first_difference = {};                        // of the first outvoted or disputed record
+  std::optional<CorruptLog> corrupt_log = std::nullopt;  // if set, `data` describes the merged log
 };
 
 // Reads and checks one data directory. Corruption isn't an error, but is reported in Survivor::data. Errors: NotFound
@@ -37,6 +46,10 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
 // Re-examines a survivor whose database failed verification, using open_corrupt_database(). Errors: as for examine().
 absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                          CorruptionOptions options);
+
+// Completes each corrupt WAL with entries from the other survivors (docs/decisions/0115). If a needed entry has no
+// copy, the log ends before it, and Plan::log_losses reports that. Call it after the databases have been examined.
+absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors);
 
 // Compares the key-value records of the survivors' intact databases, and sets `outvoted`, `disputed` and
 // `first_difference`. A record with a checksum (Holdfast's format) has 3 votes; an etcd record or a missing record has
@@ -72,6 +85,8 @@ struct Plan {
   Index committed;
   // Entries that only other logs have: a later leader replaced them, or those before them are missing.
   std::vector<DroppedEntry> dropped;
+  // A line for each entry or range that is lost to WAL corruption, and may have been acknowledged.
+  std::vector<std::string> log_losses;
 };
 
 // Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs have different

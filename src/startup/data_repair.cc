@@ -34,16 +34,6 @@ size_t bytes_in(const wal::LogFragments& fragments) {
   return bytes;
 }
 
-// Visits the readable records in the gap until `visit` returns false.
-void scan_readable(backend::DatabaseFile& file, const backend::Gap& gap, backend::Visitor visit) {
-  const auto cursor = file.cursor_near(gap.bucket, gap.from);
-  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(backend::is_corruption(more.status()));
-       more = cursor->next())
-    if (more.ok() && cursor->key() >= gap.from &&
-        !(gap.contains(cursor->key()) && visit(cursor->key(), cursor->value())))
-      return;
-}
-
 }  // namespace
 
 std::string advice_without_peers(const cluster::MemberConfig& config) {
@@ -338,7 +328,7 @@ absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::Repair
       backend::open_corrupt_lmdb_file(files, rebuild_ != nullptr ? rebuild_->copy_path() : config_.backend_path());
   RETURN_IF_ERROR(file.status());
   return cluster::donate_records(request, config_.thresholds, [&](const backend::Gap& gap, backend::Visitor visit) {
-    scan_readable(**file, gap, visit);
+    backend::scan_readable(**file, gap, visit);
   });
 }
 
