@@ -112,6 +112,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.unsafe_no_fsync = config.unsafe_no_fsync;
   member.time_proposals = config.enable_distributed_tracing;
   member.quota_backend_bytes = config.quota_backend_bytes;
+  member.scrub_interval = config.scrub_interval;
   member.quota_like_etcd = config.quota_like_etcd;
   // A lower value than the default requests earlier snapshots.
   member.catches_up_from_files = member.snapshot_catchup_entries >= cluster::MemberConfig().snapshot_catchup_entries;

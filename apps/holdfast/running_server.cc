@@ -567,6 +567,11 @@ void RunningServer::open_monitor() {
     for (const char* name : kConsoleMetrics) text += w.metrics.render(name);
     return text;
   };
+  const auto read_metric = [&w](const std::string& series) {
+    const std::string text = "\n" + w.metrics.render(series.substr(0, series.find('{')));
+    const size_t at = text.find("\n" + series + " ");
+    return static_cast<uint64_t>(at == std::string::npos ? 0 : std::strtod(&text[at + 1 + series.size()], nullptr));
+  };
   w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
       .rpc = w.services->rpc(),
       .member = w.member->info(),
@@ -587,7 +592,10 @@ void RunningServer::open_monitor() {
       .readers = w.member->readers(),
       .quotas = w.member->prefix_quotas(),
       .history = *w.history,
-      .console_metrics = console_metrics});
+      .console_metrics = console_metrics,
+      .scrubber = [&w] { return w.member->scrubber(); },
+      .read_metric = read_metric,
+      .auditor = w.audit.get()});
   w.monitor->register_on(*w.grpc);
 }
 

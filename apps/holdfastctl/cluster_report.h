@@ -27,6 +27,9 @@ constexpr holdfast::client::Method<PeersResponse> method_of(const PeersRequest*)
 constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateRequest*) {
   return {"/holdfastpb.Monitor/HashState"};
 }
+constexpr holdfast::client::Method<ScrubResponse> method_of(const ScrubRequest*) {
+  return {"/holdfastpb.Monitor/Scrub"};
+}
 constexpr holdfast::client::Method<RevisionAtResponse> method_of(const RevisionAtRequest*) {
   return {"/holdfastpb.Monitor/RevisionAt"};
 }

@@ -26,6 +26,7 @@ cli::Command endpoint_command(CommandContext& session);
 cli::Command member_command(CommandContext& session);
 cli::Command alarm_command(CommandContext& session);
 cli::Command defrag_command(CommandContext& session);
+cli::Command scrub_command(CommandContext& session);
 cli::Command move_leader_command(CommandContext& session);
 cli::Command snapshot_command(CommandContext& session);
 cli::Command downgrade_command(CommandContext& session);

@@ -102,6 +102,7 @@ struct ServerConfig {
   std::vector<Url> listen_metrics_urls;
   int64_t quota_backend_bytes = 0;  // 0: 2 GiB; negative: no quota
   bool quota_like_etcd = false;
+  env::Duration scrub_interval{};
   std::string backend_bbolt_freelist_type;  // no effect: LMDB has no choice of free lists
   env::Duration backend_batch_interval{};   // 0: 100 ms, longer for small batches
   int64_t backend_batch_limit = 0;          // operations; 0: 10,000

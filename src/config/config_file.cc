@@ -106,7 +106,7 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                  [&](int64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "int64"); },
                  [&](env::Duration& (*get)(ServerConfig&)) {
                    // etcd's own keys take only nanoseconds.
-                   if (flag.name.starts_with("backup-") && node.IsScalar()) {
+                   if ((flag.name.starts_with("backup-") || flag.name == "scrub-interval") && node.IsScalar()) {
                      const absl::StatusOr<env::Duration> duration = parse_go_duration(node.Scalar());
                      if (duration.ok()) {
                        get(config) = *duration;

@@ -73,6 +73,9 @@ const ServerFlag kFlags[] = {
     {"quota-like-etcd", at<&C::quota_like_etcd>, "false", "", built, member, "",
      "Count the free pages of the database towards its quota, and keep the alarm NOSPACE until an operator clears it. "
      "etcd has no such flag."},
+    {"scrub-interval", at<&C::scrub_interval>, "24h0m0s", "", built, member, "",
+     "Time between scrubs, which verify the WAL and the database on the disk; 0 scrubs only on `holdfastctl scrub`. "
+     "etcd has no such flag."},
     {"backend-bbolt-freelist-type", at<&C::backend_bbolt_freelist_type>, "", "", no_effect, member, "",
      "Type of bbolt's free list. Holdfast stores its data in LMDB."},
     {"backend-batch-interval", at<&C::backend_batch_interval>, "0s", "", built, member, "",

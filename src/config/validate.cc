@@ -249,6 +249,8 @@ absl::Status check_features(const ServerConfig& config, Notices& notices) {
     return refuse(
         "enabling feature gate LeaseCheckpointPersist requires enabling feature gate "
         "LeaseCheckpoint");
+  if (config.scrub_interval != env::Duration() && config.scrub_interval < std::chrono::seconds(1))
+    return refuse("--scrub-interval must be 0, or at least 1s, such as 24h");
   if (config.compact_hash_check_time.count() <= 0)
     return refuse(
         fmt::format("--compact-hash-check-time must be >0 (set to {})", go_duration(config.compact_hash_check_time)));

@@ -33,7 +33,16 @@ Scrubber::Scrubber(Parts parts, const cluster::MemberConfig& config)
                                            "Unix time at which the last complete scrub ended. 0 if there was none.")),
       corrupt_wal_(parts_.environment.metrics.gauge(
           "holdfast_wal_corrupt", "1 if the scrubber has found corruption in the WAL that isn't repaired yet.")),
-      wal_repairs_(cluster::repairs_counter(parts_.environment.metrics, "wal")) {}
+      wal_repairs_(cluster::repairs_counter(parts_.environment.metrics, "wal")) {
+  parts_.environment.metrics.gauge("holdfast_scrub_interval_seconds", "The value of --scrub-interval.")
+      .set(env::in_seconds(config.scrub_interval));
+}
+
+Scrubber::State Scrubber::state() const {
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  const MutexLock lock(mutex_);
+  return {pass_count_, error_, !backend->corruption().structure().ok(), backend->corruption().record_count()};
+}
 
 int64_t Scrubber::unix_seconds() const { return parts_.environment.clock.unix_nanoseconds() / 1'000'000'000; }
 
@@ -150,6 +159,7 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
   save();
   if (corrupt_segment_) run_after({});
   const MutexLock lock(mutex_);
+  error_ = absl::OkStatus();
   if (is_requested_) return;  // the requester waits for a pass that begins later
   ++pass_count_;
   passes_.increment();
@@ -165,6 +175,8 @@ void Scrubber::end_step(const absl::Status& status) {
   }
   if (now >= next_save_) save();
   run_at(next_step_);
+  const MutexLock lock(mutex_);
+  error_ = status;
 }
 
 void Scrubber::repair_wal(uint64_t sequence) {

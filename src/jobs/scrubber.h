@@ -35,6 +35,13 @@ class Scrubber : public PeriodicJob {
   // Starts a pass from the beginning, even if one is running. Returns the value that holdfast_backend_scrubs_total will
   // exceed when that pass is complete. Thread-safe.
   uint64_t request_pass();
+  struct State {
+    uint64_t passes = 0;
+    absl::Status error;  // the I/O error that the pass is retrying
+    bool has_corrupt_page = false;
+    size_t corrupt_records = 0;
+  };
+  State state() const;  // thread-safe
 
  private:
   enum class Phase : uint8_t { idle, wal, database };
@@ -70,7 +77,8 @@ class Scrubber : public PeriodicJob {
   bool is_stepping_ = false, is_proposing_ = false;
   bool has_seen_corruption_ = false;  // since the last pass began
   env::Instant step_began_, next_step_, next_save_;
-  Mutex mutex_;
+  mutable Mutex mutex_;
+  absl::Status error_ ABSL_GUARDED_BY(mutex_);
   bool is_requested_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t pass_count_ ABSL_GUARDED_BY(mutex_) = 0;
 };

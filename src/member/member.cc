@@ -166,6 +166,7 @@ consensus::BackupSource Member::backup_source() {
 void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publish_load(load); }
 const jobs::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 
+jobs::Scrubber* Member::scrubber() { return parts_->jobs->scrubber; }
 Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {

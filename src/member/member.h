@@ -36,6 +36,10 @@ namespace holdfast::consensus {
 struct BackupSource;  // consensus/backup_source.h
 }
 
+namespace holdfast::jobs {
+class Scrubber;
+}
+
 namespace holdfast::member {
 
 class Member final : public consensus::PeerListener {
@@ -98,6 +102,7 @@ class Member final : public consensus::PeerListener {
   cluster::MemberStatus status() const;                // thread-safe
   void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
   const jobs::PrefixQuotas& prefix_quotas() const;
+  jobs::Scrubber* scrubber();  // null before start(), and without MemberConfig::maintains_database
   // The feed of all changes to the store, shared with the watch hubs.
   const std::shared_ptr<watch::WatchFeed>& watch_feed();
   consensus::RequestProposer& proposer();     // thread-safe

@@ -23,6 +23,7 @@ constexpr int kInspectionsMax = 4;
 constexpr env::Duration kContactInterval = std::chrono::seconds(1);
 constexpr env::Duration kContactTimeout = std::chrono::seconds(2);
 constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
+constexpr char kScrubMethod[] = "/holdfastpb.Monitor/Scrub";
 
 uint32_t whole_us(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::microseconds(1)); }
 uint32_t whole_ms(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::milliseconds(1)); }
@@ -177,6 +178,11 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
 
 void MonitorService::register_on(grpc::GrpcServer& server) {
   register_readers(server);
+  register_unary<holdfastpb::ScrubRequest>(
+      server, parts_.rpc, kScrubMethod, OnLearner::served,
+      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
+        scrub(*call, request->start(), context);
+      });
   const Rpc& rpc = parts_.rpc;
   const auth::Permissions& permissions = parts_.permissions;
   const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
@@ -350,6 +356,30 @@ void MonitorService::refresh_contacts() {
       querying_ = false;
     });
   });
+}
+
+void MonitorService::scrub(grpc::UnaryCall& call, bool start, const api::CallContext& context) {
+  if (const absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+    return parts_.rpc.replies.respond(call, status);
+  jobs::Scrubber* const scrubber = parts_.scrubber();
+  if (scrubber == nullptr) return parts_.rpc.replies.respond(call, absl::UnavailableError("this member is starting"));
+  if (start && parts_.auditor != nullptr)
+    parts_.auditor->on_allowed({kScrubMethod, context.caller.username, context.client});
+  const jobs::Scrubber::State state = scrubber->state();
+  const auto repairs = [this](const std::string& kind) {
+    return parts_.read_metric("holdfast_backend_repairs_total{kind=\"" + kind + "\"}");
+  };
+  holdfastpb::ScrubResponse response;
+  response.set_started_unix_ns(started_unix_ns_);
+  response.set_error(std::string(message(state.error)));
+  response.set_has_corrupt_wal(parts_.read_metric("holdfast_wal_corrupt") != 0);
+  response.set_has_corrupt_page(state.has_corrupt_page);
+  response.set_corrupt_records(state.corrupt_records);
+  response.set_wal_repairs(repairs("wal"));
+  response.set_page_repairs(repairs("page"));
+  response.set_record_repairs(repairs("record"));
+  response.set_passes(start ? scrubber->request_pass() : state.passes);
+  parts_.rpc.replies.respond(call, response);
 }
 
 void MonitorService::top(grpc::UnaryCall& call) {

@@ -9,6 +9,7 @@
 #include <functional>
 #include <optional>
 
+#include "api/auditor.h"
 #include "apply/guarded_lessor.h"
 #include "auth/permissions.h"
 #include "base/mutex.h"
@@ -17,6 +18,7 @@
 #include "consensus/request_path.h"
 #include "env/metrics.h"
 #include "jobs/prefix_quotas.h"
+#include "jobs/scrubber.h"
 #include "monitor/cluster_history.h"
 #include "monitor/traffic.h"
 #include "rpc/rpc.h"
@@ -62,6 +64,11 @@ class MonitorService {
     monitor::ClusterHistory& history;
     // Returns the metrics for the web console as text, for the field `metrics` of OverviewResponse.
     std::function<std::string()> console_metrics;
+    // Returns null until the member has started.
+    std::function<jobs::Scrubber*()> scrubber;
+    // Returns the value of a series, such as `name{label="value"}`.
+    std::function<uint64_t(const std::string& series)> read_metric;
+    api::Auditor* auditor;  // may be null
   };
   // Starts `traffic`.
   explicit MonitorService(Parts parts);
@@ -86,6 +93,7 @@ class MonitorService {
   void add_members(holdfastpb::OverviewResponse& response);
   Contacts contacts();
   void refresh_contacts();
+  void scrub(grpc::UnaryCall& call, bool start, const api::CallContext& context);
   void top(grpc::UnaryCall& call);
   void inspect(grpc::UnaryCallRef call);
   void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);
@@ -93,6 +101,7 @@ class MonitorService {
   void query_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
   const Parts parts_;
+  const int64_t started_unix_ns_ = parts_.first_thread.clock().unix_nanoseconds();
   // Each run gives an encoded PeersResponse.
   server::SingleFlight<absl::StatusOr<std::string>> peers_{
       [this](int64_t, env::Executor& reply_on, auto done) { query_peers(reply_on, std::move(done)); }};
