@@ -140,6 +140,30 @@ groups:
           summary: "{{ $labels.job }}: {{ $value | humanize }} failed logins a minute on {{ $labels.instance }}"
           description: Somebody guesses passwords, or a client has an old one. The log has the user names and addresses ("invalid authentication was requested").
 
+      - alert: HoldfastCorruption
+        expr: holdfast_wal_corrupt > 0 or holdfast_backend_damaged_structure > 0 or holdfast_backend_damaged_records > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has corruption that it hasn't been able to repair"
+          description: Keep the member running, and start any members that are down. `holdfastctl doctor` says what is corrupt.
+
+      - alert: HoldfastCorruptionRepaired
+        # increase() would miss a repair at startup, which precedes the first scrape.
+        expr: holdfast_backend_repairs_total > 0 unless holdfast_backend_repairs_total == holdfast_backend_repairs_total offset 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has repaired corruption ({{ $labels.kind }}) in the last hour"
+          description: Its disk or memory may be failing. Check them with `dmesg` and `smartctl -a`.
+
+      - alert: HoldfastScrubOverdue
+        expr: time() - holdfast_scrub_last_completed_timestamp_seconds > 2 * (holdfast_scrub_interval_seconds > 0)
+        for: 6h  # a new member needs time for its first scrub
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has completed no scrub for twice its --scrub-interval"
+          description: Corruption may go unnoticed. Run `holdfastctl scrub` on this member, which reports what stops the scrub.
+
       - alert: HoldfastBackupOld
         expr: holdfast_backup_age_seconds > 10 * holdfast_backup_interval_seconds
         for: 5m

@@ -335,11 +335,23 @@ class ClusterChecks {
                     : fmt::format("The database of {} has damaged records: {:.0f}.", member.name(), records),
           "Calls that need them fail, and so do its backups. Another member of Holdfast repairs that within seconds.",
           "If it stays, read the member's log, which names the damage and the ways out, and check its disk (`dmesg`).");
-    const double repairs = metric(member, "holdfast_backend_repairs_total{kind=\"record\"}") +
+    if (metric(member, "holdfast_wal_corrupt") > 0)
+      add(Severity::critical, "corrupt-wal", fmt::format("The WAL of {} is corrupt.", member.name()),
+          "The member has its Raft log in memory, and replaces the corrupt segment with a snapshot. That needs a "
+          "leader and an intact database.",
+          fmt::format("Keep the member running, and check its disk (`dmesg`). {} waits for the repair.",
+                      command_("scrub", member.endpoint)));
+    if (metric(member, "holdfast_backend_repairs_total{kind=\"wal\"}") > 0)
+      add(Severity::warning, "repaired-wal",
+          fmt::format("{} has repaired corruption in its WAL since its start.", member.name()),
+          "Nothing was lost, but its disk or memory may be failing.",
+          "Check them (`dmesg`, `smartctl -a`). Any *.broken files in its WAL directory can be deleted.");
+    const double repairs = metric(member, "holdfast_backend_repairs_total{kind=\"page\"}") +
+                           metric(member, "holdfast_backend_repairs_total{kind=\"record\"}") +
                            metric(member, "holdfast_backend_repairs_total{kind=\"database\"}");
     if (repairs > 0)
       add(Severity::warning, "repaired-database",
-          fmt::format("{} has repaired damage in its database from other members since its start.", member.name()),
+          fmt::format("{} has repaired corruption in its database since its start.", member.name()),
           "Nothing was lost, but its disk or memory may be failing.",
           "Check them (`dmesg`, `smartctl -a`). member/snap/db.damaged, if there is one, can be deleted.");
   }

@@ -39,6 +39,9 @@ bool mentions(const std::string& cause, std::initializer_list<std::string_view> 
 // `reason` is what a member waits for.
 std::string advice_to_proceed(const std::string& reason) {
   const std::pair<std::string_view, std::string_view> kAdvice[] = {
+      {"waiting to repair",
+       "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
+       "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},
       {"is left alone",
        "Check the member's --data-dir and --wal-dir. If the cluster was recovered or restored since the member last "
        "ran, stop the member, move its data away, and start it."},

@@ -91,6 +91,26 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="HoldfastBackupOld", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
 
+  - name: a is corrupt and completes no scrub, b was repaired long ago, and c scrubs only on request
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_wal_corrupt{job="etcd", instance="a"}', values: '1x600'}
+      - {series: 'holdfast_backend_repairs_total{job="etcd", instance="a", kind="page"}', values: '0x570 1x30'}
+      - {series: 'holdfast_backend_repairs_total{job="etcd", instance="b", kind="page"}', values: '1x600'}
+      - {series: 'holdfast_scrub_last_completed_timestamp_seconds{job="etcd", instance="a"}', values: '0x600'}
+      - {series: 'holdfast_scrub_last_completed_timestamp_seconds{job="etcd", instance="b"}', values: '0+60x600'}
+      - {series: 'holdfast_scrub_last_completed_timestamp_seconds{job="etcd", instance="c"}', values: '0x600'}
+      - {series: 'holdfast_scrub_interval_seconds{job="etcd", instance="a"}', values: '3600x600'}
+      - {series: 'holdfast_scrub_interval_seconds{job="etcd", instance="b"}', values: '3600x600'}
+      - {series: 'holdfast_scrub_interval_seconds{job="etcd", instance="c"}', values: '0x600'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10h
+        exp_samples:
+          - {labels: 'ALERTS{alertname="HoldfastCorruption", alertstate="firing", job="etcd", instance="a", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastCorruptionRepaired", alertstate="firing", job="etcd", instance="a", kind="page", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastScrubOverdue", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
+
   - name: a prefix is full
     interval: 1m
     input_series:
