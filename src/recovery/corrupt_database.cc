@@ -1,5 +1,6 @@
 #include "recovery/corrupt_database.h"
 
+#include <algorithm>
 #include <map>
 #include <optional>
 #include <utility>
@@ -35,6 +36,14 @@ Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths
     if (donor.ok()) donors.push_back(*std::move(donor));
   }
   return donors;
+}
+
+// If the record is unreadable, all revisions count as compacted.
+int64_t compacted_revision(DatabaseFile& file) {
+  const auto stored = file.get(Bucket::meta, backend::kScheduledCompactKey);
+  if (!stored.ok()) return kEnd.main - 1;
+  backend::RevisionKey id;
+  return backend::parse_revision_key(stored->value_or(""), id) ? id.revision.main : 0;
 }
 
 std::string key_of(RevisionPair revision) { return std::string(backend::RevisionKeyBytes(revision).view()); }
@@ -157,12 +166,13 @@ std::optional<std::string> CorruptDatabase::borrow(const std::string& key) {
 // Without the index snapshot, only records after the last compaction are known to belong here. An older one could bring
 // a deleted key back.
 void CorruptDatabase::borrow_uncompacted(RevisionPair after, RevisionPair before, Records& found) {
-  const auto scheduled = file_->get(Bucket::meta, backend::kScheduledCompactKey);
-  if (!scheduled.ok() || before == kEnd) return;  // a donor may be ahead
-  backend::RevisionKey compacted{};
-  backend::parse_revision_key(scheduled->value_or(""), compacted);
-  const RevisionPair first =
-      std::max(RevisionPair{after.main, after.sub + 1}, RevisionPair{compacted.revision.main + 1, 0});
+  const RevisionPair uncompacted{compacted_revision(*file_) + 1, 0};
+  if (uncompacted.main > 1 && after < uncompacted)
+    handling_.dropped.insert(fmt::format(
+        "keys that were last written between the revisions {} and {}, which can't be told from compacted ones",
+        after.main, std::min(before, uncompacted).main));
+  if (before == kEnd) return;  // a donor may be ahead
+  const RevisionPair first = std::max(RevisionPair{after.main, after.sub + 1}, uncompacted);
   for (const auto& donor : donors_)
     backend::scan_readable(*donor, {.from = key_of(first), .to = key_of(before)},
                            [&](std::string_view key, std::string_view value) {
@@ -230,6 +240,8 @@ absl::Status rebuild_database(env::FileSystem& files, const std::string& path, c
   const auto rebuild = backend::begin_rebuild({.path = target}, mvcc::kRecordFormat, files, quiet, path);
   RETURN_IF_ERROR(rebuild.status());
   Donors unasked = open_donors(files, donors);
+  // A donor that has compacted less may offer records that don't belong here, so it is asked last.
+  std::ranges::stable_sort(unasked, {}, [](const auto& donor) { return compacted_revision(*donor); });
   for (std::vector<backend::StoredRecord> offered;;) {
     const auto progress = (*rebuild)->step(thresholds.import_commit_bytes, std::exchange(offered, {}));
     if (!progress.ok() || progress->is_done) return progress.status();

@@ -231,6 +231,19 @@ CorruptLog merge_log(env::FileSystem& files, const std::vector<Survivor>& surviv
   return result;
 }
 
+// Prepends the entries after `base` to the log in `data`, if the WALs still have them all.
+void extend_log(env::FileSystem& files, const std::vector<Survivor>& survivors, Position base,
+                datadir::DataCheck& data) {
+  wal::LogFragments fragments;
+  const std::vector<raft::Entry> earlier =
+      trace_in_all(files, survivors, fragments, {base.term, base.index}, {data.snapshot_term, data.snapshot}).entries;
+  if (earlier.empty()) return;
+  data.state.commit = committed_in(data);
+  data.entries.insert(data.entries.begin(), earlier.begin(), earlier.end());
+  data.snapshot = base.index;
+  data.snapshot_term = base.term;
+}
+
 // True if every quorum includes a voter whose WAL still has its end, so that no committed entry can be unknown.
 bool knows_end(const std::vector<Survivor>& survivors, const Candidate& chosen) {
   const Survivor& source = chosen.database != nullptr ? *chosen.database : *chosen.log;
@@ -332,6 +345,13 @@ absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors
     RETURN_IF_ERROR(log.status());
     if (!data.identity.cluster_id) data.identity = wal::decode_metadata(log->metadata).value_or(wal::Metadata{});
     survivor.corrupt_log = merge_log(files, survivors, *std::move(log), data);
+  }
+  // An older database can stand in for one that has lost records.
+  for (Survivor& each : survivors) {
+    const bool is_complete = each.data.database.ok() && (!each.corruption || each.corruption->dropped.empty());
+    if (is_complete || !each.data.log.ok()) continue;
+    for (const Survivor& other : survivors)
+      if (other.data.database.ok()) extend_log(files, survivors, applied_position(other.data), each.data);
   }
   return absl::OkStatus();
 }
