@@ -121,7 +121,17 @@ class Auto(MonitorCase):
             shutil.rmtree(third.data_dir + "/member/wal")
             first.etcdctl("snapshot", "save", third.data_dir + "/member/snap/db")
 
-        for harm in (damage_log, leave_etcds_database,
+        before = voters_of(first)
+        third.stop()
+        damage_log()
+        third.start().wait_ready().wait_until_said("repaired the WAL")
+        self.assertEqual(voters_of(first), before)
+
+        def destroy_log():
+            for path in *glob.glob(third.data_dir + "/member/wal/*.wal"), third.data_dir + "/member/wal-witness":
+                pathlib.Path(path).write_bytes(b"damage" * 9999)
+
+        for harm in (destroy_log, leave_etcds_database,
                      lambda: shutil.rmtree(third.data_dir + "/member/wal"), restore_older_copy, remove,
                      lambda: (remove(), pathlib.Path(third.data_dir, "member/snap/db").write_bytes(b"damage" * 9999))):
             before = voters_of(first)

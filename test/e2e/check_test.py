@@ -70,6 +70,11 @@ class Check(unittest.TestCase):
         with open(next(pathlib.Path(self.member.data_dir).glob("member/wal/*.wal")), "r+b") as f:
             f.seek(150)
             f.write(b"damage")
+        self.check(0, r"(?s)warning +data: .*\.wal.*would repair its WAL by itself")
+        self.member.start().wait_ready().put("last", "value")
+        self.member.stop()
+        log, = pathlib.Path(self.member.data_dir).glob("member/wal/*.wal")
+        os.truncate(log, log.read_bytes().index(b"last"))
         self.check(1, r"PROBLEM +data: .*\.wal")
         self.member.start_in_vain()
 

@@ -6,7 +6,7 @@ import unittest
 
 import harness
 from cluster_harness import Cluster, harness_wait
-from monitor_case import ctl
+from monitor_case import ctl, put
 
 WRITTEN, ALTERED = b"as-it-was-written", b"as-somebody-made-it"[:17]
 
@@ -87,6 +87,24 @@ class Corruption(unittest.TestCase):
 
         victim.start().wait_ready()
         self.wait_for_alarm(leader, victim_id)
+
+    def test_only_a_snapshot_without_a_digest_is_compared(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        for sender in harness.HOLDFAST, harness.ETCD_37:
+            cluster = Cluster(harness.HOLDFAST, sender, sender, flags=["--snapshot-count=5", "--snapshot-catchup-entries=1"])
+            self.addCleanup(cluster.close)
+            receiver, *others = cluster.members
+            for member in others:
+                member.start()
+            leader = cluster.leader(others)
+            for number in range(120):
+                put(leader, "key", str(number))
+            receiver.start().wait_ready().wait_until_said("applying snapshot")
+            cluster.assert_equal_hashes(self)
+            if sender == harness.ETCD_37:
+                receiver.wait_until_said("the imported data")
+            receiver.stop()
+            self.assertEqual(receiver.has_said("the imported data"), sender == harness.ETCD_37)
 
     def test_a_healthy_member_passes_and_compactions_are_compared(self):
         _, leader, victim = self.start("--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",

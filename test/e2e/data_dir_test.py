@@ -22,10 +22,10 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 
 
 def contents(folder):
-    """Returns the contents of all files in the directory, except LMDB's lock file, which changes when it is read."""
+    """Returns the contents of all files in the directory, except the database's lock files, which hold no data."""
     found = {}
     for path in sorted(glob.glob(folder + "/**", recursive=True)):
-        if os.path.isfile(path) and not path.endswith("-lock"):
+        if os.path.isfile(path) and not path.endswith(("-lock", ".guard")):
             with open(path, "rb") as f:
                 found[os.path.relpath(path, folder)] = hashlib.sha256(f.read()).hexdigest()
     return found
@@ -61,19 +61,19 @@ class DataDir(unittest.TestCase):
         for flags in [], ["--initial-cluster-state=auto"]:
             server = self.server(*flags).start()
             server.stop()
-            os.rename(self.data(server, "member/format-1"), self.data(server, "member/format-2"))
+            os.rename(self.data(server, "member/format-2"), self.data(server, "member/format-3"))
             with open(self.data(server, "member/snap/db"), "wb") as database:
                 database.write(b"the future" * 9999)
-            self.refused(server, "has format 2, and this release of Holdfast knows only up to 1")
+            self.refused(server, "has format 3, and this release of Holdfast knows only up to 2")
         data, before = self.data(server), contents(self.data(server))
         for command in (["check", data], ["defrag", "--data-dir", data], ["migrate", "--data-dir", data],
                         ["recover", data, "--yes", "--data-dir", data + ".new"], ["hashkv", data + "/member/snap/db"],
                         ["snapshot", "restore", data + "/member/snap/db", "--skip-hash-check", "--data-dir", data + ".new"]):
             result = subprocess.run([harness.UTL, *command], capture_output=True, text=True)
-            self.assertIn("has format 2", result.stderr, command)
+            self.assertIn("has format 3", result.stderr, command)
             self.assertNotEqual(result.returncode, 0)
         self.assertEqual(contents(data), before)
-        os.rename(f"{data}/member/format-2", f"{data}/member/format-1.1")
+        os.rename(f"{data}/member/format-3", f"{data}/member/format-1.1")
         self.refused(server, "has format 1.1")
 
     def test_directories_of_all_releases_can_be_used(self):
@@ -188,10 +188,6 @@ class DataDir(unittest.TestCase):
             shutil.rmtree(path) if os.path.isdir(path) else os.remove(path)
         self.refused(server, "missing")
 
-    def records_end(self, path):
-        with open(path, "rb") as f:
-            return len(f.read().rstrip(b"\0"))
-
     def filled(self, *flags):
         """Returns a stopped server with 20 puts in its log and at most a few of them in the backend."""
         server = self.server("--backend-batch-interval", "1h", *flags).start()
@@ -233,14 +229,15 @@ class DataDir(unittest.TestCase):
             byte = f.read(1)
             f.seek(-1, os.SEEK_CUR)
             f.write(bytes([byte[0] ^ 0x10]))
-        self.refused(server, "crc")
+        self.refused(server, "is corrupt")
+        self.assertIn("holdfastutl recover", server.log())
 
     # WAL-10
     def test_torn_tail_of_the_log(self):
         server, log = self.filled()
-        end = self.records_end(log)
         with open(log, "r+b") as f:
-            f.truncate(end - 40)
+            f.truncate(f.read().index(b"k19") + 40)
+        os.remove(self.data(server, "member/wal-witness"))  # it would prove that the write was complete
         server.start()
         pairs = server.pairs()
         self.assertEqual(len(pairs), 19)

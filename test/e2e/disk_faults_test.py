@@ -3,6 +3,7 @@ others, or say what to do (docs/corruption.md)."""
 import collections
 import contextlib
 import json
+import mmap
 import os
 import pathlib
 import random
@@ -15,6 +16,7 @@ import unittest
 import harness
 import rpc
 from cluster_harness import Cluster, harness_wait
+from restore_test import digests
 
 KEYS, PAGE_BYTES, SECTOR_BYTES = 2000, 4096, 512
 LAST_PAGE_OFFSET = 136  # in a meta page
@@ -44,6 +46,20 @@ def overwrite(member, text, by):
         assert text in contents
         while (at := contents.find(text, at + 1)) >= 0:
             os.pwrite(file.fileno(), by, at)
+
+
+def zero_around(path, text, size):
+    """Zeroes each aligned block of `size` bytes in which `text` begins."""
+    with open(path, "r+b") as file, mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as contents:
+        assert (at := contents.find(text)) >= 0
+        while at >= 0:
+            os.pwrite(file.fileno(), bytes(size), at - at % size)
+            at = contents.find(text, at + 1)
+        os.fsync(file.fileno())
+
+
+def zero_page(member, text):
+    zero_around(database(member), text, PAGE_BYTES)
 
 
 def tool(*command):
@@ -107,22 +123,26 @@ class Damage(unittest.TestCase):
         self.assertFalse(member.has_said("starting again"))
         self.assert_findings(member, {"repaired-database": 1})
 
-    def test_a_damaged_page_is_repaired_by_another_database(self):
+    def test_a_damaged_page_is_rebuilt_without_a_restart(self):
         member = self.start(3)
-        identity = member.id()
         overwrite(member, value_of(77), bytes(SECTOR_BYTES))
         self.wait_for_repair(member)
-        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 1)
-        self.assertEqual(member.id(), identity)
-        self.assertTrue(database(member).with_suffix(".damaged").exists())
+        harness_wait(lambda: member.metric('holdfast_backend_repairs_total{kind="page"}') == 1, 30, member.log)
+        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0)
+        self.assertFalse(member.has_said("starting again"))
+        self.assert_findings(member, {"repaired-database": 1})
 
     def test_a_database_without_meta_pages_is_fetched_at_the_start(self):
         member = self.start(3)
+        identity = member.id()
         member.kill()
         with open(database(member), "r+b") as file:
             file.write(bytes(2 * PAGE_BYTES))
         self.assertEqual(tool(harness.UTL, "check", member.data_dir)[0], 1)
         self.wait_for_repair(member.start())
+        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 1)
+        self.assertEqual(member.id(), identity)
+        self.assertTrue(database(member).with_suffix(".damaged").exists())
 
     def test_a_single_member_names_the_key_and_serves_the_others(self):
         member = self.start(1)
@@ -147,7 +167,9 @@ class Damage(unittest.TestCase):
         member = self.start(1)
         member.stop()
         overwrite(member, value_of(77), bytes(SECTOR_BYTES))
-        self.assertIn("holdfastutl recover", member.start_in_vain())
+        member.start().wait_ready().wait_until_said("holdfastutl recover")
+        self.assertEqual(member.get("k01234"), value_of(1234).decode())
+        self.assertFalse(self.reads_all(member) or self.backs_up(member))
 
     def test_a_single_member_starts_with_a_damaged_value(self):
         member = self.start(1)
@@ -200,6 +222,38 @@ class Damage(unittest.TestCase):
             self.assertEqual(status, 0, output)
             self.assertIn(f"{KEYS} keys", output)
             self.assertNotIn("These damaged records", output)
+
+    def test_recover_takes_lost_pages_from_directories_that_are_corrupt_elsewhere(self):
+        leader = self.start(3, "--snapshot-count=5")
+        with connect(leader) as client:
+            client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
+        self.cluster.assert_equal_hashes(self)
+        behind, other = self.cluster.followers()
+        behind.stop()  # it keeps the deleted key
+        with connect(leader) as client:
+            client.Compact(revision=client.DeleteRange(key=b"k00078").header.revision, physical=True)
+            for _ in range(12):
+                client.Put(key=b"k00000", value=value_of(0))
+        other.stop(), leader.stop()
+        for member, number in (leader, 77), (other, 777), (behind, 1234):
+            zero_page(member, value_of(number))
+        for member in leader, other:
+            overwrite(member, b"ABCDEFGH", b"B")
+        directories = [member.data_dir for member in (leader, behind, other)]
+        before = [digests(directory) for directory in directories]
+        for given in directories, directories[:2]:
+            status, output = self.recover(*given)
+            self.assertEqual(status, 0, output)
+            self.assertIn(f"{KEYS - 1} keys", output)
+            self.assertNotIn("These damaged records", output)
+        self.assertEqual([digests(directory) for directory in directories], before)
+        # A record without any copy must not cost the others.
+        overwrite(behind, b"ABCDEFGH", b"B")
+        status, output = self.recover(*directories[:2], "--drop-damaged", "--dry-run=false", "--yes")
+        self.assertEqual(status, 0, output)
+        self.assertIn('records of the bucket "lease";', output)
+        with connect(leader.start(f"--data-dir={self.cluster.folder}/new").wait_ready()) as client:
+            self.assertTrue([pair.value for pair in client.Range(**ALL).kvs] == [value_of(n) for n in range(KEYS) if n != 78])
 
     def test_recover_names_what_it_drops_and_keeps_auth_on(self):
         member = self.start(1, "--snapshot-count=5")

@@ -110,6 +110,9 @@ class Recover(unittest.TestCase):
         database = pathlib.Path(member.data_dir, "member/snap/db")
         database.write_bytes(database.read_bytes().replace(WRITTEN, WRITTEN[::-1]))
         arguments = member.data_dir, behind, f"--data-dir={member.data_dir}.new", "--yes"
+        self.assertIn("- 21 keys", recover(*arguments, "--dry-run").stdout)  # the WAL still has the value
+        log, = pathlib.Path(member.data_dir).glob("member/wal/*.wal")
+        log.write_bytes(log.read_bytes().replace(WRITTEN, WRITTEN[::-1]))
         refused = recover(*arguments)
         self.assertIn("committed entries would be lost", refused.stderr, refused.stdout)
         self.assertIn("With --drop-damaged", refused.stdout)
