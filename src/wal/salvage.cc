@@ -42,7 +42,8 @@ LogFragments::Trace LogFragments::trace(EntryId base, EntryId last) const {
 namespace {
 
 // Returns the file's bytes. Unreadable sectors are filled with 0xff, which no interrupted write leaves.
-absl::StatusOr<std::string> read_segment(env::File& file) {
+// `unreadable` gets the error of the first one.
+absl::StatusOr<std::string> read_segment(env::File& file, absl::Status& unreadable) {
   const absl::StatusOr<uint64_t> size = file.size();
   RETURN_IF_ERROR(size.status());
   std::string bytes(*size, '\0');
@@ -53,6 +54,7 @@ absl::StatusOr<std::string> read_segment(env::File& file) {
     const size_t length = std::min<size_t>(kSectorBytes, bytes.size() - at);
     const absl::Status status = file.read_at(at, &bytes[at], length).status();
     if (!absl::IsDataLoss(status)) RETURN_IF_ERROR(status);
+    unreadable.Update(status);
     if (!status.ok()) bytes.replace(at, length, length, '\xff');
   }
   return bytes;
@@ -94,6 +96,7 @@ class Salvager {
   env::FileSystem& files_;
   const std::string& directory_;
   std::string path_, bytes_;  // of the current segment
+  absl::Status unreadable_;   // likewise
   uint64_t used_bytes_ = 0;   // only zeros follow
   Position at_;               // of the next record
   Position verified_;         // the end of the last valid record
@@ -152,8 +155,9 @@ std::optional<std::pair<uint64_t, uint32_t>> Salvager::find_durable_record(uint6
 }
 
 void Salvager::note_hole(std::string_view what) {
-  log.corruption.Update(
-      fault_status(Fault::corrupt, fmt::format("wal: {}: in file '{}' at position: {}", what, path_, at_.offset)));
+  const std::string cause = unreadable_.ok() ? "" : fmt::format(" ({})", message(unreadable_));
+  log.corruption.Update(fault_status(
+      Fault::corrupt, fmt::format("wal: {}: in file '{}' at position: {}{}", what, path_, at_.offset, cause)));
   log.corrupt_segments.insert(at_.sequence);
   last_hole_ = at_;
   terms_ = {};
@@ -214,7 +218,8 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last) {
   const auto file = files_.open(path, env::OpenMode::read);
   RETURN_IF_ERROR(file.status());
   std::string().swap(bytes_);
-  absl::StatusOr<std::string> bytes = read_segment(**file);
+  unreadable_ = absl::OkStatus();
+  absl::StatusOr<std::string> bytes = read_segment(**file, unreadable_);
   RETURN_IF_ERROR(bytes.status());
   bytes_ = *std::move(bytes);
   used_bytes_ = without_trailing_zeros(bytes_).size();
