@@ -41,6 +41,10 @@ struct Wreck {
       for (const std::string& name : *names) {
         const auto bytes = env::read_file(machine.disk(), "/data" + dir + "/" + name, 1 << 30);
         const auto copy = disk.open(paths.data_dir + dir + "/" + name, env::OpenMode::create);
+        if (absl::IsDataLoss(bytes.status())) {  // a bad sector leaves an empty copy
+          served = {};
+          continue;
+        }
         ASSERT_TRUE(bytes.ok() && (*copy)->write_at(0, *bytes).ok());
       }
     }
@@ -159,6 +163,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
     corrupted = corrupted || !survivor->data.can_start();
     if (survivor->data.identity.cluster_id) survivors.push_back(*std::move(survivor));
   }
+  ASSERT_EQ(recovery::merge_logs(wreck.disk, survivors), absl::OkStatus());
   const auto plan = recovery::make_plan(survivors);
   if (absl::IsDataLoss(plan.status()) && served <= Revision(1)) return;
   ASSERT_EQ(plan.status(), absl::OkStatus());
