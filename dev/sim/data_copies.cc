@@ -89,7 +89,7 @@ std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines
   env::NullMetrics metrics;
   std::vector<Copy> copies;
   for (const auto& machine : machines) {
-    if (!machine->in_cluster() || !machine->id()) continue;
+    if (!machine->in_cluster()) continue;
     std::unique_ptr<SimDisk> disk = machine->disk().clone(0);
     auto data = startup::read_local_data({*disk, machine->clock(), quiet, metrics}, machine->config());
     if (absl::IsDataLoss(data.status()) && machine->expects_corruption) return "the ID of " + machine->name();
@@ -102,7 +102,7 @@ std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines
   std::vector<Copy> members;
   const std::set<MemberId> removed = newest->data.removed;
   for (Copy& each : copies)
-    if (!removed.contains(each.machine.id()) || &each == &*newest) members.push_back(std::move(each));
+    if (!removed.contains(each.data.self.node_id) || &each == &*newest) members.push_back(std::move(each));
   const Copy& best = *std::ranges::max_element(members, {}, [](const Copy& each) { return each.data.summary.applied; });
   for (const Copy& own : members) {
     if (!own.machine.expects_corruption) continue;

@@ -310,7 +310,8 @@ void Machine::on_opened() {
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
-  world_.configurations.restarted(id_, stored_index(*member_));
+  index_at_open_ = stored_index(*member_);
+  world_.configurations.restarted(id_, index_at_open_);
   raft_changes_.reset();
   const MemberId self = member_->info().member_id();
   if (self != id_) world_.violation(fmt::format("{} is {:x} instead of {:x}", name(), self.value, id_.value));

@@ -155,6 +155,7 @@ class Machine {
                ? boot_->data_repair()
                : nullptr;
   }
+  Index index_at_open() const { return index_at_open_; }  // what the database had applied at the last start
   const std::string& boot_progress() const { return boot_progress_; }
   const cluster::MemberConfig& config() const { return config_; }
   // The last process has learned that its member was removed.
@@ -250,6 +251,7 @@ class Machine {
   bool died_joining_ = false;
   bool told_ = false;  // the process has learned that its member was removed
   std::string boot_progress_;
+  Index index_at_open_;
   bool lacks_entries_ = false;  // the process has learned that it has lost entries
   bool power_is_cut_ = false;   // but the process hasn't died yet
   uint64_t snapshots_installed_ = 0;

@@ -151,6 +151,7 @@ void Simulation::on_task(Machine& machine) {
   watchers_->learn(machine);
   if (progress.start != machine.starts()) {
     // Entries that the backend already contains have no effect when they are applied again.
+    progress.highest = std::max(progress.highest, machine.index_at_open());
     progress = {machine.lives(), machine.starts(), {}, progress.highest, progress.highest};
   }
   const Index applied = machine.member().info().applied();

@@ -89,6 +89,7 @@ inline Knobs quiet_knobs(int members, int machines) {
   Knobs knobs;
   knobs.members = members;
   knobs.machines = knobs.members_max = machines;
+  knobs.config.wal_segment_bytes = 1 << 20;
   knobs.clients.clients = 3;
   knobs.clients.think_max = std::chrono::milliseconds(50);
   return knobs;
