@@ -155,7 +155,7 @@ struct SideBatch {
   std::vector<RevisionKey> erased;         // records to delete from Bucket::key
   std::vector<std::string> erased_chunks;  // keys to delete from Bucket::index
   std::vector<Put> puts;                   // written after the erasures
-  std::vector<Put> repairs;                // each is written only if the stored value fails its checksum
+  std::vector<Put> repairs;                // for corrupt values; must be alone, and are dropped at a corrupt page
 };
 
 class Backend : public std::enable_shared_from_this<Backend> {

@@ -233,8 +233,13 @@ bool BackendCore::execute(Work& work) {
     if (has_dropped_index_)
       has_dropped_index_ =
           std::erase_if(work.side->puts, [](const auto& put) { return put.bucket == Bucket::index; }) == 0;
-    if (!write([&](Engine::Writer& writer) { write_side(*work.side, writer, environment_.committer); })) return false;
-    for (const SideBatch::Put& put : work.side->repairs) engine_->corruption().remove_record(put.key);
+    if (write([&](Engine::Writer& writer) { write_side(*work.side, writer, environment_.committer); })) {
+      for (const SideBatch::Put& put : work.side->repairs) engine_->corruption().remove_record(put.key);
+    } else if (waits_for_rebuild && !work.side->repairs.empty()) {
+      waits_for_rebuild = false;  // the records will be fetched again, so they needn't hold up other commits
+    } else {
+      return false;
+    }
   }
   if (work.defragmented) {
     maintenance_.defragment(std::move(work.defragmented));
@@ -243,6 +248,7 @@ bool BackendCore::execute(Work& work) {
   if (work.successor != nullptr) {
     const absl::Status status = work.successor->take_place_of(*engine_);
     if (status.ok()) maintenance_.stop(absl::OkStatus());
+    can_rebuild_ = can_rebuild_ && !status.ok();
     work.on_engine_replaced(status);
   }
   closed_ = work.close == Work::Close::yes;

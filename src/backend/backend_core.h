@@ -180,7 +180,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   const BackendEnvironment environment_;
   const QuotaSize counted_;
   const size_t sealed_max_;
-  const bool can_rebuild_;
+  bool can_rebuild_;  // used by the committer only
   const std::unique_ptr<Engine> engine_;
   bool has_dropped_index_ = false;  // used by the committer only; see execute()
   bool checks_disk_ = false;        // used by the committer only

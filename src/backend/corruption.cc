@@ -70,6 +70,11 @@ std::vector<std::string> CorruptionReport::records(size_t limit, std::string_vie
   return keys;
 }
 
+bool CorruptionReport::has_record(std::string_view key) const {
+  const MutexLock lock(mutex_);
+  return records_.contains(key);
+}
+
 size_t CorruptionReport::record_count() const {
   const MutexLock lock(mutex_);
   return records_.size();

@@ -50,6 +50,7 @@ class CorruptionReport {
   // Returns the first `limit` keys of corrupt records that are greater than `after`.
   std::vector<std::string> records(size_t limit = SIZE_MAX, std::string_view after = {}) const;
   size_t record_count() const;
+  bool has_record(std::string_view key) const;
   absl::Status structure() const;  // the first error passed to add_to_structure(), or OK
 
  private:

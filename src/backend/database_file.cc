@@ -199,6 +199,7 @@ absl::Status import_database(DatabaseFile& file, Engine& engine, absl::FunctionR
   if (!file.digest() && imported->empty()) RETURN_IF_ERROR(file.verify().status());
   for (const Bucket bucket : kBucketsByName)
     RETURN_IF_ERROR(import_bucket(file, engine, bucket, after_commit, commit_bytes, source));
+  RETURN_IF_ERROR(engine.evict_from_cache());
   return verify_import(engine, file.digest());
 }
 

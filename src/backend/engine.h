@@ -232,7 +232,7 @@ class Engine {
     virtual ~Writer() = default;
     virtual void put(Bucket bucket, std::string_view key, std::string_view value) = 0;
     virtual void erase(Bucket bucket, std::string_view key) = 0;  // does nothing if the key is absent
-    // Replaces a value of Bucket::key or Bucket::index only if it is there and fails its checksum.
+    // Replaces a value of Bucket::key only if it is there and fails its checksum.
     virtual void repair(Bucket bucket, std::string_view key, std::string_view value) {}
   };
   // Runs one write transaction: calls `fill` once, then makes its changes durable. After an error none of the changes
@@ -288,11 +288,14 @@ class Engine {
   CorruptionReport& corruption() { return corruption_; }
   // Restarts the process after fatal corruption. The next open either verifies the whole file or rejects it
   // immediately, so that it is repaired completely first.
-  enum class NextOpen : uint8_t { verifies, refuses };
+  // With `replaces`, even the records with valid checksums may be wrong, so none is kept or given to another member.
+  enum class NextOpen : uint8_t { verifies, refuses, replaces };
   [[noreturn]] virtual void stop_for_repair(const absl::Status& corruption, NextOpen next = NextOpen::verifies);
 
   // Unmaps the file's pages from this process, after a large scan. Thread-safe.
   virtual void release_pages() = 0;
+  // Makes the commits durable, and later reads come from the disk. Committer only.
+  virtual absl::Status evict_from_cache() { return absl::OkStatus(); }
 
   // Creates a *successor*: an empty engine for a new state that will replace this engine's (a snapshot, an imported
   // file). Commits of the successor are atomic but not durable: after a crash nothing of it is left. Only one successor

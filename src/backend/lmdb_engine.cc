@@ -90,12 +90,14 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
   const auto found = lmdb::find_state(**file, options.path);
   if (!found.ok()) return found.status();
   const lmdb::FileState& state = found->state;
-  const absl::StatusOr<bool> is_refused = files.exists(refusal_path(options.path));
-  RETURN_IF_ERROR(is_refused.status());
-  if (*is_refused)
-    return corruption_error(fmt::format(
-        "{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
-        env::read_file(files, refusal_path(options.path), kReasonBytesMax).value_or(""), refusal_path(options.path)));
+  for (const std::string& marker : {refusal_path(options.path), divergence_path(options.path)}) {
+    const absl::StatusOr<bool> is_refused = files.exists(marker);
+    RETURN_IF_ERROR(is_refused.status());
+    if (*is_refused)
+      return corruption_error(
+          fmt::format("{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
+                      env::read_file(files, marker, kReasonBytesMax).value_or(""), marker));
+  }
   const absl::StatusOr<bool> is_suspect = files.exists(suspect_path(options.path));
   RETURN_IF_ERROR(is_suspect.status());
   if (*is_suspect) log.info("verifying the whole database", {{"path", options.path}});
@@ -159,6 +161,7 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   void release_pages() override { current()->release_pages(); }
   absl::StatusOr<std::unique_ptr<Engine>> make_successor() override;
   absl::StatusOr<std::unique_ptr<Engine>> resume_successor(uint64_t id) override;
+  absl::Status evict_from_cache() override { return own_env().evict_from_cache(); }
   absl::Status sync() override { return own_env().sync(); }
   absl::Status take_place_of(Engine& predecessor) override;
 
@@ -347,7 +350,7 @@ absl::StatusOr<std::string> LmdbEngine::scrub_step(std::string_view position, si
   if (!findings.chunks.empty()) {
     log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
     note(commit([&](Writer& writer) {
-      for (const std::string& key : findings.chunks) writer.repair(Bucket::index, key, {});
+      for (const std::string& key : findings.chunks) writer.put(Bucket::index, key, {});
     }));
   }
   RETURN_IF_ERROR(done.status());
@@ -363,7 +366,9 @@ void LmdbEngine::tick() {
 void LmdbEngine::stop_for_repair(const absl::Status& corruption, NextOpen next) {
   coverage_probe<"backend.stopped_for_repair">();
   if (!is_replaced_) {
-    const std::string path = next == NextOpen::refuses ? refusal_path(options_.path) : suspect_path(options_.path);
+    const std::string path = next == NextOpen::verifies  ? suspect_path(options_.path)
+                             : next == NextOpen::refuses ? refusal_path(options_.path)
+                                                         : divergence_path(options_.path);
     const auto file = files_.open(path, env::OpenMode::create_or_open);
     // Without the marker, a restart would serve the same database again.
     if (!file.ok())
@@ -483,6 +488,9 @@ absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions&
                                                               const std::string& source) {
   auto guard = lock_database(files, options.path);
   if (!guard.ok()) return guard.status();
+  const absl::StatusOr<bool> has_diverged = files.exists(divergence_path(options.path));
+  RETURN_IF_ERROR(has_diverged.status());
+  if (*has_diverged) return corruption_error("the database differs from that of the other members");
   auto rebuild = std::make_unique<ClosedFileRebuild>(options, files, *std::move(guard));
   RETURN_IF_ERROR(rebuild->begin(source.empty() ? options.path : source, format, log));
   return rebuild;
@@ -503,9 +511,11 @@ bool is_in_use(env::FileSystem& files, const std::string& path) {
 }
 
 std::string suspect_path(const std::string& path) { return path + ".suspect"; }
+std::string divergence_path(const std::string& path) { return path + ".diverged"; }
 
 absl::Status forget_corruption(env::FileSystem& files, const std::string& path) {
   RETURN_IF_ERROR(files.remove_all(suspect_path(path)));
+  RETURN_IF_ERROR(files.remove_all(divergence_path(path)));
   return files.remove_all(refusal_path(path));
 }
 

@@ -6,6 +6,7 @@
 //   .guard       is locked while the file is open, because LMDB itself would let a second process open it
 //   .suspect     makes the next open verify everything
 //   .refused     makes the next open fail, so that the database is repaired first; describes the corruption
+//   .diverged    like .refused, but only another member's database can help
 //   .defrag      the copy that a defragmentation or a rebuild is writing; the next open removes it
 //   .successor   a new state that is being built; the next open removes it
 //   .import-ID   like .successor, but resumed after a restart
@@ -66,9 +67,10 @@ absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions&
 
 // Returns true if another process has the file `path` open.
 bool is_in_use(env::FileSystem& files, const std::string& path);
-// Returns the path of the file .suspect.
+// Returns the paths of the files .suspect and .diverged.
 std::string suspect_path(const std::string& path);
-// Removes the files .suspect and .refused.
+std::string divergence_path(const std::string& path);
+// Removes the files .suspect, .refused and .diverged.
 absl::Status forget_corruption(env::FileSystem& files, const std::string& path);
 // Removes the .import-ID files of `path`, apart from those whose ID is `except`. Ignores errors.
 void remove_imports(env::FileSystem& files, const std::string& path, std::optional<uint64_t> except = {});

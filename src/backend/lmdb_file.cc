@@ -81,13 +81,16 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSy
 }
 
 void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit) {
-  const bool can_continue = dynamic_cast<LmdbFile*>(&file) != nullptr;  // a bbolt cursor ends at its first error
-  const auto cursor = file.cursor_near(gap.bucket, gap.from);
-  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(can_continue && is_corruption(more.status()));
-       more = cursor->next())
-    if (more.ok() && cursor->key() >= gap.from &&
-        !(gap.contains(cursor->key()) && visit(cursor->key(), cursor->value())))
-      return;
+  scan_readable(*file.cursor_near(gap.bucket, gap.from), gap, visit);
+}
+
+void scan_readable(RecordCursor& cursor, const Gap& gap, Visitor visit) {
+  const bool can_continue = dynamic_cast<BucketCursor*>(&cursor) != nullptr;  // a bbolt cursor ends at its first error
+  for (absl::StatusOr<bool> more = cursor.next(); more.value_or(can_continue && is_corruption(more.status()));
+       more = cursor.next()) {
+    if (!more.ok() || cursor.key() < gap.from) continue;
+    if (!gap.contains(cursor.key()) || !visit(cursor.key(), cursor.value())) return;
+  }
 }
 
 }  // namespace holdfast::backend

@@ -22,5 +22,6 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSy
 
 // Visits the readable records in the gap until `visit` returns false.
 void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit);
+void scan_readable(RecordCursor& cursor, const Gap& gap, Visitor visit);
 
 }  // namespace holdfast::backend

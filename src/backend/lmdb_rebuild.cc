@@ -137,8 +137,8 @@ void Rebuild::scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writ
   if (lmdb::load<uint64_t>(bytes) != page) return;  // the middle of a value, or a misdirected write
   lmdb::visit_leaf_nodes(bytes, page, [&](auto key, auto stored) { use_found(key, stored, writer); });
   const uint64_t run_pages = lmdb::overflow_pages(bytes);
-  if (run_pages == 0) return;
-  next_page_ = std::min(page + run_pages, pages.count);  // a client's value could imitate pages
+  if (run_pages == 0 || page + run_pages > pages.count) return;
+  next_page_ = page + run_pages;  // a client's value could imitate pages
   const int64_t revision = format_.revision_of(bytes.substr(lmdb::kPageHeaderBytes));
   const std::vector<std::pair<std::string, size_t>> candidates(
       corrupt_values_.lower_bound(RevisionKeyBytes(RevisionPair{revision, 0}).view()),
@@ -171,6 +171,8 @@ absl::StatusOr<bool> Rebuild::fill_gaps(size_t tree, const lmdb::Digest& expecte
     digest += digest_of_record(tree, key, value);
     added.emplace(key, value);
   }
+  // A member that is behind with a compaction offers too much. That must not spoil the next member's offer.
+  if (digest.records >= expected.records) offered_[tree].clear();
   if (digest != expected || added.empty()) return digest == expected;
   coverage_probe<"backend.gap_filled">();
   RETURN_IF_ERROR(write([&](LmdbWriter& writer) {

@@ -160,6 +160,10 @@ void LmdbWriter::repair(Bucket bucket, std::string_view key, std::string_view va
   const auto tree = static_cast<size_t>(bucket);
   std::optional<std::string_view> stored = find(tree, key);
   if (!stored || lmdb::verify_record(tree, key, *stored)) return;
+  if (stored->size() != value.size()) {  // the digest would then be wrong forever
+    corruption_ = lmdb::corrupt_page(open(tree)->committed.page(), "has a record with a wrong size");
+    return;
+  }
   coverage_probe<"backend.record_repaired">();
   put_in_tree(tree, key, value);
 }

@@ -43,7 +43,8 @@ LogRecoveryPlan plan_with_unknown_end(const LogSummary& self, std::span<const Lo
     return {.waits_for =
                 "the end of the WAL is unreadable on a quorum of the voters, so acknowledged writes may be lost"};
   return {.targets = {std::ranges::max_element(all, {}, &LogSummary::last)->last},
-          .term = std::ranges::max_element(all, {}, &LogSummary::term)->term};
+          .term = std::ranges::max_element(all, {}, &LogSummary::term)->term,
+          .is_uncertain = 2 * lost_ends > voters.size()};
 }
 
 }  // namespace

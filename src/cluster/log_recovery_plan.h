@@ -27,6 +27,7 @@ struct LogRecoveryPlan {
   std::vector<raft::EntryId> targets = {};
   // If set, the member must move to this term, and cast no new vote in it.
   Term term = {};
+  bool is_uncertain = false;   // a quorum knows its last entry only from the witnesses
   std::string waits_for = {};  // why there is no target, for the operator
 };
 

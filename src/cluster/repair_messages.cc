@@ -206,8 +206,9 @@ RepairResponse donate_records(const RepairRequest& request, const Thresholds& th
 
 absl::StatusOr<RepairResponse> donate_entries(env::FileSystem& files, const MemberConfig& config,
                                               const RepairRequest& request) {
-  auto fragments =
-      wal::read_fragments(files, config.wal_path(), request.first, request.index, config.thresholds.repair_piece_bytes);
+  constexpr size_t kPieces = 8;  // each request reads a whole segment
+  auto fragments = wal::read_fragments(files, config.wal_path(), request.first, request.index,
+                                       kPieces * config.thresholds.repair_piece_bytes);
   if (!fragments.ok()) return fragments.status();
   return RepairResponse{.fragments = *std::move(fragments)};
 }

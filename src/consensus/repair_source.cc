@@ -6,6 +6,7 @@
 #include "apply/alarm_store.h"
 #include "apply/state_machine.h"
 #include "backend/backend.h"
+#include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "consensus/raft_owner.h"
@@ -90,8 +91,11 @@ std::string RepairSource::read_records(backend::Backend& backend, int64_t revisi
                                        const cluster::RepairRequest& request) const {
   const auto scan = [&](const backend::Gap& gap, backend::Visitor visit) {
     if (mutant("repair.needs_intact_donor") && !backend.corruption().empty()) return;
+    if (gap.bucket != backend::Bucket::key) {  // a scan would restart this member if it is corrupt there too
+      backend::CommittedView committed = backend.committed_view();
+      return backend::scan_readable(*committed.reader().cursor(gap.bucket), gap, visit);
+    }
     backend::ReadView view = backend.view();
-    if (gap.bucket != backend::Bucket::key) return view.scan(gap.bucket, gap.from, gap.to, visit);
     backend::RevisionKey from;
     if (!backend::parse_revision_key(gap.from.substr(0, backend::kRevisionKeyBytes), from)) from = {};
     view.skip_corrupt_values();

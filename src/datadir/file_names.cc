@@ -10,17 +10,18 @@ namespace {
 
 // In these patterns, '#' stands for 16 hexadecimal digits, and '*' for one or more.
 constexpr std::string_view kMemberFiles[] = {
-    "#-#.wal",         "#-#.wal.tmp", "0.tmp",     "1.tmp",   // WAL segments (wal/segments.h)
-    "#-#.snap",        "#.snap.db",   "tmp*",      "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
-    "db.damaged",                                             // the database that a repair has replaced
-    "db.tmp-holdfast", "doctor.tmp",  ".touch",               // temporary files of the tools and of startup
-    "tokens",          "format-*",    "cluster-*", "wal-witness", "scrub"};
+    "#-#.wal",         "#-#.wal.tmp",      "0.tmp",     "1.tmp",   // WAL segments (wal/segments.h)
+    "#-#.snap",        "#.snap.db",        "tmp*",      "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
+    "db.damaged",      "#-#.wal.replaced",                         // what a repair has replaced
+    "db.tmp-holdfast", "doctor.tmp",       ".touch",               // temporary files of the tools and of startup
+    "tokens",          "format-*",         "cluster-*", "wal-witness", "scrub"};
 constexpr std::string_view kPreservedFiles[] = {
     "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb_engine.h).
 constexpr std::string_view kDatabaseFiles[] = {"db", "db.import-#", "db.tmp-lmdb", "holdfast.lmdb"};
-constexpr std::string_view kDatabaseSuffixes[] = {"",        "-lock",        ".guard",     ".suspect",       ".refused",
-                                                  ".defrag", ".defrag-lock", ".successor", ".successor-lock"};
+constexpr std::string_view kDatabaseSuffixes[] = {"",           "-lock",          ".guard",  ".suspect",
+                                                  ".refused",   ".diverged",      ".defrag", ".defrag-lock",
+                                                  ".successor", ".successor-lock"};
 
 bool matches_pattern(std::string_view name, std::string_view pattern) {
   for (const char wanted : pattern) {

@@ -152,7 +152,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   auto successor = engine->resume_successor(snapshot.index.value);
   if (!successor.ok()) return successor.status();
   const absl::StatusOr<raft::Snapshot> whole = with_snap_file(files, log, snap_dir, snapshot);
-  if (!whole.ok()) return whole.status();
+  if (!whole.ok()) return absl::IsDataLoss(whole.status()) ? backend::as_corruption(whole.status()) : whole.status();
   const absl::Status imported =
       import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log, config.thresholds);
   if (backend::is_corruption(imported)) {

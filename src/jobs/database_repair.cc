@@ -17,10 +17,12 @@ namespace {
 constexpr env::Duration kInterval = std::chrono::milliseconds(200);
 // For this long, the peers may fill the gaps of a rebuild before a whole database is considered.
 constexpr env::Duration kGapPatience = std::chrono::seconds(3);
-constexpr env::Duration kRebuildPause = std::chrono::seconds(10);  // at least, after a failure
+constexpr env::Duration kRebuildPause = std::chrono::seconds(1);  // at least, after a failure
 // A member that can't commit stays in the quorum for this long. Its memory grows meanwhile.
 constexpr env::Duration kBlockedMax = std::chrono::minutes(5);
+// Rebuilding is pointless if the same corruption returns so often, each time within the interval.
 constexpr int kRepetitionsMax = 3;
+constexpr env::Duration kRepetitionInterval = std::chrono::minutes(1);
 constexpr env::Duration kAdviceDelay = std::chrono::seconds(10), kAdviceInterval = std::chrono::minutes(1);
 // Naming the key of a record takes a walk over all keys.
 constexpr size_t kReportedMax = 16;
@@ -57,10 +59,12 @@ void DatabaseRepair::run() {
   if (!needs_rebuild) {
     applied_before_ = Index(0);
     stuck_since_.reset();
+    if (now - rebuilt_at_ > kRepetitionInterval) repetitions_ = 0;
   }
-  if (stuck_since_ && now - *stuck_since_ >= kGapPatience && !is_restarting_) restart_if_a_member_can_help();
+  if (stuck_since_ && now - *stuck_since_ >= kGapPatience && !is_copying_ && !is_restarting_)
+    restart_if_a_member_can_help();
+  if (backend->waits_for_rebuild()) step_down();  // it will soon stop applying entries
   if (needs_rebuild && !is_rebuilding_ && now >= next_rebuild_) rebuild({});
-  // During a rebuild, writing a record could run into the corrupt page, and hold up all commits.
   if (!is_fetching_ && (!needs_rebuild || stuck_since_)) fetch_records();
 }
 
@@ -86,16 +90,21 @@ void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
   if (!next_advice_) next_advice_ = is_alone ? now : now + kAdviceDelay;
   if (now < *next_advice_) return;
   next_advice_ = now + kAdviceInterval;
-  // It can't send snapshots. But the others may be corrupt too, and each change of the leader extends all leases.
-  if (!is_alone && parts_.member.leader() == parts_.member.member_id() && !has_transferred_leadership_)
-    parts_.step_down(cluster::StepDownReason::corruption,
-                     [this](const absl::Status& status) { has_transferred_leadership_ = status.ok(); });
+  if (!is_alone) step_down();  // it can't send snapshots
   parts_.log.error(
       fmt::format(
           "no other member has repaired the damaged database. {}{}",
           structure.ok() ? "To get rid of a damaged record, put or delete its key, and compact. Or: " : "",
           is_alone ? advice_ : "Start another member of Holdfast, or replace this one: `holdfastctl member replace`"),
       {{"damaged-records", static_cast<uint64_t>(corruption.record_count())}, {"error", message(structure)}});
+}
+
+// Only once, because the others may be corrupt too, and each change of the leader extends all leases.
+void DatabaseRepair::step_down() {
+  if (parts_.member.leader() != parts_.member.member_id() || has_transferred_leadership_) return;
+  has_transferred_leadership_ = true;
+  parts_.step_down(cluster::StepDownReason::corruption,
+                   [this](const absl::Status& status) { has_transferred_leadership_ = status.ok(); });
 }
 
 void DatabaseRepair::report_record(const std::string& key) {
@@ -150,9 +159,12 @@ void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::Repai
   last_requested_ = side.repairs.empty() ? keys.back() : side.repairs.back().key;
   if (side.repairs.empty()) return fetch_records();
   const size_t count = side.repairs.size();
-  parts_.member.backend()->commit_side(std::move(side), [this, count] {
-    repaired_records_.add(static_cast<double>(count));
-    parts_.log.warn("repaired damaged records from another member", {{"records", static_cast<uint64_t>(count)}});
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key = last_requested_] {
+    if (!corruption.has_record(key)) {
+      repaired_records_.add(static_cast<double>(count));
+      parts_.log.warn("repaired damaged records from another member", {{"records", static_cast<uint64_t>(count)}});
+    }
     parts_.executor.post([this] { fetch_records(); });
   });
 }
@@ -163,10 +175,8 @@ void DatabaseRepair::rebuild(std::vector<backend::StoredRecord> offered) {
   is_rebuilding_ = !corruption.ok() && !stopped();  // a snapshot may have replaced the database
   if (!is_rebuilding_) return;
   if (std::exchange(rebuilt_for_, corruption) != corruption) repetitions_ = 0;
-  if (repetitions_ >= kRepetitionsMax) {
-    repetitions_ = 0;
+  if (repetitions_ >= kRepetitionsMax)
     return on_rebuild_step(absl::DataLossError("the same corruption returns after each rebuild"), false);
-  }
   const bool has_offered = !offered.empty();
   backend->rebuild(mvcc::kRecordFormat, parts_.thresholds.import_commit_bytes, std::move(offered),
                    [this, has_offered](auto progress) {
@@ -178,18 +188,20 @@ void DatabaseRepair::rebuild(std::vector<backend::StoredRecord> offered) {
 
 void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered) {
   const env::Instant now = parts_.executor.now();
-  if (progress.ok() && progress->gaps.empty()) {
-    if (has_offered) stuck_since_.reset();
+  is_copying_ = progress.ok() && progress->gaps.empty();
+  if (is_copying_) {
     if (!progress->is_done) return rebuild({});
     coverage_probe<"jobs.database_rebuilt">();
     parts_.log.warn("rebuilt the corrupt database");
     rebuilds_.increment();
     ++repetitions_;
+    rebuilt_at_ = now;
     stuck_since_.reset();
     is_rebuilding_ = false;
     return;
   }
   const env::Instant stuck_since = stuck_since_.emplace(stuck_since_.value_or(now));
+  next_rebuild_ = now + std::min<env::Duration>((now - stuck_since) / 10, kAdviceDelay);
   if (!progress.ok()) {
     parts_.log.warn("can't rebuild the database", {{"error", message(progress.status())}});
     next_rebuild_ = now + std::clamp<env::Duration>(now - stuck_since, kRebuildPause, std::chrono::hours(1));
@@ -232,7 +244,7 @@ void DatabaseRepair::restart_if_a_member_can_help() {
       is_restarting_ = false;
       const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
       const absl::Status corruption = backend->corruption().structure();
-      if (!stopped() && stuck_since_ && !corruption.ok())
+      if (!stopped() && !is_copying_ && !corruption.ok())
         backend->stop_for_repair(corruption, backend::Engine::NextOpen::refuses);
     });
   });

@@ -45,6 +45,7 @@ class DatabaseRepair : public PeriodicJob {
   void report_record(const std::string& key);
   // Sends the request to the member that `turn` selects.
   void send(size_t turn, cluster::RepairRequest request, cluster::RemoteCluster::Done<cluster::RepairResponse> done);
+  void step_down();
   void fetch_records();
   void repair(const std::vector<std::string>& keys, cluster::RepairResponse response);
   void rebuild(std::vector<backend::StoredRecord> offered);
@@ -62,7 +63,8 @@ class DatabaseRepair : public PeriodicJob {
   size_t record_turns_ = 0, gap_turns_ = 0, database_turns_ = 0;
   std::string last_requested_;               // the key of a corrupt record
   std::optional<env::Instant> stuck_since_;  // the rebuild has failed or lacks records
-  env::Instant next_rebuild_;
+  bool is_copying_ = false;                  // the last step of the rebuild made progress
+  env::Instant next_rebuild_, rebuilt_at_;
   absl::Status rebuilt_for_;  // the corruption that the last rebuild should have removed
   int repetitions_ = 0;       // of rebuilds for it
   Index applied_before_;      // at the last request for a database

@@ -56,6 +56,7 @@ uint64_t Scrubber::request_pass() {
 void Scrubber::on_start() {
   constexpr uint64_t kBytesMax = 4096;
   next_step_ = parts_.executor.now() + std::chrono::milliseconds(config_.thresholds.scrub_pause_ms);
+  has_seen_corruption_ = !wal::list_replaced_segments(parts_.environment.files, config_.wal_path()).empty();
   const std::string file = env::read_file(parts_.environment.files, path(), kBytesMax).value_or("");
   wire::Field body, checksum, time, phase, segment, position;
   if (wire::Reader outer(file); !outer.next(body) || !outer.next(checksum) || checksum.varint != crc32c(body.bytes))
@@ -158,6 +159,10 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
       std::min<env::Duration>(config_.scrub_interval, std::chrono::milliseconds(config_.thresholds.scrub_pause_ms));
   save();
   if (corrupt_segment_) run_after({});
+  if (env::FileSystem& files = parts_.environment.files; parts_.member.backend()->corruption().empty())
+    for (const wal::SegmentName& name :
+         wal::list_replaced_segments(files, config_.wal_path()))  // or after the next pass
+      files.remove(config_.wal_path() + "/" + name.text() + std::string(wal::kReplacedSuffix)).IgnoreError();
   const MutexLock lock(mutex_);
   error_ = absl::OkStatus();
   if (is_requested_) return;  // the requester waits for a pass that begins later

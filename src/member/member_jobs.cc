@@ -246,7 +246,7 @@ void MemberJobs::check_for_corruption(UniqueFunction<void(absl::Status)> done) {
 
 void MemberJobs::check_import(Task passed) {
   corruption_.check_import([this, passed = std::move(passed)](const absl::Status& status) mutable {
-    if (!status.ok()) shared_.view.backend()->stop_for_repair(status, backend::Engine::NextOpen::refuses);
+    if (!status.ok()) shared_.view.backend()->stop_for_repair(status, backend::Engine::NextOpen::replaces);
     passed();
   });
 }

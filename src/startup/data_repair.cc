@@ -168,6 +168,7 @@ void DataRepair::fetch_database(Index needed, const std::string& obstacle,
                    if (absl::IsResourceExhausted(snapshot.status())) {
                      next_warning_ = parts_.executor.now();
                      next_download_ = next_warning_ + kRepairWarningInterval;
+                     if (rebuild_ != nullptr) next_rebuild_ = next_download_ + kRepairWarningInterval;
                      rebuild_.reset();  // its copy takes space too
                    }
                    end_round(fmt::format("failed to fetch a database from {}: {}", url, message(snapshot.status())));
@@ -176,16 +177,23 @@ void DataRepair::fetch_database(Index needed, const std::string& obstacle,
 
 // --- the WAL ---
 
+// An ordinary power cut must not need an operator, nor all members.
+bool DataRepair::may_drop_torn_tail() const {
+  return local_.summary.end == wal::LogEnd::torn &&
+         (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls + survey_.old_urls != 0 || is_overdue());
+}
+
+void DataRepair::drop_torn_tail() {
+  local_.summary.end = wal::LogEnd::intact;
+  local_.log.corruption.ok() ? finish(absl::OkStatus()) : recover_log();
+}
+
 void DataRepair::recover_log() {
-  cluster::LogSummary self = local_.summary;
-  // An ordinary power cut must not need an operator, nor all members.
-  if (self.end == wal::LogEnd::torn &&
-      (local_.peer_urls.empty() || survey_.has_leader || survey_.etcd_urls + survey_.old_urls != 0 || is_overdue()))
-    self.end = wal::LogEnd::intact;
-  plan_ = cluster::plan_log_recovery(self, survey_.logs);
+  plan_ = cluster::plan_log_recovery(local_.summary, survey_.logs);
+  if (may_drop_torn_tail() && (plan_.targets.empty() || survey_.logs.empty())) return drop_torn_tail();
   if (plan_.targets.empty()) return end_round(plan_.waits_for);
-  if (local_.log.corruption.ok() && plan_.targets.front() == self.last) return finish(absl::OkStatus());
   missing_ = Index(UINT64_MAX);
+  has_failed_request_ = false;
   complete_log(0, 1);
 }
 
@@ -200,9 +208,9 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
         fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
     missing = trace.missing;
     if (missing) continue;
-    const absl::Status status = rewrite_log(base, trace.entries);
-    return finish(local_.log.corruption.ok() && absl::IsResourceExhausted(status) ? absl::OkStatus() : status);
+    return finish(write_log(base, trace.entries));
   }
+  if (may_drop_torn_tail() && is_overdue()) return drop_torn_tail();
   const auto above = fragments.entries.lower_bound({missing, Term()});
   const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
   const Index after =
@@ -213,7 +221,10 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
               [this, target, window, missing](RepairPeers::Responses responses) {
                 bool has_grown = false;
                 for (auto& response : responses)
-                  if (response.ok()) has_grown |= local_.log.fragments.merge(std::move(response->fragments));
+                  if (response.ok())
+                    has_grown |= local_.log.fragments.merge(std::move(response->fragments));
+                  else
+                    has_failed_request_ = true;
                 if (!has_grown) missing_ = std::min(missing_, missing);
                 has_grown ? complete_log(target, std::min(2 * window, missing.value)) : complete_log(target + 1, 1);
               });
@@ -221,7 +232,8 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
 
 void DataRepair::on_log_incomplete() {
   const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
-  if (local_.log.corruption.ok()) return end_round(obstacle);
+  if (may_drop_torn_tail()) return drop_torn_tail();
+  if (local_.log.corruption.ok() || (has_failed_request_ && !is_overdue())) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
     coverage_probe<"startup.wal_repaired_with_snapshot">();
     bases_ = {std::move(snapshot)};
@@ -229,7 +241,21 @@ void DataRepair::on_log_incomplete() {
   });
 }
 
-absl::Status DataRepair::rewrite_log(const raft::Snapshot& base, std::span<const raft::Entry> entries) {
+// After a torn tail, the rest of the WAL is intact, and the new entries are simply appended.
+absl::Status DataRepair::extend_log(const raft::HardState& state, std::span<const raft::Entry> entries) {
+  const auto opened = wal::Wal::open_newest(parts_.environment, datadir::wal_options(config_), config_.wal_path());
+  RETURN_IF_ERROR(opened.status());
+  for (const raft::Entry& own : opened->contents.entries)
+    if (!entries.empty() && own.index == entries.front().index && own.term == entries.front().term)
+      entries = entries.subspan(1);
+  if (wal::is_short_of_space(parts_.environment.files, config_.wal_path())) entries = {};  // it must still start
+  // The term comes first, so that no earlier leader relies on entries that are replaced here.
+  RETURN_IF_ERROR(opened->wal->save(state, {}));
+  RETURN_IF_ERROR(opened->wal->save({}, entries));
+  return opened->wal->close();
+}
+
+absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const raft::Entry> entries) {
   const wal::WalEnvironment& environment = parts_.environment;
   const raft::SnapshotMetadata& at = base.metadata;
   const Index last = at.index + entries.size();
@@ -239,13 +265,19 @@ absl::Status DataRepair::rewrite_log(const raft::Snapshot& base, std::span<const
   if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
   state.commit = std::clamp(state.commit, at.index, last);
   RETURN_IF_ERROR(datadir::store_data_format(environment.files, config_));
+  if (local_.log.corruption.ok()) return extend_log(state, entries);
   if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
   const wal::SnapshotRecord record =
       base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};
   RETURN_IF_ERROR(wal::Wal::rewrite(environment, datadir::wal_options(config_), config_.wal_path(), local_.log, record,
                                     state, entries));
   coverage_probe<"startup.wal_repaired">();
-  if (!local_.log.corruption.ok()) cluster::repairs_counter(environment.metrics, "wal").increment();
+  if (plan_.is_uncertain)
+    environment.logger.error(
+        "a quorum has lost the end of its WALs. All entries up to the witnesses are recovered, but after a power "
+        "failure later ones may be lost",
+        {{"last-index", last}});
+  cluster::repairs_counter(environment.metrics, "wal").increment();
   environment.logger.warn("repaired the WAL", {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});
   return absl::OkStatus();
 }
@@ -255,7 +287,7 @@ absl::Status DataRepair::rewrite_log(const raft::Snapshot& base, std::span<const
 // Continues the rebuild. If it has gaps, asks the peers in turn, from `donor` on.
 void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered) {
   const wal::WalEnvironment& environment = parts_.environment;
-  if (has_rebuilt_) return replace_database("no member can send its database");
+  if (has_rebuilt_ || parts_.executor.now() < next_rebuild_) return replace_database("no member can send its database");
   absl::StatusOr<backend::RebuildProgress> progress;
   if (rebuild_ == nullptr) {
     auto begun = backend::begin_rebuild(parts_.database, mvcc::kRecordFormat, environment.files, environment.logger);
@@ -272,8 +304,11 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
       return finish(progress.status());
     environment.logger.warn("can't rebuild the database", {{"error", message(progress.status())}});
     rebuild_.reset();
-    has_rebuilt_ = true;
-    return rebuild_database(0, {});
+    const bool lacks_space = absl::IsResourceExhausted(progress.status());
+    if (lacks_space && local_.peer_urls.empty()) return finish(progress.status());
+    has_rebuilt_ = !lacks_space && (backend::is_corruption(progress.status()) || !absl::IsDataLoss(progress.status()));
+    next_rebuild_ = parts_.executor.now() + kRepairWarningInterval;
+    return replace_database(std::string(message(progress.status())));
   }
   if (progress->is_done) {
     coverage_probe<"startup.database_rebuilt">();
@@ -283,6 +318,7 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
     return finish(absl::OkStatus());
   }
   if (progress->gaps.empty()) return parts_.executor.post([this, donor] { rebuild_database(donor, {}); });
+  if (std::exchange(first_gap_, progress->gaps.front().from) != progress->gaps.front().from) donor = 0;  // progress
   if (donor == survey_.donors.size())
     return replace_database(fmt::format("no reachable member has the lost records of the bucket \"{}\"",
                                         backend::name(progress->gaps.front().bucket)));
@@ -320,9 +356,14 @@ absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::Repair
   if (request.cluster != local_.self.cluster_id) return error(EtcdError::cluster_id_mismatch);
   if (local_.removed.contains(request.member)) return error(EtcdError::member_not_found);
   env::FileSystem& files = parts_.environment.files;
-  if (request.kind == Kind::summary) return cluster::RepairResponse{.summary = local_.summary};
+  if (request.kind == Kind::summary) {
+    cluster::RepairResponse response{.summary = local_.summary};
+    if (local_.lacks_entries) response.summary.end = wal::LogEnd::corrupt;
+    return response;
+  }
   coverage_probe<"startup.corrupt_member_donates">();
   if (request.kind == Kind::entries) return cluster::donate_entries(files, config_, request);
+  if (local_.has_diverged) return error(EtcdError::corrupt);
   // The copy also has the records that were found in corrupt pages.
   const auto file =
       backend::open_corrupt_lmdb_file(files, rebuild_ != nullptr ? rebuild_->copy_path() : config_.backend_path());

@@ -54,10 +54,13 @@ class DataRepair {
   bool is_overdue() const;
   void fetch_database(Index needed, const std::string& obstacle, UniqueFunction<void(raft::Snapshot)> fetched);
 
+  bool may_drop_torn_tail() const;
+  void drop_torn_tail();
   void recover_log();
   void complete_log(size_t target, uint64_t window);
   void on_log_incomplete();
-  absl::Status rewrite_log(const raft::Snapshot& base, std::span<const raft::Entry> entries);
+  absl::Status extend_log(const raft::HardState& state, std::span<const raft::Entry> entries);
+  absl::Status write_log(const raft::Snapshot& base, std::span<const raft::Entry> entries);
 
   void rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered);
   void replace_database(const std::string& obstacle);
@@ -74,15 +77,17 @@ class DataRepair {
   absl::Status error_;
   UniqueFunction<void(absl::Status)> done_;
   bool is_for_log_ = false;
-  env::Instant began_, next_warning_, next_download_;
+  env::Instant began_, next_warning_, next_download_, next_rebuild_;
   size_t downloads_ = 0;
   std::vector<raft::Snapshot> bases_;  // committed states at which a recovered log may begin, ascending
   std::unique_ptr<backend::OfflineRebuild> rebuild_;
+  std::string first_gap_;
 
   // The current round.
   RepairPeers::Survey survey_;
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
+  bool has_failed_request_ = false;
 };
 
 }  // namespace holdfast::startup

@@ -44,27 +44,15 @@ void DatabaseFetcher::request_piece() {
       &DatabaseFetcher::take_piece);
 }
 
-// Deletes the corrupt files if their space is needed. The current database may be the best remaining copy, so it stays
-// until its replacement is durable.
-absl::Status DatabaseFetcher::make_space(uint64_t bytes, bool has_replacement) {
+// Deletes the database that a repair has replaced, if its space is needed. Returns the bytes that are still lacking.
+uint64_t DatabaseFetcher::make_space(uint64_t bytes) {
   env::FileSystem& files = environment_.files;
-  const auto lacks = [&](bool with_reserve) {
-    const absl::StatusOr<env::DiskSpace> space = files.disk_space(config_.snap_dir());
-    const uint64_t wanted = space.ok() ? bytes + (with_reserve ? 2 * space->low_bytes() : 0) : 0;
-    return space.ok() ? wanted - std::min(wanted, space->available_bytes) : 0;
-  };
-  const auto remove = [&](const std::string& path) {
-    if (files.remove(path).ok()) environment_.logger.warn("deleted a damaged database to make room", {{"path", path}});
-  };
-  if (lacks(true) != 0) remove(config_.corrupt_backend_path());
-  const uint64_t lacking = lacks(has_replacement);
-  if (lacking == 0) return absl::OkStatus();
-  if (!has_replacement)
-    return absl::ResourceExhaustedError(
-        fmt::format("no space left on device: its database needs {} more. Free some space, or move {} to another disk",
-                    human_bytes(static_cast<int64_t>(lacking)), config_.backend_path()));
-  remove(config_.backend_path());
-  return files.open(config_.backend_path(), env::OpenMode::create_or_open).status();
+  absl::StatusOr<env::DiskSpace> space = files.disk_space(config_.snap_dir());
+  if (!space.ok() || space->available_bytes >= bytes + 2 * space->low_bytes()) return 0;
+  if (files.remove(config_.corrupt_backend_path()).ok())
+    environment_.logger.warn("deleted a damaged database to make room", {{"path", config_.corrupt_backend_path()}});
+  space = files.disk_space(config_.snap_dir());
+  return space.ok() ? bytes - std::min(bytes, space->available_bytes) : 0;
 }
 
 absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& response) {
@@ -75,7 +63,12 @@ absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& respo
   bytes_ = response.bytes;
   download_ = {.path = download_path(), .is_expected = true};
   RETURN_IF_ERROR(environment_.files.remove_all(download_path()));
-  return make_space(bytes_, false);
+  const uint64_t lacking = make_space(bytes_);
+  if (lacking == 0) return absl::OkStatus();
+  // The current database may be the best remaining copy, so it stays until its replacement is durable.
+  return absl::ResourceExhaustedError(
+      fmt::format("no space left on device: its database needs {} more. Free some space, or move {} to another disk",
+                  human_bytes(static_cast<int64_t>(lacking)), config_.backend_path()));
 }
 
 absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response) {
@@ -98,14 +91,13 @@ absl::Status DatabaseFetcher::place_download() {
   RETURN_IF_ERROR(file.status());
   auto database = backend::BboltFile::open(*std::move(file), download_path());
   if (!database.ok()) return database.status();
-  uint64_t imported_bytes = 0;
-  RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes));
+  imported_bytes_ = 0;
+  RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes_));
   if (datadir::consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
     return absl::DataLossError("its database doesn't fit its snapshot");
   backend::remove_imports(files, config_.backend_path());
   const std::string path = config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index);
-  RETURN_IF_ERROR(env::rename_durably(files, download_path(), path));
-  return make_space(imported_bytes, true);
+  return env::rename_durably(files, download_path(), path);
 }
 
 // After a crash between the steps, the database is still corrupt or missing, and is fetched again.
@@ -114,8 +106,8 @@ absl::Status DatabaseFetcher::replace_database() {
   const raft::SnapshotMetadata& at = snapshot_.metadata;
   auto log = wal::Wal::open_newest(environment, datadir::wal_options(config_), config_.wal_path());
   if (!log.ok()) return log.status();
+  RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(snapshot_));
   if (at.index > log->from.index) {
-    RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(snapshot_));
     // Entries after it stay if the log leads up to it. Otherwise they can never be committed (wal/replay.h).
     RETURN_IF_ERROR(log->wal->save_snapshot({at.index, at.term, at.conf_state}));
     raft::HardState state = log->contents.hard_state;
@@ -125,14 +117,11 @@ absl::Status DatabaseFetcher::replace_database() {
     RETURN_IF_ERROR(log->wal->save(state, {}, wal::Sync::always));
   }
   RETURN_IF_ERROR(log->wal->close());
-  const bool is_empty =
-      backend::format_of(environment.files, config_.backend_path()).value_or(backend::FileFormat::unknown) ==
-      backend::FileFormat::empty;
-  const absl::Status kept = is_empty ? absl::NotFoundError("")
-                                     : environment.files.rename(config_.backend_path(), config_.corrupt_backend_path());
+  const absl::Status kept = environment.files.rename(config_.backend_path(), config_.corrupt_backend_path());
   if (!absl::IsNotFound(kept)) RETURN_IF_ERROR(kept);
   RETURN_IF_ERROR(backend::forget_corruption(environment.files, config_.backend_path()));
-  RETURN_IF_ERROR(environment.files.open(config_.backend_path(), env::OpenMode::create_or_open).status());
+  RETURN_IF_ERROR(environment.files.open(config_.backend_path(), env::OpenMode::create).status());
+  make_space(imported_bytes_);
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
   coverage_probe<"startup.database_fetched">();
   cluster::repairs_counter(environment.metrics, "database").increment();

@@ -31,7 +31,7 @@ class DatabaseFetcher {
   absl::Status take_piece(const cluster::RepairResponse& response);
   void finish(const absl::Status& status);
   absl::Status place_download();
-  absl::Status make_space(uint64_t bytes, bool has_replacement);
+  uint64_t make_space(uint64_t bytes);
   std::string download_path() const { return config_.snap_dir() + "/tmp0"; }
 
   RepairPeers& peers_;
@@ -41,8 +41,8 @@ class DatabaseFetcher {
   Index needed_;
   Done done_;
   raft::Snapshot snapshot_;
-  uint64_t bytes_ = 0;
-  int retries_left_ = 0;  // for the next piece
+  uint64_t bytes_ = 0, imported_bytes_ = 0;  // of the download, and of its import
+  int retries_left_ = 0;                     // for the next piece
   consensus::SnapshotDownload download_;
 };
 

@@ -2,11 +2,14 @@
 
 #include <algorithm>
 
+#include "apply/alarm_store.h"
+#include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "datadir/bootstrap.h"
 #include "datadir/data_check.h"
+#include "datadir/member_identity.h"
 #include "datadir/snapshot_import.h"
 #include "fmt/format.h"
 #include "membership/v2_store.h"
@@ -46,6 +49,15 @@ absl::StatusOr<raft::Snapshot> describe_database(env::FileSystem& files, const s
                         {cluster->conf_state(), *index, Term(wire::read_be64(term_bytes.data()))}};
 }
 
+bool has_diverged(env::FileSystem& files, const std::string& path, MemberId self) {
+  std::string alarm;  // an etcdserverpb.AlarmMember
+  wire::Writer(alarm).put_uint64(1, self.value);
+  wire::Writer(alarm).put_uint64(2, static_cast<uint64_t>(apply::AlarmType::corrupt));
+  const auto database = backend::open_corrupt_lmdb_file(files, path);
+  return files.exists(backend::divergence_path(path)).value_or(true) ||
+         (database.ok() && (*database)->get(Bucket::alarm, alarm).value_or(std::nullopt));
+}
+
 // Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
 absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& config, const raft::Snapshot& newest,
                         LocalData& local) {
@@ -55,10 +67,17 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
     local.removed = cluster->removed();
   }
   std::set<MemberId> members = datadir::members_of(newest.metadata.conf_state, {});
-  // A removal in the log may have been refused, or may not be committed, so it doesn't count.
   for (const auto& [id, entry] : local.log.fragments.entries) {
     if (entry.type != raft::EntryType::conf_change || entry.index <= newest.metadata.index) continue;
     const auto change = raft::decode_conf_change(entry.data);
+    // A removal counts only if it is committed. That of the last member was refused.
+    const auto next = local.log.fragments.entries.upper_bound(id);
+    const bool is_overwritten = next != local.log.fragments.entries.end() && next->second.index == entry.index;
+    if (change.ok() && change->type == raft::ConfChangeType::remove_node && entry.index <= local.log.state.commit &&
+        !is_overwritten && members.size() > 1) {
+      members.erase(change->node_id);
+      local.removed.insert(change->node_id);
+    }
     const auto context = change.ok() ? membership::parse_conf_change_context(change->context.view()) : std::nullopt;
     if (!context) continue;
     members.insert(change->node_id);
@@ -111,7 +130,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   if (const absl::Status lost = datadir::check_log_reaches(log.last.index, at.index); !lost.ok()) {
     log.corruption.Update(lost);
     log.last = {at.term, at.index};
-    log.end = std::max(log.end, wal::LogEnd::truncated);
+    log.end = wal::LogEnd::corrupt;
   }
   local.summary = {.member = self->node_id,
                    .term = std::max(log.state.term, at.term),
@@ -120,6 +139,8 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                    .committed = {at.term, at.index},
                    .applied = at.index,
                    .voters = {at.conf_state.voters.begin(), at.conf_state.voters.end()}};
+  local.lacks_entries = datadir::has_marker(files, config, datadir::Marker::lacks_entries).value_or(true);
+  local.has_diverged = has_diverged(files, config.backend_path(), self->node_id);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));
   return local;
 }

@@ -20,6 +20,8 @@ struct LocalData {
   cluster::LogSummary summary = {};
   std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
   std::set<MemberId> removed = {};
+  bool lacks_entries = false;  // see datadir::Marker
+  bool has_diverged = false;   // its database is known to differ from those of the other members
 };
 // Changes nothing, and blocks on the disk. DataLoss if not even the member's ID can be read.
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);

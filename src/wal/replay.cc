@@ -152,9 +152,13 @@ absl::Status Replay::run_to_tear(Decoder& decoder) {
 }
 
 absl::Status Replay::apply(const Record& record, const Decoder& decoder) {
+  ends_in_torn_sync_point_ = false;
   switch (record.type) {
     case RecordType::crc:
-      if (salt_ == 0) salt_ = decode_sync_point(record.data).value_or(SyncPoint()).salt;
+      if (const std::optional<SyncPoint> point = decode_sync_point(record.data))
+        salt_ = point->salt;
+      else
+        ends_in_torn_sync_point_ = !record.data.empty();
       return absl::OkStatus();
     case RecordType::metadata:
       if (metadata_seen_ && metadata_ != record.data) {

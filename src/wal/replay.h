@@ -106,6 +106,8 @@ class Replay {
   const raft::HardState& hard_state() const { return state_; }
   const std::string& metadata() const { return metadata_; }
   uint64_t salt() const { return salt_; }  // of the sync points; 0 if there are none
+  // The decoder accepts such a record, as etcd does, because the CRC chain doesn't cover its payload.
+  bool ends_in_torn_sync_point() const { return ends_in_torn_sync_point_; }
   Index last_index() const { return last_index_; }
   // Returns the snapshots that are recorded and committed, in the order of the log (WAL-14). Call it after scan().
   // `first`: the first segment that was read.
@@ -128,6 +130,7 @@ class Replay {
   std::string metadata_;
   raft::HardState state_;
   uint64_t salt_ = 0;
+  bool ends_in_torn_sync_point_ = false;
   absl::Status tear_;
   bool metadata_seen_ = false;
   bool snapshot_seen_ = false;

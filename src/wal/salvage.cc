@@ -75,7 +75,7 @@ class Salvager {
  public:
   Salvager(env::FileSystem& files, const std::string& directory) : files_(files), directory_(directory) {}
 
-  absl::Status read(const SegmentName& name, bool is_last);
+  absl::Status read(const SegmentName& name, bool is_last, std::string_view suffix = {});
   void apply_witness(const Witness& witness);
   SalvagedLog finish();
 
@@ -86,8 +86,8 @@ class Salvager {
  private:
   std::optional<FramedRecord> record_at(uint64_t offset) const;
   std::optional<SyncPoint> sync_point_in(const Record& record, uint64_t offset) const;
-  bool is_followed_by_fsync(uint64_t& offset, uint32_t crc) const;
-  std::optional<std::pair<uint64_t, uint32_t>> find_durable_record(uint64_t from) const;
+  bool is_followed_by_fsync(uint64_t& offset, uint32_t crc);
+  std::optional<std::pair<uint64_t, uint32_t>> find_durable_record(uint64_t from);
   absl::Status take(const Record& record, uint64_t offset);
   void take(const SyncPoint& point);
   void note_position();
@@ -101,6 +101,7 @@ class Salvager {
   Position at_;               // of the next record
   Position verified_;         // the end of the last valid record
   Position last_hole_;
+  uint64_t search_budget_ = 0;  // bytes to checksum on trial; a client's value may imitate many large records
   std::optional<uint32_t> crc_;
   TermHistory terms_;  // since the last hole
   bool knows_state_ = true;
@@ -126,11 +127,13 @@ std::optional<SyncPoint> Salvager::sync_point_in(const Record& record, uint64_t 
 
 // Follows the CRC chain from `offset`, which it advances. Returns true if it finds proof of a later fsync. That also
 // proves that the records aren't part of a client's value.
-bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) const {
+bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) {
   // etcd and Holdfast 0.1.0 write no sync points. But they call fsync after entries and their hard state.
   constexpr RecordType kTwoBatches[] = {RecordType::entry, RecordType::state, RecordType::entry};
   size_t matched = 0;
-  for (auto next = record_at(offset); next && next->follows(crc); next = record_at(offset)) {
+  for (auto next = record_at(offset); next && next->end - offset <= search_budget_; next = record_at(offset)) {
+    search_budget_ -= next->end - offset;
+    if (!next->follows(crc)) break;
     if (sync_point_in(next->record, offset)) return true;
     if (matched < std::size(kTwoBatches) && next->record.type == kTwoBatches[matched]) ++matched;
     crc = next->record.crc;
@@ -140,7 +143,7 @@ bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) const {
 }
 
 // Returns the offset of the next verifiable record that proves `from` to be durable, and the CRC before it.
-std::optional<std::pair<uint64_t, uint32_t>> Salvager::find_durable_record(uint64_t from) const {
+std::optional<std::pair<uint64_t, uint32_t>> Salvager::find_durable_record(uint64_t from) {
   uint64_t followed_to = 0;  // so that no chain is followed twice
   for (uint64_t offset = from; offset < used_bytes_; offset += kFrameBytes) {
     const std::optional<FramedRecord> found = record_at(offset);
@@ -158,7 +161,6 @@ void Salvager::note_hole(std::string_view what) {
   const std::string cause = unreadable_.ok() ? "" : fmt::format(" ({})", message(unreadable_));
   log.corruption.Update(fault_status(
       Fault::corrupt, fmt::format("wal: {}: in file '{}' at position: {}{}", what, path_, at_.offset, cause)));
-  log.corrupt_segments.insert(at_.sequence);
   last_hole_ = at_;
   terms_ = {};
   knows_state_ = false;
@@ -187,8 +189,12 @@ absl::Status Salvager::take(const Record& record, uint64_t offset) {
   // The checksum doesn't cover a record's type.
   constexpr uint64_t kMetadataOffset = 16;
   if ((record.type == RecordType::metadata) != (offset == kMetadataOffset)) return absl::DataLossError("wrong type");
+  log.end = LogEnd::intact;
   if (record.type == RecordType::crc) {
-    if (const std::optional<SyncPoint> point = sync_point_in(record, offset)) take(*point);
+    if (const std::optional<SyncPoint> point = sync_point_in(record, offset))
+      take(*point);
+    else if (!record.data.empty())
+      log.end = LogEnd::torn;  // unless another record follows
   } else if (record.type == RecordType::metadata) {
     if (!log.metadata.empty() && log.metadata != record.data)
       return fault_status(Fault::metadata_conflict, "wal: conflicting metadata found in " + path_);
@@ -213,8 +219,8 @@ absl::Status Salvager::take(const Record& record, uint64_t offset) {
   return absl::OkStatus();
 }
 
-absl::Status Salvager::read(const SegmentName& name, bool is_last) {
-  const std::string path = directory_ + "/" + name.text();
+absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_view suffix) {
+  const std::string path = fmt::format("{}/{}{}", directory_, name.text(), suffix);
   const auto file = files_.open(path, env::OpenMode::read);
   RETURN_IF_ERROR(file.status());
   std::string().swap(bytes_);
@@ -223,6 +229,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last) {
   RETURN_IF_ERROR(bytes.status());
   bytes_ = *std::move(bytes);
   used_bytes_ = without_trailing_zeros(bytes_).size();
+  search_budget_ = 8 * bytes_.size();
   const std::optional<FramedRecord> header = record_at(0);
   if (name.sequence != at_.sequence + 1) {
     terms_ = {};  // if a needed segment is missing, LogFragments::trace() notices
@@ -312,20 +319,26 @@ absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& d
 absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::string& directory, Index first,
                                             Index last, size_t bytes_max) {
   NullLogger quiet;
-  const auto names = list_segments(files, quiet, directory);
+  auto names = list_segments(files, quiet, directory);
   RETURN_IF_ERROR(names.status());
+  std::string_view suffix;
+  if (auto replaced = list_replaced_segments(files, directory);
+      !replaced.empty() && last <= names->front().first_index) {
+    names = std::move(replaced);
+    suffix = kReplacedSuffix;
+  }
   auto name = names->end() - 1;
   while (name != names->begin() && name->first_index >= last) --name;
   Salvager salvager(files, directory);
   auto& entries = salvager.log.fragments.entries;
   // A later segment may overwrite entries until they are committed.
   for (; name != names->end() && salvager.log.state.commit <= last; ++name) {
-    RETURN_IF_ERROR(salvager.read(*name, /*is_last=*/false));
+    RETURN_IF_ERROR(salvager.read(*name, /*is_last=*/false, suffix));
     std::erase_if(entries, [&](const auto& each) { return each.second.index < first || each.second.index > last; });
   }
   size_t bytes = 0;
   auto lowest = entries.end();
-  while (lowest != entries.begin() && bytes < bytes_max) bytes += raft::encoded_size((--lowest)->second);
+  while (lowest != entries.begin() && bytes < bytes_max) bytes += sizeof(raft::Entry) + (--lowest)->second.data.size();
   if (lowest != entries.end()) entries.erase(entries.begin(), entries.lower_bound({lowest->second.index, Term()}));
   return std::move(salvager.log.fragments);
 }

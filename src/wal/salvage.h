@@ -5,7 +5,6 @@
 
 #include <map>
 #include <optional>
-#include <set>
 #include <string>
 #include <vector>
 
@@ -50,9 +49,8 @@ struct SalvagedLog {
   SnapshotRecord snapshot;  // the newest committed one that is readable
   LogFragments fragments;   // may lack the entries up to `snapshot`
 
-  absl::Status corruption;              // the first one, with Fault::corrupt; a torn tail doesn't count
-  std::set<uint64_t> corrupt_segments;  // sequence numbers
-  uint64_t last_sequence = 0;           // of the last segment, even if it is missing
+  absl::Status corruption;     // the first one, with Fault::corrupt; a torn tail doesn't count
+  uint64_t last_sequence = 0;  // of the last segment, even if it is missing
 };
 
 // Reads the segments from `first_sequence` on. No process may be writing them. `witness_path` may be empty. Errors:

@@ -35,12 +35,21 @@ absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, L
   for (const std::string& name : *names) {
     if (const auto segment = parse_segment_name(name)) {
       segments.push_back(*segment);
-    } else if (!name.ends_with(".tmp") && name != "lost+found") {
+    } else if (!name.ends_with(".tmp") && !name.ends_with(kReplacedSuffix) && name != "lost+found") {
       logger.warn("ignored file in WAL directory", {{"path", name}});
     }
   }
   if (segments.empty()) return fault_status(Fault::file_not_found, fmt::format("wal: file not found in {}", directory));
   return segments;  // list() sorts by name, and names have fixed width
+}
+
+std::vector<SegmentName> list_replaced_segments(env::FileSystem& files, const std::string& directory) {
+  std::vector<SegmentName> segments;
+  for (const std::string& name : files.list(directory).value_or(std::vector<std::string>()))
+    if (const auto segment = parse_segment_name(name.substr(0, name.rfind('.')));
+        segment && name.ends_with(kReplacedSuffix))
+      segments.push_back(*segment);
+  return segments;
 }
 
 std::vector<SegmentName> newest_run(std::vector<SegmentName> segments) {

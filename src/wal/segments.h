@@ -36,6 +36,11 @@ struct LockedSegment {
 // Fault::file_not_found if there are no segments.
 absl::StatusOr<std::vector<SegmentName>> list_segments(env::FileSystem& files, Logger& logger,
                                                        const std::string& directory);
+// Wal::rewrite() appends this to the names of the old segments. They may still have the only copy of an entry, until
+// the database is known to be intact.
+inline constexpr std::string_view kReplacedSuffix = ".replaced";
+// Returns those segments in order, without the suffix. After an error, the result is empty.
+std::vector<SegmentName> list_replaced_segments(env::FileSystem& files, const std::string& directory);
 // Drops the segments before the last gap in the sequence. They aren't needed: a power failure can bring back some of
 // the purged segments, but not all.
 std::vector<SegmentName> newest_run(std::vector<SegmentName> segments);

@@ -111,8 +111,8 @@ absl::Status Wal::rewrite(const WalEnvironment& environment, const WalOptions& o
   RETURN_IF_ERROR(wal.create_in(wal.directory_ + "/0.tmp", {old.last_sequence + 2, base.index}, base, state, entries));
   for (const SegmentName& name : *names) {
     const std::string path = wal.directory_ + "/" + name.text();
-    const bool keeps = old.corrupt_segments.contains(name.sequence) && !is_short_of_space(files, directory);
-    RETURN_IF_ERROR(keeps ? files.rename(path, path + ".broken") : files.remove(path));
+    RETURN_IF_ERROR(is_short_of_space(files, directory) ? files.remove(path)
+                                                        : files.rename(path, path + std::string(kReplacedSuffix)));
   }
   RETURN_IF_ERROR(wal.sync_directory_timed(wal.directory_));
   return wal.close();
@@ -250,7 +250,7 @@ absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
   if (point.salt == replay.salt() && point.position > end)
     return fault_status(Fault::corrupt, "wal: durable records are missing after the one " + decoder.position());
   const absl::StatusOr<bool> is_clean = decoder.only_zeros_follow();
-  if (is_clean.value_or(true)) return is_clean.status();
+  if (!is_clean.ok() || (*is_clean && !replay.ends_in_torn_sync_point())) return is_clean.status();
   const absl::StatusOr<SalvagedLog> tail = salvage(environment_.files, directory_, {}, end.sequence);
   RETURN_IF_ERROR(tail.ok() ? tail->corruption : tail.status());
   if (!options_.keeps_torn_tail) return absl::OkStatus();
@@ -293,7 +293,8 @@ absl::Status Wal::end_batch() {
 }
 
 absl::Status Wal::cut_after(uint64_t sequence) {
-  return health_.ok() && segments_.back().name.sequence <= sequence ? cut() : health_;
+  const bool has_space = preparer_->has_file() || !is_short_of_space(environment_.files, directory_);
+  return health_.ok() && has_space && segments_.back().name.sequence <= sequence ? cut() : health_;
 }
 
 absl::Status Wal::settle_tail() const {

@@ -105,7 +105,7 @@ class Wal {
   static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
                                             const std::string& directory, Index guess = Index(0));
   // Atomically replaces a corrupt WAL with one that has the committed snapshot `base`, `entries` and `state`. The old
-  // segments are deleted after the new one is durable and verified; the corrupt ones are renamed to *.broken.
+  // segments get kReplacedSuffix after the new one is durable and verified, or are deleted if the disk is nearly full.
   static absl::Status rewrite(const WalEnvironment& environment, const WalOptions& options,
                               const std::string& directory, const SalvagedLog& old, const SnapshotRecord& base,
                               const raft::HardState& state, std::span<const raft::Entry> entries);
@@ -129,7 +129,7 @@ class Wal {
   // of date. Call it regularly, and whenever is_witness_due() is true after a save().
   void update_witness();
   bool is_witness_due() const;
-  // Begins a new segment, unless the tail's sequence number is already above `sequence`.
+  // Begins a new segment, unless the tail's sequence number is already above `sequence`, or the disk is nearly full.
   absl::Status cut_after(uint64_t sequence);
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
   void release_lock_to(Index index);
