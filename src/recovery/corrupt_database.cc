@@ -31,6 +31,7 @@ using Records = std::map<std::string, std::string>;
 Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths) {
   Donors donors;
   for (const std::string& path : paths) {
+    if (files.exists(backend::divergence_path(path)).value_or(true)) continue;
     auto donor = backend::open_corrupt_lmdb_file(files, path);
     if (!donor.ok()) donor = backend::open_database_file(files, path);
     if (donor.ok()) donors.push_back(*std::move(donor));
@@ -239,21 +240,27 @@ absl::Status rebuild_database(env::FileSystem& files, const std::string& path, c
   RETURN_IF_ERROR(files.open(target, env::OpenMode::create).status());
   const auto rebuild = backend::begin_rebuild({.path = target}, mvcc::kRecordFormat, files, quiet, path);
   RETURN_IF_ERROR(rebuild.status());
-  Donors unasked = open_donors(files, donors);
+  Donors opened = open_donors(files, donors);
   // A donor that has compacted less may offer records that don't belong here, so it is asked last.
-  std::ranges::stable_sort(unasked, {}, [](const auto& donor) { return compacted_revision(*donor); });
+  std::ranges::stable_sort(opened, {}, [](const auto& donor) { return compacted_revision(*donor); });
+  size_t unasked = opened.size();
+  std::string first_gap;
   for (std::vector<backend::StoredRecord> offered;;) {
     const auto progress = (*rebuild)->step(thresholds.import_commit_bytes, std::exchange(offered, {}));
     if (!progress.ok() || progress->is_done) return progress.status();
     if (progress->gaps.empty()) continue;
-    if (unasked.empty())
+    if (first_gap < progress->gaps.front().from) {  // a limited number of gaps is open at a time
+      first_gap = progress->gaps.front().from;
+      unasked = opened.size();
+    }
+    if (unasked == 0)
       return absl::DataLossError(fmt::format("no directory has the lost records of the bucket \"{}\"",
                                              backend::name(progress->gaps.front().bucket)));
     const auto scan = [&](const backend::Gap& gap, backend::Visitor visit) {
-      backend::scan_readable(*unasked.back(), gap, visit);
+      backend::scan_readable(*opened[unasked - 1], gap, visit);
     };
     offered = cluster::donate_records({.gaps = progress->gaps}, thresholds, scan).records;
-    unasked.pop_back();
+    --unasked;
   }
 }
 
