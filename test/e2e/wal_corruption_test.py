@@ -154,8 +154,9 @@ class WalCorruption(WalCase):
             if is_rewritten:
                 zero_entry(member, 5)
                 old, = segments(member)
+                contents = old.read_bytes()
                 member.start().wait_ready().stop()
-                shutil.copy(f"{old}.broken", old)  # as after a crash during the repair
+                old.write_bytes(contents)  # as after a crash during the repair
             self.expect(0, "is etcd's now", harness.UTL, "migrate", "--data-dir", member.data_dir)
             self.assertEqual(len(segments(member)), 1)
             self.assertFalse(os.path.exists(member.data_dir + "/member/wal-witness"))
