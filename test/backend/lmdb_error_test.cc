@@ -124,7 +124,8 @@ TEST_F(LmdbErrorTest, FailedSuccessionLeavesTheOldStateOrTheNewOne) {
     // The process exits only for an error after the rename.
     EXPECT_EQ(absl::IsAborted(status), std::ranges::any_of(failure.failed(), [&](const std::string& step) {
                 return step == "sync " + directory.path() || step == "remove " + suspect_path(options.path) ||
-                       step == "remove " + options.path + ".refused";
+                       step == "remove " + options.path + ".refused" ||
+                       step == "remove " + divergence_path(options.path);
               }));
     engine.reset();
     EXPECT_EQ(keys(**open()), status.ok() || absl::IsAborted(status) ? "new" : "old");

@@ -1,3 +1,3 @@
 holdfast_test(cluster_test
-  SOURCES membership_plan_test.cc successor_test.cc
+  SOURCES log_recovery_plan_test.cc membership_plan_test.cc successor_test.cc
   DEPENDS cluster)

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "sim/sim_disk.h"
 #include "test/wal/wal_fixture.h"
+#include "wal/salvaged_log.h"
 #include "wal/snap_file.h"
 #include "wal/wal.h"
 
@@ -31,6 +32,9 @@ void try_log(std::string_view bytes) {
     wal::TestWorld on_another(*another);
     const auto once = wal::Wal::open_newest(on_copy.world, options, "/wal");
     const auto newest = wal::newest_snapshot_entry(on_another.world, "/wal");
+    const auto salvaged = wal::salvage(disk, "/wal", {});
+    if (salvaged.ok()) salvaged->fragments.trace({}, salvaged->last);
+    if (!once.ok() && salvaged.ok() && !salvaged->corruption.ok()) return;  // only open_newest() looks beyond a hole
     if (newest.ok()) {
       const auto twice = wal::Wal::open_repairing(on_another.world, options, "/wal", *newest);
       CHECK(once.ok() == twice.ok());

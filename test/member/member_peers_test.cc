@@ -284,7 +284,8 @@ TEST_F(MemberPeers, SoleVoterGivesLearnerAnUpToDateReadIndex) {
   for (int i = 0; i < 20; ++i) put(10);
   world->run_for(milliseconds(500));
   const Index acknowledged = world->member->info().committed();
-  world->crash();
+  world->end();
+  world->disk.crash(sim::Unsynced::gone);
   world->start();
   ASSERT_TRUE(world->run_until([this] { return leads(); }));
   ASSERT_LT(world->member->info().committed(), acknowledged);

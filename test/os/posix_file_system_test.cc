@@ -76,7 +76,8 @@ TEST_F(PosixFileSystemTest, ErrorsNameOperationPathAndReason) {
   EXPECT_EQ(message(status), "open " + path("none") + ": No such file or directory");
   EXPECT_EQ(errno_status(ENOSPC, "write", "/f").code(), absl::StatusCode::kResourceExhausted);
   EXPECT_EQ(errno_status(EDQUOT, "write", "/f").code(), absl::StatusCode::kResourceExhausted);
-  EXPECT_EQ(errno_status(EIO, "read", "/f").code(), absl::StatusCode::kDataLoss);
+  char first = 0;  // address 0 isn't mapped, so the read fails with EIO
+  EXPECT_TRUE(absl::IsDataLoss((*fs_.open("/proc/self/mem", OpenMode::read))->read_at(0, &first, 1).status()));
   for (const char* operation : {"stat", "open", "fdatasync"})
     EXPECT_TRUE(absl::IsUnknown(errno_status(EIO, operation, "/f")));
   EXPECT_EQ(message(errno_status(EIO, "fdatasync", "/f")), "fdatasync /f: Input/output error");
@@ -163,6 +164,14 @@ TEST_F(PosixFileSystemTest, RemovingALargeFileLeavesItsDataToReadersAndOtherLink
   ASSERT_TRUE(fs_.remove(path("link")).ok());
   EXPECT_EQ(*reader->size(), kBytes);
   EXPECT_TRUE(fs_.list(dir_)->empty());
+}
+
+TEST_F(PosixFileSystemTest, UncachedReadsNeedNoAlignment) {
+  ASSERT_TRUE((*fs_.open(path("file"), OpenMode::create))->write_at(4094, "abcde").ok());
+  const auto file = *fs_.open(path("file"), OpenMode::read_uncached);
+  char bytes[10];
+  EXPECT_EQ(std::string(bytes, *file->read_at(4095, bytes, sizeof bytes)), "bcde");
+  EXPECT_EQ(*file->read_at(5000, bytes, sizeof bytes), 0u);
 }
 
 }  // namespace

@@ -3,6 +3,9 @@ holdfast_test(sim_test
           kv_model_test.cc linearizability_test.cc mistakes_test.cc sim_disk_test.cc world_test.cc
   DEPENDS sim_disk sim_world sim)
 
+holdfast_command_test(exhaustive_corruption COMMAND sim_test --gtest_filter=*Exhaustive* NEEDS sim_test PARTS seeds BUSY
+                      TIMEOUT 1800 ENVIRONMENT HOLDFAST_EXHAUSTIVE=1)
+
 holdfast_python_test(holdfast_sim_test holdfast_sim_test.py SELECT "not ManySeeds" NEEDS holdfast-sim PARTS core BUSY)
 holdfast_python_test(holdfast_sim_seeds_test holdfast_sim_test.py SELECT ManySeeds NEEDS holdfast-sim PARTS optimized BUSY
                      ENVIRONMENT HOLDFAST_DEV_SIM=${CMAKE_SOURCE_DIR}/build/dev/bin/holdfast-sim)

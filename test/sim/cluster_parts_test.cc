@@ -210,7 +210,7 @@ TEST(LyingDisk, MemberIsDispensableIfAMajorityHasItsData) {
   cluster.end();
 }
 
-TEST(LyingDisk, MemberThatLostSyncedDataStops) {
+TEST(LyingDisk, MemberThatLostSyncedDataRecoversIt) {
   SimCluster cluster(quiet_knobs(3, 3));
   cluster.start();
   Workload workload(cluster.scheduler, cluster.machines, cluster.knobs.clients);
@@ -224,10 +224,11 @@ TEST(LyingDisk, MemberThatLostSyncedDataStops) {
   const std::string database = liar->disk().peek(liar->database_path(), 0, SIZE_MAX);
   liar->crash(Machine::Loss::cache);
   ASSERT_TRUE((*liar->disk().open(liar->database_path(), env::OpenMode::read_write))->write_at(0, database).ok());
+  liar->expects_corruption = true;
   liar->start();
   cluster.run(seconds(5));
-  ASSERT_EQ(cluster.ended.size(), 1u);
-  EXPECT_NE(cluster.ended[0].find("entries that were synced are lost"), std::string::npos) << cluster.ended[0];
+  ASSERT_EQ(liar->boot_state(), member::Boot::State::serving);
+  EXPECT_FALSE(liar->member().has_missed_entries());
   EXPECT_TRUE(cluster.violations.empty());
 }
 

@@ -89,7 +89,7 @@ TEST(ParseRecord, AcceptsOnlyTheWrittenForm) {
   EXPECT_FALSE(parse_record(bytes({0x10, 0, 0x08, 4})));
   EXPECT_FALSE(parse_record(bytes({0x08, 0, 0x10, 0})));
   EXPECT_FALSE(parse_record(bytes({0x08, 6, 0x10, 0})));
-  EXPECT_FALSE(parse_record(bytes({0x08, 4, 0x10, 0, 0x1a, 1, 'x'}))) << "a crc record has no data";
+  EXPECT_TRUE(parse_record(bytes({0x08, 4, 0x10, 0, 0x1a, 1, 'x'}))) << "a sync point";
   EXPECT_FALSE(parse_record(bytes({0x08, 2, 0x10, 0, 0x1a, 2, 'x'})));
   EXPECT_FALSE(parse_record(bytes({0x08, 2, 0x10, 0, 0x1a, 1, 'x', 0})));
   EXPECT_FALSE(parse_record(bytes({0x08, 2, 0x10, 0x80, 0x80, 0x80, 0x80, 0x10}))) << "33 bits";

@@ -177,7 +177,8 @@ TEST_F(WalCorruptionTest, ReportsCorruptionAtTheStartOfACutLog) {
     ASSERT_FALSE(valid.ok()) << inject_corruption;
     ASSERT_NE(message(valid.status()).find("in file '" + path + "' at position: "), std::string_view::npos)
         << inject_corruption << ": " << valid.status();
-    seen_as_torn += fault_of(valid.status()) != Fault::corrupt ? 1 : 0;
+    EXPECT_EQ(fault_of(valid.status()), Fault::corrupt);
+    seen_as_torn += message(valid.status()).starts_with("unexpected EOF") ? 1 : 0;
   };
   for (uint64_t offset = 0; offset < front; offset += offset < 256 ? 1 : 13) {
     auto copy = disk_.clone(1);

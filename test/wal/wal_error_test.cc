@@ -131,8 +131,12 @@ TEST_F(WalErrorTest, FailedOpenCanBeRepeated) {
       FailingDisk copy(disk_, failure);
       failure.begin();
       const absl::Status status = open_log(copy.failing.world).status();
-      EXPECT_EQ(is_injected(status), !failure.failed().empty()) << status;
-      EXPECT_EQ(fault_of(status), Fault::none);
+      if (!failure.failed().empty() && failure.failed().front().starts_with("read ")) {  // retried, or repairable
+        EXPECT_TRUE(status.ok() || is_injected(status) || fault_of(status) == Fault::corrupt) << status;
+      } else {
+        EXPECT_EQ(is_injected(status), !failure.failed().empty()) << status;
+        EXPECT_EQ(fault_of(status), Fault::none);
+      }
       copy.disk->crash();
       const auto opened = open_log(copy.healthy.world);
       ASSERT_TRUE(opened.ok()) << opened.status();

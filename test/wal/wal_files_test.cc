@@ -246,12 +246,12 @@ TEST_F(WalTest, UnreadableDirectory) {
   EXPECT_TRUE(absl::IsPermissionDenied(open().status()));
 }
 
-TEST_F(WalTest, ReadErrorIsNotTreatedAsCorruption) {
+TEST_F(WalTest, UnreadableSectorIsCorruptionAndNoTornTail) {
   create();
   disk_.set_faults({.read_error_ppm = 1'000'000});
   const auto opened = Wal::open_repairing(test_.world, options_, kDir, {});
   EXPECT_EQ(opened.status().code(), absl::StatusCode::kDataLoss);
-  EXPECT_EQ(fault_of(opened.status()), Fault::none);
+  EXPECT_EQ(fault_of(opened.status()), Fault::corrupt);
 }
 
 // MET-20, WAL-12

@@ -1,0 +1,119 @@
+// Tests that sync points and the witness tell corruption from a torn write (docs/decisions/0115).
+#include "wal/salvaged_log.h"
+
+#include "gtest/gtest.h"
+#include "sim/sim_disk.h"
+#include "wal_fixture.h"
+
+namespace holdfast::wal {
+namespace {
+
+class SyncPointTest : public testing::Test {
+ protected:
+  static constexpr uint64_t kEntries = 12;
+  static constexpr EntryId kLast{Term(4), Index(kEntries)};
+
+  // Writes each entry with its own fsync, in four terms.
+  std::unique_ptr<Wal> write() {
+    auto wal = *Wal::create(test_.world, options_, "/wal", "metadata");
+    for (uint64_t i = 1; i <= kEntries; ++i) {
+      entries_.push_back(entry(i, (i + 2) / 3, std::string(i * 60, 'v')));
+      EXPECT_EQ(wal->save(state((i + 2) / 3, 7, i - 1), {&entries_.back(), 1}), absl::OkStatus());
+    }
+    wal->update_witness();
+    return wal;
+  }
+  Fault open(sim::SimDisk& disk) {
+    return fault_of(Wal::open_newest(TestWorld(disk).world, options_, "/wal").status());
+  }
+  std::unique_ptr<sim::SimDisk> with_zeroed_sector(uint64_t offset) {
+    auto copy = disk_.clone(1);
+    copy->overwrite(path_, offset, std::string(kSectorBytes, '\0'));
+    return copy;
+  }
+
+  sim::SimDisk disk_{1};
+  TestWorld test_{disk_};
+  WalOptions options_{.segment_bytes = 16 << 10, .witness_path = "/witness"};
+  const std::string path_ = "/wal/" + SegmentName().text();
+  std::vector<raft::Entry> entries_;
+};
+
+TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
+  write();
+  const uint64_t end = read_witness(disk_, "/witness")->value().point.position.offset;
+  for (uint64_t offset = 0; offset < end; offset += kSectorBytes) {
+    SCOPED_TRACE(offset);
+    const auto copy = with_zeroed_sector(offset);
+    EXPECT_EQ(open(*copy), Fault::corrupt);
+    SalvagedLog log = *salvage(*copy, "/wal", "/witness");
+    EXPECT_EQ(log.last, kLast);
+    EXPECT_EQ(log.state, state(4, 7, kEntries - 1));
+    const Index missing = log.fragments.trace({}, kLast).missing;
+    ASSERT_TRUE(missing || offset + kSectorBytes >= end);
+    log.fragments.merge(*read_fragments(disk_, "/wal", Index(1), missing, SIZE_MAX));
+    const TestWorld on_copy(*copy);
+    ASSERT_EQ(Wal::rewrite(on_copy.world, options_, "/wal", log, {}, log.state, log.fragments.trace({}, kLast).entries),
+              absl::OkStatus());
+    copy->crash();
+    const auto opened = Wal::open_newest(on_copy.world, options_, "/wal");
+    EXPECT_EQ(opened->contents.entries, entries_);
+    EXPECT_EQ(opened->contents.metadata, "metadata");
+  }
+}
+
+TEST_F(SyncPointTest, SyncPointsSufficeBeforeTheLastBatch) {
+  write();
+  ASSERT_TRUE(disk_.remove("/witness").ok());
+  EXPECT_EQ(open(*with_zeroed_sector(9 * kSectorBytes)), Fault::corrupt);
+}
+
+TEST_F(SyncPointTest, TwoLaterBatchesProveCorruptionInAnOldWal) {
+  options_.witness_path.clear();
+  write();
+  EXPECT_EQ(open(*with_zeroed_sector(3 * kSectorBytes)), Fault::corrupt);
+}
+
+TEST_F(SyncPointTest, WitnessRevealsAMissingLastSegment) {
+  auto wal = write();
+  ASSERT_TRUE(wal->cut_after(0).ok() && wal->close().ok());
+  ASSERT_TRUE(disk_.remove("/wal/" + std::exchange(wal, nullptr)->tail_name()).ok());
+  EXPECT_EQ(open(disk_), Fault::corrupt);
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::truncated);
+}
+
+// The value is a copy of the WAL, so it contains valid sync points at other offsets.
+TEST_F(SyncPointTest, PowerCutIsNeverCorruption) {
+  const auto wal = write();
+  std::unique_ptr<sim::SimDisk> before_fsync;
+  disk_.set_hook([&](const sim::DiskOperation& operation) {
+    if (operation.action == sim::DiskAction::sync) before_fsync = disk_.clone(1);
+    return absl::OkStatus();
+  });
+  std::vector<raft::Entry> batch;
+  for (uint64_t i = 1; i <= 8; ++i)
+    batch.push_back(entry(kEntries + i, 4, std::string(i, 'v') + disk_.peek(path_, 0, 1000)));
+  ASSERT_TRUE(wal->save(state(4, 7, kEntries), batch).ok());
+  disk_.set_hook(nullptr);
+  for (uint64_t seed = 0; seed < 200; ++seed) {
+    const auto copy = before_fsync->clone(seed);
+    copy->crash();
+    EXPECT_EQ(open(*copy), Fault::none) << seed;
+  }
+}
+
+TEST(LogFragments, DoesNotMistakeAnOverwrittenEntryForAMissingOne) {
+  LogFragments fragments;
+  for (const raft::Entry& each : {entry(1, 1, ""), entry(2, 1, "overwritten"), entry(3, 3, "")}) fragments.add(each);
+  const EntryId last{Term(3), Index(3)};
+  EXPECT_EQ(fragments.trace({}, last).missing, Index(2));
+  fragments.before_term = {{Term(2), {Term(1), Index(1)}}, {Term(3), {Term(2), Index(2)}}};
+  EXPECT_EQ(fragments.trace({}, last).missing, Index(2));
+  fragments.add(entry(2, 2, "committed"));
+  EXPECT_EQ(fragments.trace({}, last).entries.at(1).data.view(), "committed");
+  EXPECT_TRUE(fragments.trace({Term(4), Index(2)}, last).entries.empty())
+      << "a conflicting snapshot supersedes the log";
+}
+
+}  // namespace
+}  // namespace holdfast::wal
