@@ -46,8 +46,8 @@ std::optional<std::string_view> key_of(std::string_view record) {
 
 }  // namespace
 
-absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, std::string_view value) {
-  StoredRecord record;
+absl::StatusOr<DecodedRecord> parse_stored_record(std::string_view stored_key, std::string_view value) {
+  DecodedRecord record;
   const auto key = key_of(value);
   if (!backend::parse_revision_key(stored_key, record.at) || !key)
     return make_status(absl::StatusCode::kDataLoss, "a record of bucket \"key\" can't be understood");
@@ -56,7 +56,7 @@ absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, st
   return record;
 }
 
-absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const StoredRecord&)> visit) {
+absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const DecodedRecord&)> visit) {
   return file.for_each(backend::Bucket::key, [&](const backend::DatabaseFile::Cursor& at) {
     const auto record = parse_stored_record(at.key(), at.value());
     if (record.ok()) visit(*record);
@@ -87,7 +87,7 @@ absl::StatusOr<int64_t> compact_revision_of(DatabaseFile& file) {
 absl::StatusOr<int64_t> last_revision_of(DatabaseFile& file, int64_t compact_revision) {
   int64_t last = std::max<int64_t>(compact_revision, 1);  // a store without records is at revision 1
   absl::Status status =
-      for_each_record(file, [&](const StoredRecord& record) { last = std::max(last, record.at.revision.main); });
+      for_each_record(file, [&](const DecodedRecord& record) { last = std::max(last, record.at.revision.main); });
   if (!status.ok()) return status;
   return last;
 }
@@ -95,7 +95,7 @@ absl::StatusOr<int64_t> last_revision_of(DatabaseFile& file, int64_t compact_rev
 // Returns the revisions up to `revision` that a compaction at `revision` would keep.
 absl::StatusOr<std::vector<RevisionPair>> kept_at(DatabaseFile& file, int64_t revision) {
   std::map<std::string, RevisionKey, std::less<>> newest;
-  absl::Status status = for_each_record(file, [&](const StoredRecord& record) {
+  absl::Status status = for_each_record(file, [&](const DecodedRecord& record) {
     if (record.at.revision.main <= revision) newest.insert_or_assign(std::string(record.key), record.at);
   });
   if (!status.ok()) return status;
@@ -125,7 +125,7 @@ absl::StatusOr<HashKv> hash_of(DatabaseFile& file, int64_t revision) {
   if (!compacted_live.ok()) return compacted_live.status();
   mvcc::KeptRevisions last_changes(*compacted_live);
   mvcc::RevisionHash hash(result.compact_revision, result.revision);
-  absl::Status status = for_each_record(file, [&](const StoredRecord& record) {
+  absl::Status status = for_each_record(file, [&](const DecodedRecord& record) {
     if (nothing_kept && record.at.revision.main == *compacted && !last_changes.contains(record.at.revision)) return;
     hash.add(record.at, record.value, kept.contains(record.at.revision), nothing_kept);
   });

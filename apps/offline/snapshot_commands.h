@@ -20,14 +20,14 @@ namespace holdfast::utl {
 
 // Reads the records in the bucket `key` of a database file, in order of revision.
 
-struct StoredRecord {
+struct DecodedRecord {
   backend::RevisionKey at;
   std::string_view key;    // the user's key
   std::string_view value;  // a KeyValue, as stored
 };
 // Returns DataLoss if the record is malformed.
-absl::StatusOr<StoredRecord> parse_stored_record(std::string_view stored_key, std::string_view value);
-absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const StoredRecord&)> visit);
+absl::StatusOr<DecodedRecord> parse_stored_record(std::string_view stored_key, std::string_view value);
+absl::Status for_each_record(backend::DatabaseFile& file, absl::FunctionRef<void(const DecodedRecord&)> visit);
 
 // Implements `hashkv FILE` (UTL-07; etcdutl hashkv): computes the hash of a database file's keys up to a revision.
 // Members return the same hash for HashKV (BKT-13). The file is only read.

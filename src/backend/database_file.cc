@@ -78,17 +78,21 @@ absl::StatusOr<FileFormat> format_of(env::FileSystem& files, const std::string& 
   if (absl::IsNotFound(file.status())) return FileFormat::missing;
   if (!file.ok()) return file.status();
   constexpr uint64_t kMagicOffset = 16, kPageBytesMin = 1024, kPageBytesMax = 64 << 10;
+  absl::StatusOr<FileFormat> unknown = FileFormat::unknown;
   for (uint64_t page = 0; page <= kPageBytesMax; page = std::max(2 * page, kPageBytesMin)) {
     char head[kMagicOffset + 4] = {};
     const auto got = (*file)->read_at(page, head, sizeof head);
-    if (absl::IsDataLoss(got.status())) continue;  // the other meta page may be readable
+    if (absl::IsDataLoss(got.status())) {  // the other meta page may be readable
+      unknown = as_corruption(got.status());
+      continue;
+    }
     if (!got.ok()) return got.status();
-    if (*got == 0) return page == 0 ? FileFormat::empty : FileFormat::unknown;
+    if (*got == 0) return page == 0 ? FileFormat::empty : unknown;
     const std::string_view magic(head + kMagicOffset, 4);
     if (magic == "\xED\xDA\x0C\xED") return FileFormat::bbolt;
     if (magic == "\xDE\xC0\xEF\xBE") return FileFormat::lmdb;
   }
-  return FileFormat::unknown;
+  return unknown;
 }
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_database_file(env::FileSystem& files, const std::string& path) {

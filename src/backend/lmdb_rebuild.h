@@ -13,7 +13,8 @@ namespace holdfast::backend {
 
 class Rebuild final : public PackedCopy {
  public:
-  // Reads the index snapshot of `state`. With Placeholders::refused, they count as gaps too.
+  // Reads the index snapshot of `state`. With Placeholders::refused, they count as gaps too. `target` is shared with the
+  // engine once it is complete.
   Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format,
           Placeholders placeholders);
 

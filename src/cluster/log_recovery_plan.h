@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "wal/salvage.h"
+#include "wal/salvaged_log.h"
 
 namespace holdfast::cluster {
 

@@ -14,7 +14,7 @@
 #include "membership/version.h"
 #include "wal/record.h"
 #include "wal/replay.h"
-#include "wal/salvage.h"
+#include "wal/salvaged_log.h"
 #include "wal/segment_scrub.h"
 #include "wal/segments.h"
 #include "wal/snap_file.h"

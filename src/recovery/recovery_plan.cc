@@ -12,7 +12,7 @@
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
-#include "wal/salvage.h"
+#include "wal/salvaged_log.h"
 
 namespace holdfast::recovery {
 

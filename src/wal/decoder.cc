@@ -78,21 +78,21 @@ absl::Status Decoder::open_source() {
   return absl::OkStatus();
 }
 
-bool Decoder::is_torn_at(uint64_t offset, uint32_t crc) {
-  if (!open_source().ok()) return false;
+absl::StatusOr<bool> Decoder::is_torn_at(uint64_t offset, uint32_t crc) {
+  RETURN_IF_ERROR(open_source());
   offset_ = offset;
   crc_ = crc;
   records_ = kHeaderRecords;
   Record record;
   const absl::StatusOr<bool> found = next_in_source(record);
+  if (!found.ok() && fault_of(found.status()) == Fault::none) return found.status();
   return found.ok() ? !*found : fault_of(found.status()) == Fault::torn_tail;
 }
 
 absl::StatusOr<bool> Decoder::only_zeros_follow() {
-  for (uint64_t at = offset_; at < size_; at += kReadBytes) {
-    const absl::StatusOr<std::string_view> bytes = bytes_at(at, kReadBytes);
-    RETURN_IF_ERROR(bytes.status());
-    if (!all_zero(*bytes)) return false;
+  for (uint64_t at = offset_; at < size_; at = std::max(at + 1, buffer_offset_ + buffer_size_)) {
+    RETURN_IF_ERROR(bytes_at(at, 1).status());
+    if (!all_zero(buffer().substr(at - buffer_offset_))) return false;
   }
   return true;
 }

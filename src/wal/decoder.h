@@ -10,7 +10,7 @@
 //  - a zero length followed by other bytes in the same sector;
 //  - a record with one flipped bit, found by the difference of the checksums.
 //
-// The decoder looks at one record. What it takes for a torn tail is corruption if a sync point follows (salvage.h).
+// The decoder looks at one record. What it takes for a torn tail is corruption if a sync point follows (salvaged_log.h).
 //
 // cut_tail_off() truncates a segment at its torn record.
 #pragma once
@@ -48,7 +48,7 @@ class Decoder {
   absl::StatusOr<bool> only_zeros_follow();
   // For a new decoder of one segment: returns true if an interrupted write explains the invalid record at `offset`.
   // `crc` is the checksum of the records before it.
-  bool is_torn_at(uint64_t offset, uint32_t crc);
+  absl::StatusOr<bool> is_torn_at(uint64_t offset, uint32_t crc);
 
   uint32_t crc() const { return crc_; }
   // Number of the current segment, from 0.

@@ -1,4 +1,4 @@
-#include "wal/salvage.h"
+#include "wal/salvaged_log.h"
 
 #include <algorithm>
 
@@ -70,6 +70,19 @@ struct FramedRecord {
   }
 };
 
+// Recognizes an fsync in records from etcd or Holdfast 0.1.0, which write no sync points. They call fsync after entries
+// and their hard state, so a further entry belongs to a second batch.
+class BatchDetector {
+ public:
+  void add(RecordType type) {
+    if (!has_two() && type == (matched_ == 1 ? RecordType::state : RecordType::entry)) ++matched_;
+  }
+  bool has_two() const { return matched_ == 3; }
+
+ private:
+  int matched_ = 0;
+};
+
 // Reads segments in order, and continues after each invalid record.
 class Salvager {
  public:
@@ -104,6 +117,7 @@ class Salvager {
   uint64_t search_budget_ = 0;  // bytes to checksum on trial; a client's value may imitate many large records
   std::optional<uint32_t> crc_;
   TermHistory terms_;  // since the last hole
+  BatchDetector since_sync_point_;
   bool knows_state_ = true;
   std::vector<SnapshotRecord> snapshots_;  // not yet committed
 };
@@ -128,18 +142,16 @@ std::optional<SyncPoint> Salvager::sync_point_in(const Record& record, uint64_t 
 // Follows the CRC chain from `offset`, which it advances. Returns true if it finds proof of a later fsync. That also
 // proves that the records aren't part of a client's value.
 bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) {
-  // etcd and Holdfast 0.1.0 write no sync points. But they call fsync after entries and their hard state.
-  constexpr RecordType kTwoBatches[] = {RecordType::entry, RecordType::state, RecordType::entry};
-  size_t matched = 0;
+  BatchDetector batches;
   for (auto next = record_at(offset); next && next->end - offset <= search_budget_; next = record_at(offset)) {
     search_budget_ -= next->end - offset;
     if (!next->follows(crc)) break;
     if (sync_point_in(next->record, offset)) return true;
-    if (matched < std::size(kTwoBatches) && next->record.type == kTwoBatches[matched]) ++matched;
+    batches.add(next->record.type);
     crc = next->record.crc;
     offset = next->end;
   }
-  return log.salt == 0 && matched == std::size(kTwoBatches) && offset >= used_bytes_;
+  return (log.salt == 0 || since_sync_point_.has_two()) && batches.has_two() && offset >= used_bytes_;
 }
 
 // Returns the offset of the next verifiable record that proves `from` to be durable, and the CRC before it.
@@ -179,6 +191,7 @@ void Salvager::note_position() {
 
 void Salvager::take(const SyncPoint& point) {
   log.salt = point.salt;
+  since_sync_point_ = {};
   log.state = point.state;
   knows_state_ = true;
   if (terms_.empty() || terms_.last() != point.last) terms_ = TermHistory(point.last);
@@ -190,6 +203,7 @@ absl::Status Salvager::take(const Record& record, uint64_t offset) {
   constexpr uint64_t kMetadataOffset = 16;
   if ((record.type == RecordType::metadata) != (offset == kMetadataOffset)) return absl::DataLossError("wrong type");
   log.end = LogEnd::intact;
+  since_sync_point_.add(record.type);
   if (record.type == RecordType::crc) {
     if (const std::optional<SyncPoint> point = sync_point_in(record, offset))
       take(*point);
@@ -254,7 +268,10 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
     std::optional<std::pair<uint64_t, uint32_t>> resume = find_durable_record(at_.offset);
     if (resume) durable_to = std::max(durable_to, resume->first);
     const bool is_durable = at_.offset < durable_to || records < 2 || (log.salt == witness_salt && at_ < witnessed);
-    if (!is_durable && Decoder({{path_, file->get()}}).is_torn_at(at_.offset, crc)) {
+    const absl::StatusOr<bool> is_torn =
+        is_durable ? false : Decoder({{path_, file->get()}}).is_torn_at(at_.offset, crc);
+    RETURN_IF_ERROR(is_torn.status());
+    if (*is_torn) {
       log.end = LogEnd::torn;
       break;
     }

@@ -10,7 +10,7 @@
 #include "fmt/format.h"
 #include "wal/decoder.h"
 #include "wal/replay.h"
-#include "wal/salvage.h"
+#include "wal/salvaged_log.h"
 
 namespace holdfast::wal {
 
