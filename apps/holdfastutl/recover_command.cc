@@ -19,6 +19,7 @@
 #include "membership/initial_cluster.h"
 #include "recovery/new_cluster.h"
 #include "recovery/salvage.h"
+#include "wal/replay.h"
 
 namespace holdfast::utl {
 
@@ -105,7 +106,8 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
                   const recovery::Plan& plan) {
   constexpr std::time_t kAgeMax = 24 * 3600;
   std::vector<std::string> doubts;
-  if (plan.database != nullptr && plan.database->outvoted + plan.database->disputed > 0)
+  if (plan.database != nullptr &&
+      (plan.database->outvoted + plan.database->disputed > 0 || plan.database->has_diverged))
     doubts.push_back(fmt::format("the database of {} may have wrong values", plan.database->paths.data_dir));
   for (const recovery::Survivor& other : survivors)
     if (last_write(other.paths) > last_write(plan.best->paths) + kAgeMax && other.data.last < plan.last)
@@ -153,9 +155,13 @@ void examine_corrupt(Console& console, const RecoverOptions& options, const cli:
                      recovery::Survivor& survivor, const std::string& rebuilt) {
   recovery::CorruptionOptions corruption{.drops_corrupt_data = options.drop_corrupt,
                                          .disables_auth = options.disable_auth};
-  for (const std::string& directory : directories)
-    if (directory != survivor.paths.data_dir)
-      corruption.donors.push_back(cluster::MemberConfig{.data_dir = directory}.backend_path());
+  for (const std::string& directory : directories) {
+    const cluster::MemberConfig donor{.data_dir = directory};
+    const MemberId id =
+        wal::read_metadata(console.wal_environment(), donor.wal_path()).value_or(wal::Metadata()).node_id;
+    if (directory != survivor.paths.data_dir && !datadir::has_diverged(console.files, donor, id))
+      corruption.donors.push_back(donor.backend_path());
+  }
   const absl::Status status =
       recovery::rebuild_database(console.files, survivor.paths.backend_path(), corruption.donors, rebuilt);
   if (absl::IsResourceExhausted(status)) expect(status);  // records must not be dropped for lack of space

@@ -248,6 +248,8 @@ absl::Status prepare_log_for_etcd(Console& console, const cluster::MemberConfig&
   const uint64_t first = wal::newest_run(*segments).front().sequence;
   for (const wal::SegmentName& name : *segments)
     if (name.sequence < first) RETURN_IF_ERROR(console.files.remove(paths.wal_path() + "/" + name.text()));
+  for (const wal::SegmentName& name : wal::list_replaced_segments(console.files, paths.wal_path()))
+    RETURN_IF_ERROR(console.files.remove(fmt::format("{}/{}{}", paths.wal_path(), name.text(), wal::kReplacedSuffix)));
   RETURN_IF_ERROR(console.files.sync_directory(paths.wal_path()));
   RETURN_IF_ERROR(console.files.remove_all(paths.witness_path()));
   return console.files.sync_directory(paths.member_dir());

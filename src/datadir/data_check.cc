@@ -1,8 +1,10 @@
 #include "datadir/data_check.h"
 
+#include "apply/alarm_store.h"
 #include "apply/database_check.h"
 #include "backend/backend.h"
 #include "backend/lmdb_engine.h"
+#include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "datadir/cluster_identity.h"
@@ -201,13 +203,27 @@ absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfi
   return log.ok() ? log->corruption : log.status();
 }
 
+bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self) {
+  std::string alarm;  // an etcdserverpb.AlarmMember
+  wire::Writer(alarm).put_uint64(1, self.value);
+  wire::Writer(alarm).put_uint64(2, static_cast<uint64_t>(apply::AlarmType::corrupt));
+  const auto database = backend::open_corrupt_lmdb_file(files, config.backend_path());
+  return files.exists(backend::divergence_path(config.backend_path())).value_or(true) ||
+         (database.ok() && (*database)->get(backend::Bucket::alarm, alarm).value_or(std::nullopt));
+}
+
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,
                                                const cluster::MemberConfig& config,
                                                const cluster::OpenBackendFile& open_backend) {
   const auto directory = inspect_data_directory(environment.files, config);
   if (!directory.ok()) return directory.status();
   if (!directory->has_log) return no_log(config);
-  return read_data_directory(environment, config, open_backend);
+  const absl::StatusOr<bool> is_marked = environment.files.exists(backend::divergence_path(config.backend_path()));
+  RETURN_IF_ERROR(is_marked.status());
+  absl::StatusOr<DataCheck> check = read_data_directory(environment, config, open_backend);
+  if (check.ok() && *is_marked)
+    check->database.Update(backend::corruption_error("the database differs from that of the other members"));
+  return check;
 }
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,

@@ -38,6 +38,10 @@ absl::Status check_log_matches(const StoredLog& log, Index consistent_index, con
 // A torn tail is no error. The member must be stopped.
 absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfig& config);
 
+// True if the database of the member `self` is known to differ from those of the others, by its marker or by a CORRUPT
+// alarm. Its checksums prove nothing then.
+bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self);
+
 struct DataCheck {
   bool is_etcd = false;    // the database is in etcd's format, and startup would convert it
   bool is_in_use = false;  // a running process has locked the WAL or the database

@@ -31,7 +31,6 @@ using Records = std::map<std::string, std::string>;
 Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths) {
   Donors donors;
   for (const std::string& path : paths) {
-    if (files.exists(backend::divergence_path(path)).value_or(true)) continue;
     auto donor = backend::open_corrupt_lmdb_file(files, path);
     if (!donor.ok()) donor = backend::open_database_file(files, path);
     if (donor.ok()) donors.push_back(*std::move(donor));

@@ -69,7 +69,7 @@ struct Candidate {
   auto rank() const {
     const CorruptionHandling* corruption = database != nullptr ? database->corruption.get() : nullptr;
     const auto losses = corruption != nullptr ? std::ssize(corruption->dropped) : 0;
-    const bool is_outvoted = database != nullptr && database->outvoted > 0;
+    const bool is_outvoted = database != nullptr && (database->outvoted > 0 || database->has_diverged);
     return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, corruption == nullptr, database == log,
                       database != nullptr);
   }
@@ -109,6 +109,31 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
   return absl::OkStatus();
 }
 
+absl::Status different_histories(const Survivor& a, const Survivor& b, Index index) {
+  return invalid_argument(
+      fmt::format("{} and {} have different entries at index {}, so one of them is from an earlier cluster "
+                  "with the same ID; leave that one out",
+                  a.paths.data_dir, b.paths.data_dir, index.value));
+}
+
+// Compares the newest entries that both WALs may have, even before their snapshots, because a merge uses those too.
+absl::Status check_can_merge(env::FileSystem& files, const Survivor& a, const Survivor& b) {
+  constexpr size_t kComparedBytes = 1 << 20;
+  if (a.data.identity.cluster_id != b.data.identity.cluster_id) return absl::OkStatus();  // make_plan() reports that
+  const auto read = [&](const Survivor& each) {
+    return wal::read_fragments(files, each.paths.wal_path(), Index(1), std::min(a.data.last, b.data.last),
+                               kComparedBytes)
+        .value_or(wal::LogFragments())
+        .entries;
+  };
+  const auto others = read(b);
+  for (const auto& [id, entry] : read(a))
+    if (const auto other = others.find(id);
+        other != others.end() && entry.term > Term(1) && other->second.data.view() != entry.data.view())
+      return different_histories(a, b, entry.index);
+  return absl::OkStatus();
+}
+
 // A cluster that was bootstrapped again with the same flags has the same ID. Within one, index and term identify an
 // entry.
 absl::Status check_one_history(const std::vector<Survivor>& survivors) {
@@ -119,10 +144,7 @@ absl::Status check_one_history(const std::vector<Survivor>& survivors) {
         if (entry.index <= b.data.snapshot || entry.term <= Term(1) || term_in(b.data, entry.index) != entry.term)
           continue;
         if (b.data.entries[entry.index.value - b.data.snapshot.value - 1].data.view() != entry.data.view())
-          return invalid_argument(
-              fmt::format("{} and {} have different entries at index {}, so one of them is from an earlier cluster "
-                          "with the same ID; leave that one out",
-                          b.paths.data_dir, a.paths.data_dir, entry.index.value));
+          return different_histories(b, a, entry.index);
       }
     }
   return absl::OkStatus();
@@ -221,7 +243,8 @@ CorruptLog merge_log(env::FileSystem& files, const std::vector<Survivor>& surviv
   }
   data.log = data.both = absl::OkStatus();
   data.state = log.state;
-  if (last.term != log.last.term) data.state.commit = base.index;  // the lost records may have replaced these entries
+  // The lost records may have replaced these entries.
+  if (last.term != log.last.term || log.end == wal::LogEnd::corrupt) data.state.commit = base.index;
   data.snapshot = base.index;
   data.snapshot_term = base.term;
   data.last = base.index + trace.entries.size();
@@ -320,7 +343,8 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
         paths.wal_path(), paths.backend_path()));
   const auto lacks_entries = datadir::has_marker(environment.files, paths, datadir::Marker::lacks_entries);
   if (!lacks_entries.ok()) return lacks_entries.status();
-  return Survivor{paths, *std::move(data), open_backend, *lacks_entries};
+  const bool has_diverged = datadir::has_diverged(environment.files, paths, data->identity.node_id);
+  return Survivor{paths, *std::move(data), open_backend, *lacks_entries, has_diverged};
 }
 
 absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
@@ -349,6 +373,8 @@ absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors
   // An older database can stand in for one that has lost records.
   for (Survivor& each : survivors) {
     const bool is_complete = each.data.database.ok() && (!each.corruption || each.corruption->dropped.empty());
+    if (!is_complete || each.corrupt_log)
+      for (const Survivor& other : survivors) RETURN_IF_ERROR(check_can_merge(files, each, other));
     if (is_complete || !each.data.log.ok()) continue;
     for (const Survivor& other : survivors)
       if (other.data.database.ok()) extend_log(files, survivors, applied_position(other.data), each.data);

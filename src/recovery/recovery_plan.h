@@ -28,6 +28,7 @@ struct Survivor {
   datadir::DataCheck data;
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // its WAL has lost acknowledged entries, so the member must not vote
+  bool has_diverged = false;              // see datadir::has_diverged()
   // The records that `open_backend` has dropped. Null unless the survivor comes from examine_corrupt().
   // Shared with `open_backend`.
   std::shared_ptr<CorruptionHandling> corruption = nullptr;

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "apply/alarm_store.h"
-#include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -49,13 +47,15 @@ absl::StatusOr<raft::Snapshot> describe_database(env::FileSystem& files, const s
                         {cluster->conf_state(), *index, Term(wire::read_be64(term_bytes.data()))}};
 }
 
-bool has_diverged(env::FileSystem& files, const std::string& path, MemberId self) {
-  std::string alarm;  // an etcdserverpb.AlarmMember
-  wire::Writer(alarm).put_uint64(1, self.value);
-  wire::Writer(alarm).put_uint64(2, static_cast<uint64_t>(apply::AlarmType::corrupt));
-  const auto database = backend::open_corrupt_lmdb_file(files, path);
-  return files.exists(backend::divergence_path(path)).value_or(true) ||
-         (database.ok() && (*database)->get(Bucket::alarm, alarm).value_or(std::nullopt));
+// The entry that has overwritten this one may be unreadable, so it is judged by the terms that lead to the last entry.
+bool is_committed(const raft::Entry& entry, const wal::SalvagedLog& log) {
+  raft::EntryId end = log.last;
+  while (end.term > entry.term) {
+    const auto before = log.fragments.before_term.find(end.term);
+    if (before == log.fragments.before_term.end() || before->second.term >= end.term) return false;
+    end = before->second;
+  }
+  return end.term == entry.term && entry.index <= std::min(end.index, log.state.commit);
 }
 
 // Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
@@ -71,10 +71,8 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
     if (entry.type != raft::EntryType::conf_change || entry.index <= newest.metadata.index) continue;
     const auto change = raft::decode_conf_change(entry.data);
     // A removal counts only if it is committed. That of the last member was refused.
-    const auto next = local.log.fragments.entries.upper_bound(id);
-    const bool is_overwritten = next != local.log.fragments.entries.end() && next->second.index == entry.index;
-    if (change.ok() && change->type == raft::ConfChangeType::remove_node && entry.index <= local.log.state.commit &&
-        !is_overwritten && members.size() > 1) {
+    if (change.ok() && change->type == raft::ConfChangeType::remove_node && is_committed(entry, local.log) &&
+        members.size() > 1) {
       members.erase(change->node_id);
       local.removed.insert(change->node_id);
     }
@@ -140,7 +138,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                    .applied = at.index,
                    .voters = {at.conf_state.voters.begin(), at.conf_state.voters.end()}};
   local.lacks_entries = datadir::has_marker(files, config, datadir::Marker::lacks_entries).value_or(true);
-  local.has_diverged = has_diverged(files, config.backend_path(), self->node_id);
+  local.has_diverged = datadir::has_diverged(files, config, self->node_id);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));
   return local;
 }

@@ -129,6 +129,14 @@ class WalCorruption(WalCase):
         self.check(member, True, "would repair its WAL by itself")
         self.recover(0, f"{KEYS + 1} keys", [member])
         self.assert_keys(member.start())
+        self.assertTrue(glob.glob(member.data_dir + "/member/wal/*.replaced"))
+        self.eventually(lambda: glob.glob(member.data_dir + "/member/wal/*.replaced"), lambda left: not left)  # after a scrub
+
+    def test_the_tools_distrust_a_diverged_database(self):
+        member, = self.killed(1)
+        open(member.data_dir + "/member/snap/db.diverged", "w").close()
+        self.expect(1, "differs from that of the other members", harness.UTL, "check", member.data_dir)
+        self.recover(1, "may have wrong values", [member])
 
     def test_a_takeover_does_not_truncate_a_corrupt_wal(self):
         harness.require(harness.ETCD_37, harness.NO_ETCD)
