@@ -20,6 +20,10 @@ constexpr env::Duration kScrubSaveInterval = std::chrono::seconds(5);
 // The pause after a step is at least this multiple of its duration, so that a slow disk is left to the clients.
 constexpr int kScrubPauseFactor = 9;
 
+uint64_t tail_sequence(const wal::Wal& log) {
+  return wal::parse_segment_name(log.tail_name()).value_or(wal::SegmentName()).sequence;
+}
+
 }  // namespace
 
 Scrubber::Scrubber(Parts parts, const cluster::MemberConfig& config)
@@ -105,6 +109,7 @@ void Scrubber::run() {
   if (is_pass_due()) {
     progress_ = {.completed_at = progress_.completed_at, .phase = Phase::wal, .position = {}};
     segment_.reset();
+    wal_end_.reset();
     has_seen_corruption_ = false;
   }
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
@@ -113,7 +118,7 @@ void Scrubber::run() {
     repair_wal(*corrupt_segment_);
   step_began_ = parts_.executor.now();
   if (progress_.phase == Phase::idle || step_began_ < next_step_) return;
-  if (progress_.phase == Phase::wal) return scrub_wal();
+  if (progress_.phase == Phase::wal) return wal_end_ ? scrub_wal(*wal_end_) : find_wal_end();
   if (!backend->corruption().structure().ok()) return;  // until the file is rebuilt
   is_stepping_ = true;
   backend->scrub(progress_.position, config_.thresholds.scrub_step_bytes, [this](absl::StatusOr<std::string> position) {
@@ -121,26 +126,47 @@ void Scrubber::run() {
   });
 }
 
-void Scrubber::scrub_wal() {
+// The files can't tell which of them must exist, nor where they must end.
+void Scrubber::find_wal_end() {
+  is_stepping_ = true;
+  parts_.with_wal([this](wal::Wal& log) {
+    if (!log.write_buffered().ok()) return;  // the member is stopping, or exits at its next write
+    const wal::Position end{tail_sequence(log), log.tail_offset()};
+    NullLogger quiet;
+    const auto names = wal::list_segments(parts_.environment.files, quiet, config_.wal_path());
+    const bool is_missing =
+        names.ok() ? names->back().sequence != end.sequence || wal::newest_run(*names).size() < log.held_segments()
+                   : absl::IsNotFound(names.status());
+    parts_.executor.post([this, end, is_missing] {
+      is_stepping_ = false;
+      wal_end_ = end;
+      if (is_missing) {
+        on_corrupt_segment(end.sequence, "a segment is missing");
+        progress_.phase = Phase::database;
+      }
+      run_now();
+    });
+  });
+}
+
+void Scrubber::on_corrupt_segment(uint64_t sequence, std::string_view error) {
+  parts_.environment.log.error("the WAL is corrupt; replacing the segment with a snapshot", {{"error", error}});
+  corrupt_segment_ = std::max(corrupt_segment_.value_or(0), sequence);
+  corrupt_wal_.set(1);
+}
+
+void Scrubber::scrub_wal(wal::Position end) {
   if (segment_ == nullptr) {
-    auto opened = wal::SegmentScrub::open(parts_.environment.files, config_.wal_path(), config_.witness_path(),
-                                          progress_.segment);
+    auto opened = wal::SegmentScrub::open(parts_.environment.files, config_.wal_path(), end, progress_.segment);
     if (opened.ok()) segment_ = *std::move(opened);
     if (opened.ok() && segment_ == nullptr) progress_.phase = Phase::database;
     if (segment_ == nullptr) return end_step(opened.status());
   }
   const absl::StatusOr<bool> done = segment_->step(config_.thresholds.scrub_step_bytes);
   const bool is_corrupt = wal::fault_of(done.status()) == wal::Fault::corrupt;
-  if (is_corrupt) {
-    parts_.environment.log.error("the WAL is corrupt; replacing the segment with a snapshot",
-                                 {{"error", message(done.status())}});
-    corrupt_segment_ = std::max(corrupt_segment_.value_or(0), segment_->sequence());
-    corrupt_wal_.set(1);
-  }
-  // Under heavy load, the WAL grows faster than it is scrubbed.
-  if (progress_.segment == 0 || last_segment_ == 0) last_segment_ = segment_->last_sequence();
+  if (is_corrupt) on_corrupt_segment(segment_->sequence(), message(done.status()));
   if (done.value_or(is_corrupt)) progress_.segment = segment_->sequence() + 1;
-  if (progress_.segment > last_segment_) progress_.phase = Phase::database;
+  if (progress_.segment > end.sequence) progress_.phase = Phase::database;
   if (done.value_or(true)) segment_.reset();
   end_step(is_corrupt ? absl::OkStatus() : done.status());
 }
@@ -159,7 +185,8 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
       std::min<env::Duration>(config_.scrub_interval, std::chrono::milliseconds(config_.thresholds.scrub_pause_ms));
   save();
   if (corrupt_segment_) run_after({});
-  if (env::FileSystem& files = parts_.environment.files; parts_.member.backend()->corruption().empty())
+  if (env::FileSystem& files = parts_.environment.files;
+      !has_seen_corruption_ && parts_.member.backend()->corruption().empty())
     for (const wal::SegmentName& name :
          wal::list_replaced_segments(files, config_.wal_path()))  // or after the next pass
       files.remove(config_.wal_path() + "/" + name.text() + std::string(wal::kReplacedSuffix)).IgnoreError();
@@ -188,19 +215,21 @@ void Scrubber::repair_wal(uint64_t sequence) {
   env::FileSystem& files = parts_.environment.files;
   NullLogger quiet;
   const auto segments = wal::list_segments(files, quiet, config_.wal_path());
-  if (!segments.ok() || is_proposing_) return;
+  if (!segments.ok() || is_proposing_) return parts_.release_segment(sequence);
   const auto later = static_cast<size_t>(
       std::ranges::count_if(*segments, [sequence](const auto& name) { return name.sequence > sequence; }));
   // The WAL keeps the segments locked that it still needs.
   const size_t purged =
       wal::purge(files, parts_.environment.log, config_.wal_path(), {".wal", later, wal::Locks::expected}).value_or(0);
-  if (purged + later == segments->size()) {
+  // A missing segment has no lock, but is needed until a later one has a snapshot.
+  if (later != 0 && purged + later == segments->size() && first_needed_segment_ > sequence) {
     coverage_probe<"jobs.corrupt_segment_purged">();
     parts_.environment.log.warn("repaired the WAL");
     corrupt_segment_.reset();
     corrupt_wal_.set(0);
     return wal_repairs_.increment();
   }
+  parts_.with_wal([this](wal::Wal& log) { first_needed_segment_ = tail_sequence(log) + 1 - log.held_segments(); });
   parts_.release_segment(sequence);
   // An idle cluster needs an entry for the snapshot. An empty AlarmRequest only lists the alarms.
   is_proposing_ = true;

@@ -27,6 +27,8 @@ class Scrubber : public PeriodicJob {
     consensus::Proposer& proposer;
     // Begins a new WAL segment if the given one is the last, and takes a Raft snapshot after the next entry.
     std::function<void(uint64_t sequence)> release_segment;
+    // Runs a function on the executor that owns the WAL.
+    std::function<void(std::function<void(wal::Wal&)>)> with_wal;
     cluster::Environment environment;
   };
   // `config` must outlive this object.
@@ -55,7 +57,9 @@ class Scrubber : public PeriodicJob {
   void on_stop() override { save(); }
   void run() override;
   bool is_pass_due();
-  void scrub_wal();
+  void find_wal_end();
+  void scrub_wal(wal::Position end);
+  void on_corrupt_segment(uint64_t sequence, std::string_view error);
   void on_database_step(const absl::StatusOr<std::string>& position);
   void end_step(const absl::Status& status);
   void repair_wal(uint64_t sequence);
@@ -72,8 +76,9 @@ class Scrubber : public PeriodicJob {
   Progress progress_;
   std::string saved_;
   std::unique_ptr<wal::SegmentScrub> segment_;
-  std::optional<uint64_t> corrupt_segment_;  // the highest sequence number
-  uint64_t last_segment_ = 0;                // that this pass verifies
+  std::optional<uint64_t> corrupt_segment_;         // the highest sequence number
+  std::optional<wal::Position> wal_end_;            // up to which this pass verifies
+  std::atomic<uint64_t> first_needed_segment_ = 0;  // a lower bound
   bool is_stepping_ = false, is_proposing_ = false;
   bool has_seen_corruption_ = false;  // since the last pass began
   env::Instant step_began_, next_step_, next_save_;

@@ -372,6 +372,11 @@ void MemberJobs::add_disk_monitors() {
                               .member = view,
                               .proposer = services_.proposer,
                               .release_segment = [this](uint64_t sequence) { consensus_.release_segment(sequence); },
+                              .with_wal =
+                                  [this](std::function<void(wal::Wal&)> run) {
+                                    dependencies_.executors.log.post(
+                                        [this, run = std::move(run)] { run(*dependencies_.log.wal); });
+                                  },
                               .environment = environment},
         config));
   if (executors.apply_cpu_time)

@@ -50,9 +50,9 @@ class MemberJobs {
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
 
-  std::atomic<Index> backup_index;     // the oldest log index that the backup still needs from the WAL; 0: none
-  jobs::RevisionTimeline timeline;     // maps past times to revisions; sampled once a second
-  jobs::Scrubber* scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database
+  std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
+  jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
+  std::atomic<jobs::Scrubber*> scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database
 
  private:
   std::vector<consensus::RetentionRequest> log_needs() const;

@@ -12,6 +12,11 @@ absl::StatusOr<std::unique_ptr<SegmentScrub>> SegmentScrub::open(env::FileSystem
                                                                  const std::string& witness_path, uint64_t sequence) {
   const auto witness = read_witness(files, witness_path);  // first, so that its segment is listed
   RETURN_IF_ERROR(witness.status());
+  return open(files, directory, witness->value_or(Witness()).point.position, sequence);
+}
+
+absl::StatusOr<std::unique_ptr<SegmentScrub>> SegmentScrub::open(env::FileSystem& files, const std::string& directory,
+                                                                 Position end, uint64_t sequence) {
   NullLogger quiet;
   const auto all = list_segments(files, quiet, directory);
   RETURN_IF_ERROR(all.status());
@@ -27,9 +32,8 @@ absl::StatusOr<std::unique_ptr<SegmentScrub>> SegmentScrub::open(env::FileSystem
   }
   if (sources.empty()) return nullptr;
   scrub->last_sequence_ = all->back().sequence;
-  const Position durable = witness->value_or(Witness()).point.position;
-  if (durable.sequence == scrub->sequence_) scrub->end_ = durable.offset;
-  if (durable.sequence > scrub->sequence_ || sources.size() == 2) scrub->end_ = UINT64_MAX;
+  if (end.sequence == scrub->sequence_) scrub->end_ = end.offset;
+  if (end.sequence > scrub->sequence_ || sources.size() == 2) scrub->end_ = UINT64_MAX;
   scrub->decoder_ = std::make_unique<Decoder>(std::move(sources));
   return scrub;
 }

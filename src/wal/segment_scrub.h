@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "wal/decoder.h"
+#include "wal/sync_point.h"
 
 namespace holdfast::wal {
 
@@ -17,6 +18,9 @@ class SegmentScrub {
   // segment is verified up to the witness (sync_point.h), because later records may be incomplete.
   static absl::StatusOr<std::unique_ptr<SegmentScrub>> open(env::FileSystem& files, const std::string& directory,
                                                             const std::string& witness_path, uint64_t sequence);
+  // The same, for a caller that knows the `end` of what has been written.
+  static absl::StatusOr<std::unique_ptr<SegmentScrub>> open(env::FileSystem& files, const std::string& directory,
+                                                            Position end, uint64_t sequence);
   uint64_t sequence() const { return sequence_; }
   uint64_t last_sequence() const { return last_sequence_; }  // of the WAL, when this segment was opened
   // Verifies about `bytes` more. Returns true at the end of the segment. Errors: Fault::corrupt, or an I/O error.

@@ -512,6 +512,7 @@ absl::Status Wal::sync_directory_timed(const std::string& path) {
 // crash there is either the complete old tail alone, or both segments.
 absl::Status Wal::cut() {
   coverage_probe<"wal.segment_cut">();
+  witness_.reset();  // in case the file was deleted
   RETURN_IF_ERROR(flush());
   if (absl::Status s = segments_.back().file->truncate(written_); !s.ok()) return poison(s);
   RETURN_IF_ERROR(flush_and_sync());

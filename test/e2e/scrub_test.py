@@ -11,7 +11,7 @@ import harness
 import rpc
 from disk_faults_test import connect, overwrite, zero_page
 from monitor_case import ctl, enable_auth
-from wal_corruption_test import WalCase, fill, zero_entry
+from wal_corruption_test import WalCase, fill, segments, zero_entry
 
 PASSES, COMPLETED = "holdfast_backend_scrubs_total", "holdfast_scrub_last_completed_timestamp_seconds"
 ON_REQUEST = "--scrub-interval=0"
@@ -137,6 +137,16 @@ class Scrub(WalCase):
         self.assertIn('"repaired-wal"', ctl(member, "doctor", "-w", "json").stdout)
         member.kill()
         self.expect(0, "would succeed", harness.UTL, "check", member.data_dir)
+        self.assert_keys(member.start())
+
+    def test_deleted_files_do_not_pass_for_a_good_wal(self):
+        member = fill(self.single(ON_REQUEST))
+        os.remove(member.data_dir + "/member/wal-witness")
+        zero_entry(member, 5)
+        self.scrub(member, 0, "repaired corruption in the WAL")
+        os.remove(segments(member)[-1])
+        self.scrub(member, 0, "repaired corruption in the WAL")
+        member.kill()
         self.assert_keys(member.start())
 
     def test_corruption_that_remains_is_an_error(self):
