@@ -40,21 +40,66 @@ std::string find_lost_entry(const Copy& own, const std::vector<Copy>& copies, co
   if (own.data.log.corruption.ok()) return "";
   if (log.end > wal::LogEnd::torn) {
     const std::set<MemberId>& voters = newest.data.summary.voters;
-    size_t present = 0, certain = 0;
+    size_t present = 0, certain = 0, witnessed = 0;
     for (const Copy& each : copies) {
       if (!voters.contains(each.machine.id())) continue;
       ++present;
+      witnessed +=
+          !each.machine.serving() && !each.data.lacks_entries && each.data.summary.end == wal::LogEnd::truncated;
       certain += (each.machine.serving() ? !each.machine.member().status().lacks_entries
-                                         : each.data.summary.end <= wal::LogEnd::torn);
+                                         : each.data.summary.end <= wal::LogEnd::torn && !each.data.lacks_entries);
     }
-    if (present < voters.size() || 2 * certain < voters.size() || voters.empty()) return "the end of the WAL";
+    if (present < voters.size() || (2 * certain < voters.size() && (certain + witnessed < present || present == 1)) ||
+        voters.empty())
+      return "the end of the WAL";
   }
-  wal::LogFragments all;
-  for (const Copy& each : copies) all.merge(each.data.log.fragments);
-  const Index missing = all.trace(log.committed, log.last).missing;
+  wal::LogFragments all = own.data.log.fragments;
+  Index missing;
+  for (bool has_grown = true; std::exchange(has_grown, false);) {
+    missing = all.trace(log.committed, log.last).missing;
+    for (const Copy& each : copies)
+      has_grown |= all.merge(wal::read_fragments(*each.disk, each.machine.wal_dir(), Index(1), missing, SIZE_MAX)
+                                 .value_or(wal::LogFragments()));
+  }
   const bool has_leader = std::ranges::any_of(
       copies, [](const Copy& each) { return each.can_send_snapshot && each.machine.member().status().leads(); });
   return !missing || has_leader || has_snapshot_at(copies, missing) ? "" : fmt::format("entry {}", missing.value);
+}
+
+// True if only pages of the bucket `key` are corrupt, and another member in the same state of compaction can read each
+// lost range.
+bool has_copies_of_pages(const Copy& own, const std::vector<Copy>& copies) {
+  using backend::Bucket;
+  const auto file = backend::open_corrupt_lmdb_file(*own.disk, own.machine.database_path());
+  if (!file.ok() || own.data.applied.metadata.index < own.data.log.snapshot.index) return false;
+  for (size_t bucket = 1; bucket < backend::kBucketCount; ++bucket)
+    if (!(*file)->for_each(static_cast<Bucket>(bucket), [](const auto&) { return absl::OkStatus(); }).ok())
+      return false;
+  const auto compacted = (*file)->get(Bucket::meta, backend::kFinishedCompactKey);
+  const auto can_read = [&](const Copy& other, const std::string& from, std::string_view to) {
+    const auto donor = backend::open_corrupt_lmdb_file(*other.disk, other.machine.database_path());
+    if (!donor.ok() || !other.machine.id() || (*donor)->get(Bucket::meta, backend::kScheduledCompactKey) != compacted ||
+        (*donor)->get(Bucket::meta, backend::kFinishedCompactKey) != compacted)
+      return false;
+    const auto cursor = (*donor)->cursor_near(Bucket::key, from);
+    while (cursor->next().value_or(false))
+      if (cursor->key() >= to) return true;
+    return false;
+  };
+  std::string last;
+  int gaps = 0;
+  bool is_in_gap = false;
+  const std::string first(1, '\0');  // with a lower bound, the cursor doesn't compare the digest
+  const auto cursor = (*file)->cursor_near(Bucket::key, first);
+  for (absl::StatusOr<bool> more = cursor->next(); more.value_or(true); more = cursor->next()) {
+    if (is_in_gap && more.ok() &&
+        std::ranges::none_of(copies, [&](const Copy& each) { return can_read(each, last, cursor->key()); }))
+      return false;
+    is_in_gap = !more.ok();
+    gaps += is_in_gap;
+    if (more.ok()) last = cursor->key();
+  }
+  return gaps != 0 && !is_in_gap;
 }
 
 std::string find_lost_record(const Copy& own, const std::vector<Copy>& copies) {
@@ -66,6 +111,7 @@ std::string find_lost_record(const Copy& own, const std::vector<Copy>& copies) {
       if (std::ranges::none_of(copies, [&](const Copy& each) { return each.has_record(key); })) return "a record";
     return "";
   }
+  if (has_copies_of_pages(own, copies)) return "";
   // The corruption may be in state that changes, which only a snapshot can replace.
   return has_snapshot_at(copies, own.machine.serving() ? own.data.summary.applied : std::max(snapshot, Index(1)))
              ? ""

@@ -112,8 +112,9 @@ TEST_P(ExhaustiveCorruption, RecoversExactlyIfEachWriteHasACopy) {
   for (unsigned subset = 0; subset < 1 << kCopies * kWrites && !HasFailure(); subset += step) {
     SCOPED_TRACE(fmt::format("subset {:04o}", subset));
     const bool has_copies = fmt::format("{:o}", subset).find('7') == std::string::npos;
-    EXPECT_EQ(recovers(subset), has_copies);
-    recovered += has_copies;
+    const bool has_recovered = recovers(subset);
+    EXPECT_EQ(has_recovered, has_copies);
+    recovered += has_recovered;
   }
   EXPECT_TRUE(step > 1 || recovered == 2401);
 }
