@@ -344,7 +344,8 @@ class ClusterChecks {
     if (metric(member, "holdfast_backend_repairs_total{kind=\"wal\"}") > 0)
       add(Severity::warning, "repaired-wal",
           fmt::format("{} has repaired corruption in its WAL since its start.", member.name()),
-          "Nothing was lost, but its disk or memory may be failing.", "Check them (`dmesg`, `smartctl -a`).");
+          "Its disk or memory may be failing.",
+          "Check them (`dmesg`, `smartctl -a`), and the member's server log for errors.");
     const double repairs = metric(member, "holdfast_backend_repairs_total{kind=\"page\"}") +
                            metric(member, "holdfast_backend_repairs_total{kind=\"record\"}") +
                            metric(member, "holdfast_backend_repairs_total{kind=\"database\"}");

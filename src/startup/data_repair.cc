@@ -25,6 +25,7 @@ constexpr env::Duration kRoundPauseMin = std::chrono::milliseconds(250), kRoundP
 constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
+constexpr uint64_t kTornTailRequestsMax = 8;
 // With more entries than this in memory, a snapshot is the better way to catch up.
 constexpr size_t kFragmentBytesMax = 1 << 30;
 
@@ -185,21 +186,23 @@ bool DataRepair::may_drop_torn_tail() const {
 
 void DataRepair::drop_torn_tail() {
   local_.summary.end = wal::LogEnd::intact;
-  local_.log.corruption.ok() ? finish(absl::OkStatus()) : recover_log();
+  local_.log.corruption.ok() && survey_.logs.empty() ? finish(absl::OkStatus()) : recover_log();
 }
 
 void DataRepair::recover_log() {
   plan_ = cluster::plan_log_recovery(local_.summary, survey_.logs);
   if (may_drop_torn_tail() && (plan_.targets.empty() || survey_.logs.empty())) return drop_torn_tail();
   if (plan_.targets.empty()) return end_round(plan_.waits_for);
+  // The peers that have responded may have what the torn tail held.
+  if (local_.log.end == wal::LogEnd::torn) std::ranges::reverse(plan_.targets);
   missing_ = Index(UINT64_MAX);
   has_failed_request_ = false;
-  complete_log(0, 1);
+  complete_log(0, 0);
 }
 
-// Fetches the entries of one target, from its end backwards, as long as the peers have them. `window` is the minimum
-// number of indexes to request.
-void DataRepair::complete_log(size_t target, uint64_t window) {
+// Fetches the entries of one target, from its end backwards, as long as the peers have them. `requests` counts those sent
+// for it so far. Each covers more indexes, in case overwritten entries hide the size of the hole.
+void DataRepair::complete_log(size_t target, uint64_t requests) {
   if (target == plan_.targets.size()) return on_log_incomplete();
   const wal::LogFragments& fragments = local_.log.fragments;
   Index missing;
@@ -210,7 +213,12 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
     if (missing) continue;
     return finish(write_log(base, trace.entries));
   }
-  if (may_drop_torn_tail() && is_overdue()) return drop_torn_tail();
+  // That many requests mean that the member is far behind, which is better left to Raft.
+  if (local_.log.corruption.ok() && requests >= kTornTailRequestsMax) {
+    missing_ = missing;
+    return complete_log(target + 1, 0);
+  }
+  const uint64_t window = uint64_t{1} << std::min<uint64_t>(requests, 32);
   const auto above = fragments.entries.lower_bound({missing, Term()});
   const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
   const Index after =
@@ -218,7 +226,7 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
   const bool has_memory = bytes_in(fragments) < kFragmentBytesMax;
   peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
               {.kind = Kind::entries, .index = missing, .first = after + 1},
-              [this, target, window, missing](RepairPeers::Responses responses) {
+              [this, target, requests, missing](RepairPeers::Responses responses) {
                 bool has_grown = false;
                 for (auto& response : responses)
                   if (response.ok())
@@ -226,7 +234,7 @@ void DataRepair::complete_log(size_t target, uint64_t window) {
                   else
                     has_failed_request_ = true;
                 if (!has_grown) missing_ = std::min(missing_, missing);
-                has_grown ? complete_log(target, std::min(2 * window, missing.value)) : complete_log(target + 1, 1);
+                has_grown ? complete_log(target, requests + 1) : complete_log(target + 1, 0);
               });
 }
 
@@ -248,7 +256,12 @@ absl::Status DataRepair::extend_log(const raft::HardState& state, std::span<cons
   for (const raft::Entry& own : opened->contents.entries)
     if (!entries.empty() && own.index == entries.front().index && own.term == entries.front().term)
       entries = entries.subspan(1);
-  if (wal::is_short_of_space(parts_.environment.files, config_.wal_path())) entries = {};  // it must still start
+  uint64_t bytes = 0;
+  for (const raft::Entry& entry : entries) bytes += sizeof entry + entry.data.size();
+  if (bytes > opened->wal->free_space_if_low().value_or(bytes)) {  // a member must start on a full disk
+    parts_.environment.logger.error("no space left for the other members' entries; starting without them");
+    entries = {};
+  }
   // The term comes first, so that no earlier leader relies on entries that are replaced here.
   RETURN_IF_ERROR(opened->wal->save(state, {}));
   RETURN_IF_ERROR(opened->wal->save({}, entries));

@@ -57,7 +57,7 @@ class DataRepair {
   bool may_drop_torn_tail() const;
   void drop_torn_tail();
   void recover_log();
-  void complete_log(size_t target, uint64_t window);
+  void complete_log(size_t target, uint64_t requests);
   void on_log_incomplete();
   absl::Status extend_log(const raft::HardState& state, std::span<const raft::Entry> entries);
   absl::Status write_log(const raft::Snapshot& base, std::span<const raft::Entry> entries);
