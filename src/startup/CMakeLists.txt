@@ -1,4 +1,4 @@
 holdfast_library(startup PROFILE cold
   SOURCES auto_finder.cc cluster_finder.cc data_repair.cc database_fetcher.cc discovery.cc repair_peers.cc
-  DEPENDS base env limits json raft auth membership wal backend mvcc api apply cluster datadir consensus
+  DEPENDS base env limits json raft auth lease membership wal backend mvcc api apply cluster datadir consensus
   PACKAGES absl::cord absl::flat_hash_map absl::flat_hash_set absl::strings OpenSSL::Crypto)

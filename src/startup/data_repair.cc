@@ -62,7 +62,8 @@ absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& enviro
       if (!log.fragments.trace(base, target).missing)
         return "repair its WAL by itself, because no needed entry is lost";
   if (local->peer_urls.empty())
-    return absl::DataLossError("There is no other member to repair the WAL from. " + advice_without_peers(config));
+    return absl::DataLossError("The readable data names no other member to repair the WAL from. " +
+                               advice_without_peers(config));
   return targets.empty()
              ? "repair its WAL once every other voter responds, because its end is lost. They must all run Holdfast"
              : "repair its WAL once a Holdfast member that has the lost entries responds";
@@ -297,7 +298,8 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
 
 // --- the database ---
 
-// Continues the rebuild. If it has gaps, asks the peers in turn, from `donor` on.
+// Continues the rebuild. If it has gaps, asks the peers in turn, from `donor` on. Leases change so often that no two
+// members may have the same ones, so a second turn adjusts them.
 void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecord> offered) {
   const wal::WalEnvironment& environment = parts_.environment;
   if (has_rebuilt_ || parts_.executor.now() < next_rebuild_) return replace_database("no member can send its database");
@@ -332,12 +334,19 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
   }
   if (progress->gaps.empty()) return parts_.executor.post([this, donor] { rebuild_database(donor, {}); });
   if (std::exchange(first_gap_, progress->gaps.front().from) != progress->gaps.front().from) donor = 0;  // progress
-  if (donor == survey_.donors.size())
+  const size_t donors = survey_.donors.size();
+  const auto is_lease = [](const backend::Gap& gap) { return gap.bucket == backend::Bucket::lease; };
+  if (donor >= (std::ranges::any_of(progress->gaps, is_lease) ? 2 * donors : donors))
     return replace_database(fmt::format("no reachable member has the lost records of the bucket \"{}\"",
                                         backend::name(progress->gaps.front().bucket)));
-  peers_.send({survey_.donors[donor]}, {.kind = Kind::gaps, .gaps = std::move(progress->gaps)},
-              [this, donor](RepairPeers::Responses responses) {
-                rebuild_database(donor + 1, std::move(responses.front()).value_or(cluster::RepairResponse()).records);
+  const bool aligns = donor >= donors;
+  for (backend::Gap& gap : progress->gaps)
+    if (aligns && is_lease(gap)) gap.records_max = UINT64_MAX;
+  peers_.send({survey_.donors[donor % donors]}, {.kind = Kind::gaps, .gaps = progress->gaps},
+              [this, donor, aligns, gaps = progress->gaps](RepairPeers::Responses responses) {
+                auto records = std::move(responses.front()).value_or(cluster::RepairResponse()).records;
+                if (aligns) align_leases(local_, gaps, records);
+                rebuild_database(donor + 1, std::move(records));
               });
 }
 

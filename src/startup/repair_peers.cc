@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "api/raft_request.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -10,6 +11,7 @@
 #include "datadir/member_identity.h"
 #include "datadir/snapshot_import.h"
 #include "fmt/format.h"
+#include "lease/lessor.h"
 #include "membership/v2_store.h"
 
 namespace holdfast::startup {
@@ -48,14 +50,14 @@ absl::StatusOr<raft::Snapshot> describe_database(env::FileSystem& files, const s
 }
 
 // The entry that has overwritten this one may be unreadable, so it is judged by the terms that lead to the last entry.
-bool is_committed(const raft::Entry& entry, const wal::SalvagedLog& log) {
+bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
   raft::EntryId end = log.last;
   while (end.term > entry.term) {
     const auto before = log.fragments.before_term.find(end.term);
     if (before == log.fragments.before_term.end() || before->second.term >= end.term) return false;
     end = before->second;
   }
-  return end.term == entry.term && entry.index <= std::min(end.index, log.state.commit);
+  return end.term == entry.term && entry.index <= end.index;
 }
 
 // Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
@@ -71,8 +73,8 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
     if (entry.type != raft::EntryType::conf_change || entry.index <= newest.metadata.index) continue;
     const auto change = raft::decode_conf_change(entry.data);
     // A removal counts only if it is committed. That of the last member was refused.
-    if (change.ok() && change->type == raft::ConfChangeType::remove_node && is_committed(entry, local.log) &&
-        members.size() > 1) {
+    if (change.ok() && change->type == raft::ConfChangeType::remove_node && entry.index <= local.log.state.commit &&
+        is_in_log(entry, local.log) && members.size() > 1) {
       members.erase(change->node_id);
       local.removed.insert(change->node_id);
     }
@@ -110,7 +112,10 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   RETURN_IF_ERROR(salvaged.status());
   const auto self = wal::decode_metadata(salvaged->metadata);
   if (!self.ok() || !self->node_id)
-    return absl::DataLossError("no segment in " + config.wal_path() + " has readable metadata");
+    return absl::DataLossError(
+        fmt::format("no segment in {} has readable metadata. Replace this member, or if it is the last one, run "
+                    "`holdfastutl recover {}`",
+                    config.wal_path(), config.data_dir));
   LocalData local{.self = *self, .log = *std::move(salvaged)};
   wal::SalvagedLog& log = local.log;
   const auto applied = describe_database(files, config.backend_path(), self->cluster_id);
@@ -141,6 +146,39 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   local.has_diverged = datadir::has_diverged(files, config, self->node_id);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));
   return local;
+}
+
+void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
+                  std::vector<backend::StoredRecord>& records) {
+  std::map<std::string, std::optional<std::string>> known;  // at the applied index; nullopt: the lease didn't exist
+  std::set<std::string> changed_later;
+  api::ParsedRequest request;
+  for (const auto& [id, entry] : local.log.fragments.entries) {
+    if (entry.type != raft::EntryType::normal || entry.data.empty() || !is_in_log(entry, local.log) ||
+        !request.parse(entry.data.view()))
+      continue;
+    const bool is_grant = request.command() == api::Command::lease_grant;
+    if (!is_grant && request.command() != api::Command::lease_revoke) continue;
+    const auto& grant = request.message().lease_grant();
+    const LeaseId lease(is_grant ? grant.id() : request.message().lease_revoke().id());
+    const std::string key = lease::record_key(lease);
+    if (entry.index <= local.applied.metadata.index)
+      known[key] = is_grant ? std::optional(lease::record_value({lease, grant.ttl()})) : std::nullopt;
+    else if (changed_later.insert(key).second && is_grant)
+      known.emplace(key, std::nullopt);
+  }
+  std::erase_if(records, [&](const backend::StoredRecord& record) {
+    if (record.bucket != Bucket::lease) return false;
+    const auto found = known.extract(record.key);
+    return found && !found.mapped();
+  });
+  for (const auto& each : known) {
+    const auto has_it = [&](const backend::Gap& gap) {
+      return gap.bucket == Bucket::lease && gap.contains(each.first);
+    };
+    if (const auto& value = each.second; value && std::ranges::any_of(gaps, has_it))
+      records.push_back({Bucket::lease, each.first, *value});
+  }
 }
 
 void RepairPeers::send(const std::vector<std::string>& urls, cluster::RepairRequest request,

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -25,6 +26,11 @@ struct LocalData {
 };
 // Changes nothing, and blocks on the disk. DataLoss if not even the member's ID can be read.
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+
+// Adjusts the lease records that another member has sent for `gaps` to this member's applied index, using the grants and
+// revocations in the local WAL. The result is a guess, which the rebuild verifies against its digest.
+void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
+                  std::vector<backend::StoredRecord>& records);
 
 // Use it on `executor`, where all callbacks run, never inside the call.
 class RepairPeers {

@@ -9,7 +9,7 @@ import time
 
 import harness
 import rpc
-from disk_faults_test import connect, overwrite, zero_page
+from disk_faults_test import PAGE_BYTES, connect, database, overwrite, zero_page
 from monitor_case import ctl, enable_auth
 from wal_corruption_test import WalCase, fill, segments, zero_entry
 
@@ -148,6 +148,37 @@ class Scrub(WalCase):
         self.scrub(member, 0, "repaired corruption in the WAL")
         member.kill()
         self.assert_keys(member.start())
+
+    def test_restored_meta_pages_are_reported(self):
+        member = fill(self.single(ON_REQUEST))
+        commit(member)
+        with open(database(member), "r+b") as file:
+            file.write(bytes(2 * PAGE_BYTES))
+        self.scrub(member, 0, "Scrubbed")
+        self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="page"}'), 2)
+
+    def test_members_with_different_leases_repair_each_other(self):
+        def lease(number):
+            return 0x1122334400000000 + number
+        members = self.new_cluster(3, "--backend-batch-interval=1h").start().members
+        with connect(members[0]) as client:
+            for number in range(0, 4000, 10):
+                client.LeaseGrant(ID=lease(number), TTL=3000)
+            for turn, member in enumerate(members, 1):
+                for number in range(0, 4000, 200):
+                    client.LeaseGrant(ID=lease(number + turn), TTL=3000)
+                    client.LeaseRevoke(ID=lease(number + 10 * turn))
+                for _ in range(2):  # so that the previous commit has the same lease pages
+                    member.put("turn", str(turn))
+                    commit(member)
+        for member in members:
+            member.kill()
+        for member, number in zip(members, (450, 2050, 3650)):
+            zero_page(member, lease(number).to_bytes(8, "big"))
+            member.start()
+        for member in members:
+            self.assertIn("found 400 leases", ctl(member.wait_ready(), "lease", "list").stdout)
+            self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0)
 
     def test_corruption_that_remains_is_an_error(self):
         member = fill(self.single(ON_REQUEST))
