@@ -19,6 +19,7 @@
 #include "backend/engine.h"
 #include "base/log.h"
 #include "env/file_system.h"
+#include "env/metrics.h"
 #include "env/process.h"
 
 namespace holdfast::backend {
@@ -37,6 +38,7 @@ struct LmdbOptions {
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;
+  env::Counter* page_repairs = nullptr;  // optional; counts the pages that are restored from their copies in memory
 };
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as

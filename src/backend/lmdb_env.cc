@@ -226,6 +226,7 @@ absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes, Compared co
   log_.warn("repairing a damaged page of the database from its copy in memory",
             {{"path", options_.path}, {"page", page}});
   RETURN_IF_ERROR(file_->write_at(page * page_bytes_, bytes));
+  if (options_.page_repairs != nullptr) options_.page_repairs->increment();
   return file_->sync_data();
 }
 

@@ -93,6 +93,12 @@ void Uploader::report(Work work, const absl::Status& status) {
 
 bool Uploader::leads() const { return parts_.source.member.leader() == parts_.source.member.member_id(); }
 
+void Uploader::on_unreadable_wal() {
+  if (round_began_ < next_scrub_request_) return;
+  next_scrub_request_ = round_began_ + std::chrono::hours(1);
+  parts_.request_scrub();
+}
+
 bool Uploader::needs_heartbeat() const {
   return !base_ || round_began_ - head_seen_ >= kHeartbeatRounds * options_.interval;
 }
@@ -324,6 +330,7 @@ absl::StatusOr<LogPosition> Uploader::seek(Index index, const Capture& captured)
   entries_.clear();
   reader_ = std::make_unique<wal::CommittedEntries>(parts_.environment.files, parts_.source.wal_dir, index - 1);
   const auto piece = reader_->next(1, captured.index, captured.term);
+  if (!piece.ok()) on_unreadable_wal();
   RETURN_IF_ERROR(piece.status());
   if (piece->entries.empty()) return absl::NotFoundError("the log ends too early");
   return position_of(piece->entries.front(), options_.key);

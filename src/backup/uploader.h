@@ -9,6 +9,7 @@
 
 #include <atomic>
 #include <deque>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -34,6 +35,8 @@ class Uploader {
     cluster::Environment environment;
     Lane log;   // for uploads of Raft log entries
     Lane bulk;  // for snapshots and deletions, which must not delay log uploads
+    // Called on the log lane, at most once an hour, if an entry can't be read from the WAL, which may be corrupt.
+    std::function<void()> request_scrub = [] {};
   };
   struct Options {
     env::Duration interval = std::chrono::seconds(10);  // between rounds
@@ -98,6 +101,7 @@ class Uploader {
   void leave_timeline();
   void lose_base();
   bool leads() const;
+  void on_unreadable_wal();
   bool needs_heartbeat() const;
   bool is_snapshot_due() const;
   void start_snapshot();
@@ -120,6 +124,7 @@ class Uploader {
   // Used on the log lane.
   env::TimerId timer_ = 0;  // 0 during a round
   env::Instant round_began_;
+  env::Instant next_scrub_request_;
   Index committed_;  // the commit index when the round began
   uint64_t rounds_ = 0;
   bool has_failed_ = false;  // the last round

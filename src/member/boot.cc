@@ -10,6 +10,7 @@
 #include "datadir/data_format.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
+#include "jobs/scrubber.h"
 
 namespace holdfast::member {
 
@@ -214,6 +215,7 @@ cluster::OpenEngine Boot::engine_opener(backend::Sync sync) const {
     backend::LmdbOptions options = parts_.database;
     options.path = path;
     options.sync = sync;
+    options.page_repairs = &cluster::repairs_counter(parts_.environment.metrics, "page");
     return backend::open_lmdb_engine(options, parts_.environment.files, parts_.environment.process,
                                      parts_.environment.log);
   };
@@ -267,11 +269,15 @@ void Boot::repair(absl::Status corruption) {
 }
 
 void Boot::verify() {
+  const auto request_scrub = [this] {
+    if (jobs::Scrubber* const scrubber = member_->scrubber()) scrubber->request_pass();
+  };
   if (const auto& backup = parts_.backup)
     uploader_ = std::make_unique<backup::Uploader>(backup::Uploader::Parts{.source = member_->backup_source(),
                                                                            .environment = parts_.environment,
                                                                            .log = backup->log,
-                                                                           .bulk = backup->bulk},
+                                                                           .bulk = backup->bulk,
+                                                                           .request_scrub = request_scrub},
                                                    backup->options);
   if (!enter(State::verifying)) return;
   // This release doesn't depend on these files, so a disk that is too full for them stops nothing.

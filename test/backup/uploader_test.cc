@@ -43,7 +43,8 @@ class Uploading : public testing::Test {
           Uploader::Parts{.source = w.member->backup_source(),
                           .environment = {w.clock, p.random(), p.secrets(), w.disk, p, w.metrics, w.log},
                           .log = {p.add_executor("backup-log"), store},
-                          .bulk = {p.add_executor("backup-bulk"), store}},
+                          .bulk = {p.add_executor("backup-bulk"), store},
+                          .request_scrub = [this] { ++scrub_requests; }},
           options);
       uploader->start();
     };
@@ -85,6 +86,7 @@ class Uploading : public testing::Test {
   OddStore store;
   Uploader::Options options{.interval = 1s, .retention = 1min, .audit_rounds = 5};
   std::unique_ptr<Uploader> uploader;
+  int scrub_requests = 0;
 };
 
 TEST_F(Uploading, AClockThatWasAheadDeletesNothingAndHidesNoLaterTime) {
@@ -114,6 +116,21 @@ TEST_F(Uploading, ARestartDuringAnOutageKeepsTheLogButRefusesItsTimes) {
   EXPECT_EQ(restored({.revision = Revision(3)}), "3");
   EXPECT_EQ(restored({}), "1002");
   EXPECT_THAT(restored({.time = time}), HasSubstr("a restart has lost the times"));
+}
+
+TEST_F(Uploading, RequestsOneScrubIfItCannotReadTheWal) {
+  boot();
+  store.is_down = true;
+  put();
+  w.run_for(30s);
+  EXPECT_EQ(scrub_requests, 0);
+  const std::string path = w.member->backup_source().wal_dir + "/0000000000000000-0000000000000000.wal";
+  const auto segment = w.disk.open(path, env::OpenMode::create_or_open);
+  const std::string bytes = *env::read_file(w.disk, path, UINT32_MAX);
+  ASSERT_TRUE((*segment)->write_at(bytes.find("vvvv"), "!").ok());
+  store.is_down = false;
+  w.run_for(120s);
+  EXPECT_EQ(scrub_requests, 1);
 }
 
 TEST_F(Uploading, AStoreThatOverwritesIsReported) {
