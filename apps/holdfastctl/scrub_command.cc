@@ -28,9 +28,9 @@ std::string list_corruption(bool wal, bool pages, uint64_t records) {
   return fmt::format("{}", fmt::join(parts, ", "));
 }
 
-// Returns the line to print.
+// Returns the line to print. `earlier` is the member's state when the command began.
 absl::StatusOr<std::string> scrub_endpoint(CommandContext& session, const ScrubOptions& options,
-                                           const std::string& endpoint) {
+                                           const std::string& endpoint, const holdfastpb::ScrubResponse& earlier) {
   holdfastpb::ScrubRequest request;
   request.set_start(true);
   const auto first = session.client().call(request, session.short_call(endpoint));
@@ -38,6 +38,7 @@ absl::StatusOr<std::string> scrub_endpoint(CommandContext& session, const ScrubO
     return failed_precondition("this endpoint can't scrub, because it runs etcd, a proxy or Holdfast 0.1.0");
   RETURN_IF_ERROR(first.status());
   if (!options.wait) return fmt::format("Started a scrub of {}.\n", endpoint);
+  const holdfastpb::ScrubResponse& before = earlier.started_unix_ns() == first->started_unix_ns() ? earlier : *first;
   ProgressLine progress;
   const auto began = std::chrono::steady_clock::now();
   auto progressed = began;
@@ -53,8 +54,8 @@ absl::StatusOr<std::string> scrub_endpoint(CommandContext& session, const ScrubO
     const std::string remaining =
         list_corruption(state->has_corrupt_wal(), state->has_corrupt_page(), state->corrupt_records());
     const std::string repaired =
-        list_corruption(state->wal_repairs() > first->wal_repairs(), state->page_repairs() > first->page_repairs(),
-                        state->record_repairs() - first->record_repairs());
+        list_corruption(state->wal_repairs() > before.wal_repairs(), state->page_repairs() > before.page_repairs(),
+                        state->record_repairs() - before.record_repairs());
     const bool is_done = is_complete && remaining.empty();
     if (was_done && is_done)
       return fmt::format("Scrubbed {} in {:.1f}s: {}.\n", endpoint, env::in_seconds(now - began),
@@ -72,8 +73,15 @@ absl::StatusOr<std::string> scrub_endpoint(CommandContext& session, const ScrubO
 
 void scrub_endpoints(CommandContext& session, const ScrubOptions& options) {
   bool has_failed = false;
-  for (const std::string& endpoint : session.endpoints(options.cluster)) {
-    const absl::StatusOr<std::string> line = scrub_endpoint(session, options, endpoint);
+  // A member may repair itself while it waits for its turn.
+  std::vector<std::pair<std::string, holdfastpb::ScrubResponse>> states;
+  for (const std::string& endpoint : session.endpoints(options.cluster))
+    states.emplace_back(endpoint, states.empty() ? holdfastpb::ScrubResponse()
+                                                 : session.client()
+                                                       .call(holdfastpb::ScrubRequest(), session.short_call(endpoint))
+                                                       .value_or(holdfastpb::ScrubResponse()));
+  for (const auto& [endpoint, earlier] : states) {
+    const absl::StatusOr<std::string> line = scrub_endpoint(session, options, endpoint, earlier);
     if (line.ok()) {
       write(*line);
       continue;

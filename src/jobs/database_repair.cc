@@ -92,10 +92,11 @@ void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
   next_advice_ = now + kAdviceInterval;
   if (!is_alone) step_down();  // it can't send snapshots
   parts_.log.error(
-      fmt::format(
-          "no other member has repaired the damaged database. {}{}",
-          structure.ok() ? "To get rid of a damaged record, put or delete its key, and compact. Or: " : "",
-          is_alone ? advice_ : "Start another member of Holdfast, or replace this one: `holdfastctl member replace`"),
+      fmt::format("no other member has repaired the damaged database. {}{}",
+                  structure.ok() ? "To get rid of a damaged record, put or delete its key, and compact. Or: " : "",
+                  is_alone ? advice_
+                           : "Start another member of Holdfast, or replace this one: `holdfastctl member replace`. If "
+                             "all members have lost the record, `holdfastutl recover` may still find it in a WAL"),
       {{"damaged-records", static_cast<uint64_t>(corruption.record_count())}, {"error", message(structure)}});
 }
 

@@ -438,7 +438,7 @@ Restart evaluate_restart(const std::vector<Survivor>& survivors) {
              (!other.data.log.ok() || other.corrupt_log || progress(&other) > progress(&each));
     };
     if (each.data.can_start() && each.corruption == nullptr && each.outvoted + each.disputed == 0 &&
-        !each.lacks_entries && std::ranges::none_of(survivors, may_be_newer))
+        !each.lacks_entries && !each.has_diverged && std::ranges::none_of(survivors, may_be_newer))
       restart.usable[id] = &each;
   }
   for (const auto& [id, each] : restart.usable)

@@ -1,5 +1,6 @@
 """Corrupts the WALs of stopped members. Startup, both check commands, doctor, `recover` and `migrate` must agree about
 them, and none may take a hole for the end of the log (docs/decisions/0115)."""
+import glob
 import os
 import pathlib
 import shutil
@@ -136,6 +137,8 @@ class WalCorruption(WalCase):
         member, = self.killed(1)
         open(member.data_dir + "/member/snap/db.diverged", "w").close()
         self.expect(1, "differs from that of the other members", harness.UTL, "check", member.data_dir)
+        self.recover(0, f"{KEYS} keys", [member])  # from the WAL alone
+        shutil.rmtree(member.data_dir + "/member/wal")
         self.recover(1, "may have wrong values", [member])
 
     def test_a_takeover_does_not_truncate_a_corrupt_wal(self):
