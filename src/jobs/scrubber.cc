@@ -60,7 +60,7 @@ uint64_t Scrubber::request_pass() {
 void Scrubber::on_start() {
   constexpr uint64_t kBytesMax = 4096;
   next_step_ = parts_.executor.now() + std::chrono::milliseconds(config_.thresholds.scrub_pause_ms);
-  has_seen_corruption_ = !wal::list_replaced_segments(parts_.environment.files, config_.wal_path()).empty();
+  if (!wal::list_replaced_segments(parts_.environment.files, config_.wal_path()).empty()) suspect_corruption();
   const std::string file = env::read_file(parts_.environment.files, path(), kBytesMax).value_or("");
   wire::Field body, checksum, time, phase, segment, position;
   if (wire::Reader outer(file); !outer.next(body) || !outer.next(checksum) || checksum.varint != crc32c(body.bytes))
@@ -95,12 +95,12 @@ bool Scrubber::is_pass_due() {
     return true;
   }
   const bool is_corrupt = corrupt_segment_ || !parts_.member.backend()->corruption().empty();
-  has_seen_corruption_ = has_seen_corruption_ || is_corrupt;
+  if (is_corrupt) suspect_corruption();
   if (progress_.phase != Phase::idle || parts_.executor.now() < next_step_ ||
       config_.scrub_interval <= env::Duration::zero())
     return false;
   // Corruption comes in clusters, so a repair is followed by a pass. A wrong clock delays one by at most an interval.
-  return (has_seen_corruption_ && !is_corrupt) ||
+  return (suspects_corruption_ && !is_corrupt) ||
          std::abs(unix_seconds() - progress_.completed_at) >= config_.scrub_interval / std::chrono::seconds(1);
 }
 
@@ -110,7 +110,7 @@ void Scrubber::run() {
     progress_ = {.completed_at = progress_.completed_at, .phase = Phase::wal, .position = {}};
     segment_.reset();
     wal_end_.reset();
-    has_seen_corruption_ = false;
+    suspects_corruption_ = false;
   }
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
   // The WAL may have the only other copy of a record, so the database is verified first.
@@ -130,7 +130,11 @@ void Scrubber::run() {
 void Scrubber::find_wal_end() {
   is_stepping_ = true;
   parts_.with_wal([this](wal::Wal& log) {
-    if (!log.write_buffered().ok()) return;  // the member is stopping, or exits at its next write
+    if (const absl::Status status = log.write_buffered(); !status.ok())
+      return parts_.executor.post([this, status] {
+        is_stepping_ = false;
+        if (!stopped()) end_step(status);
+      });
     const wal::Position end{tail_sequence(log), log.tail_offset()};
     NullLogger quiet;
     const auto names = wal::list_segments(parts_.environment.files, quiet, config_.wal_path());
@@ -142,6 +146,7 @@ void Scrubber::find_wal_end() {
       wal_end_ = end;
       if (is_missing) {
         on_corrupt_segment(end.sequence, "a segment is missing");
+        parts_.release_segment(end.sequence);  // at once, because writes may be going to a deleted file
         progress_.phase = Phase::database;
       }
       run_now();
@@ -186,7 +191,7 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
   save();
   if (corrupt_segment_) run_after({});
   if (env::FileSystem& files = parts_.environment.files;
-      !has_seen_corruption_ && parts_.member.backend()->corruption().empty())
+      !suspects_corruption_ && parts_.member.backend()->corruption().empty())
     for (const wal::SegmentName& name :
          wal::list_replaced_segments(files, config_.wal_path()))  // or after the next pass
       files.remove(config_.wal_path() + "/" + name.text() + std::string(wal::kReplacedSuffix)).IgnoreError();

@@ -37,6 +37,8 @@ class Scrubber : public PeriodicJob {
   // Starts a pass from the beginning, even if one is running. Returns the value that holdfast_backend_scrubs_total will
   // exceed when that pass is complete. Thread-safe.
   uint64_t request_pass();
+  // Schedules a pass after the current one, unless --scrub-interval is 0. Thread-safe.
+  void suspect_corruption() { suspects_corruption_ = true; }
   struct State {
     uint64_t passes = 0;
     absl::Status error;  // the I/O error that the pass is retrying
@@ -80,7 +82,7 @@ class Scrubber : public PeriodicJob {
   std::optional<wal::Position> wal_end_;            // up to which this pass verifies
   std::atomic<uint64_t> first_needed_segment_ = 0;  // a lower bound
   bool is_stepping_ = false, is_proposing_ = false;
-  bool has_seen_corruption_ = false;  // since the last pass began
+  std::atomic<bool> suspects_corruption_ = false;  // since the last pass began
   env::Instant step_began_, next_step_, next_save_;
   mutable Mutex mutex_;
   absl::Status error_ ABSL_GUARDED_BY(mutex_);

@@ -270,7 +270,7 @@ void Boot::repair(absl::Status corruption) {
 
 void Boot::verify() {
   const auto request_scrub = [this] {
-    if (jobs::Scrubber* const scrubber = member_->scrubber()) scrubber->request_pass();
+    if (jobs::Scrubber* const scrubber = member_->scrubber()) scrubber->suspect_corruption();
   };
   if (const auto& backup = parts_.backup)
     uploader_ = std::make_unique<backup::Uploader>(backup::Uploader::Parts{.source = member_->backup_source(),
