@@ -125,8 +125,7 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
   if (!plan.log_losses.empty() && !options.drop_corrupt) {
     constexpr char kRefusal[] =
         "WAL corruption may have destroyed the log entries that are listed under \"Lost\". Add the directory of a "
-        "member "
-        "that has them, restore a newer backup, or accept the loss with --drop-damaged";
+        "member that has them, restore a newer backup, or accept the loss with --drop-damaged";
     if (!options.dry_run) expect(absl::DataLossError(kRefusal));
     fmt::print("WARNING: {}.\n", kRefusal);
   }

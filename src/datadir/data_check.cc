@@ -204,12 +204,18 @@ absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfi
 }
 
 bool has_diverged(env::FileSystem& files, const cluster::MemberConfig& config, MemberId self) {
-  std::string alarm;  // an etcdserverpb.AlarmMember
-  wire::Writer(alarm).put_uint64(1, self.value);
-  wire::Writer(alarm).put_uint64(2, static_cast<uint64_t>(apply::AlarmType::corrupt));
-  const auto database = backend::open_corrupt_lmdb_file(files, config.backend_path());
-  return files.exists(backend::divergence_path(config.backend_path())).value_or(true) ||
-         (database.ok() && (*database)->get(backend::Bucket::alarm, alarm).value_or(std::nullopt));
+  bool has_alarm = false;
+  const auto check_alarm = [&](const auto& at) {
+    wire::Reader alarm(at.key());  // an etcdserverpb.AlarmMember
+    if (wire::Field member, type; alarm.next(member) && alarm.next(type))
+      has_alarm |=
+          type.varint == static_cast<uint64_t>(apply::AlarmType::corrupt) && (!self || member.varint == self.value);
+    return absl::OkStatus();
+  };
+  // A member whose ID is unknown may be the one that any alarm names.
+  if (const auto database = backend::open_corrupt_lmdb_file(files, config.backend_path()); database.ok())
+    (*database)->for_each(backend::Bucket::alarm, check_alarm).IgnoreError();
+  return has_alarm || files.exists(backend::divergence_path(config.backend_path())).value_or(true);
 }
 
 absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& environment,

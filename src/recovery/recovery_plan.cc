@@ -119,6 +119,7 @@ absl::Status different_histories(const Survivor& a, const Survivor& b, Index ind
 // Compares the newest entries that both WALs may have, even before their snapshots, because a merge uses those too.
 absl::Status check_can_merge(env::FileSystem& files, const Survivor& a, const Survivor& b) {
   constexpr size_t kComparedBytes = 1 << 20;
+  if (&a == &b) return absl::OkStatus();
   if (a.data.identity.cluster_id != b.data.identity.cluster_id) return absl::OkStatus();  // make_plan() reports that
   const auto read = [&](const Survivor& each) {
     return wal::read_fragments(files, each.paths.wal_path(), Index(1), std::min(a.data.last, b.data.last),
@@ -370,10 +371,12 @@ absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors
     if (!data.identity.cluster_id) data.identity = wal::decode_metadata(log->metadata).value_or(wal::Metadata{});
     survivor.corrupt_log = merge_log(files, survivors, *std::move(log), data);
   }
-  // An older database can stand in for one that has lost records.
+  // An older database can stand in for one that has lost records. An empty one can't: the log of a restored cluster
+  // begins with entry 1 too, but lacks the restored data.
   for (Survivor& each : survivors) {
-    const bool is_complete = each.data.database.ok() && (!each.corruption || each.corruption->dropped.empty());
-    if (!is_complete || each.corrupt_log)
+    const bool is_complete =
+        each.data.database.ok() && !each.has_diverged && (!each.corruption || each.corruption->dropped.empty());
+    if (!is_complete || each.corruption || each.corrupt_log)
       for (const Survivor& other : survivors) RETURN_IF_ERROR(check_can_merge(files, each, other));
     if (is_complete || !each.data.log.ok()) continue;
     for (const Survivor& other : survivors)
@@ -387,7 +390,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
   Revision compacted;  // up to here, a copy may lack records
   for (Survivor& survivor : survivors) {
     const datadir::DataCheck& data = survivor.data;
-    if (!data.database.ok() || survivors.size() < 2) continue;
+    if (!data.database.ok() || survivor.has_diverged || survivors.size() < 2) continue;
     // The reader of a corrupt database lists what it drops, and must run only once more.
     if (survivor.corruption != nullptr) continue;
     auto file = data.bbolt_file.empty() ? survivor.open_backend(data.backend_file)
