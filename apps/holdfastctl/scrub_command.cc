@@ -76,10 +76,11 @@ void scrub_endpoints(CommandContext& session, const ScrubOptions& options) {
   // A member may repair itself while it waits for its turn.
   std::vector<std::pair<std::string, holdfastpb::ScrubResponse>> states;
   for (const std::string& endpoint : session.endpoints(options.cluster))
-    states.emplace_back(endpoint, states.empty() ? holdfastpb::ScrubResponse()
-                                                 : session.client()
-                                                       .call(holdfastpb::ScrubRequest(), session.short_call(endpoint))
-                                                       .value_or(holdfastpb::ScrubResponse()));
+    states.emplace_back(endpoint, states.empty() || !options.wait
+                                      ? holdfastpb::ScrubResponse()
+                                      : session.client()
+                                            .call(holdfastpb::ScrubRequest(), session.short_call(endpoint))
+                                            .value_or(holdfastpb::ScrubResponse()));
   for (const auto& [endpoint, earlier] : states) {
     const absl::StatusOr<std::string> line = scrub_endpoint(session, options, endpoint, earlier);
     if (line.ok()) {

@@ -1,4 +1,4 @@
-// Rebuild copies a corrupt LMDB file into a new one (docs/decisions/0116). A lost record that the index snapshot lists
+// Rebuild repairs a corrupt LMDB file by copying its readable records into a new file (docs/decisions/0116). A lost record that the index snapshot lists
 // becomes a placeholder, which has the right size and a wrong checksum. Other losses are gaps, which other members must
 // fill. The copy is complete only when it has the digests of the original. Writer thread only. Private to backend/.
 #pragma once

@@ -214,8 +214,9 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
     if (missing) continue;
     return finish(write_log(base, trace.entries));
   }
-  // That many requests mean that the member is far behind, which is better left to Raft.
-  if (local_.log.corruption.ok() && requests >= kTornTailRequestsMax) {
+  // That many requests mean that the member is far behind, which is better left to Raft. A hung peer must not cost more
+  // than one timeout for each target.
+  if (local_.log.corruption.ok() && requests >= (is_overdue() && has_failed_request_ ? 1 : kTornTailRequestsMax)) {
     missing_ = missing;
     return complete_log(target + 1, 0);
   }

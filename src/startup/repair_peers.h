@@ -1,5 +1,5 @@
-// RepairPeers sends the requests of a member that repairs its data at startup. read_local_data() collects what that
-// member can still read about itself and its cluster.
+// RepairPeers is the client that fetches WAL entries and database records from other members during a repair at startup.
+// read_local_data() collects what the local member can still read about itself and its cluster.
 #pragma once
 
 #include <optional>

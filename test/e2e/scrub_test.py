@@ -149,7 +149,7 @@ class Scrub(WalCase):
         member.kill()
         self.assert_keys(member.start())
 
-    def test_restored_meta_pages_are_reported(self):
+    def test_restored_meta_pages_count_as_repairs(self):
         member = fill(self.single(ON_REQUEST))
         commit(member)
         with open(database(member), "r+b") as file:

@@ -65,7 +65,8 @@ TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
 TEST_F(SyncPointTest, SyncPointsSufficeBeforeTheLastBatch) {
   write();
   ASSERT_TRUE(disk_.remove("/witness").ok());
-  EXPECT_EQ(open(*with_zeroed_sector(9 * kSectorBytes)), Fault::corrupt);
+  const size_t second_last = env::read_file(disk_, path_, UINT32_MAX)->find(entries_[kEntries - 2].data.view());
+  EXPECT_EQ(open(*with_zeroed_sector(second_last / kSectorBytes * kSectorBytes)), Fault::corrupt);
 }
 
 TEST_F(SyncPointTest, TwoLaterBatchesProveCorruptionInAnOldWal) {
