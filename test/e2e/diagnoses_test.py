@@ -54,7 +54,8 @@ class Diagnoses(MonitorCase):
         self.assertGreater(len(names), 20)
         cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "disk_faults", "mixed"))
         for name in names:
-            self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text(), name)
+            self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text()
+                            or f'"{name}"' in (HERE / "scrub_test.py").read_text(), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
 
     def test_backup(self):
