@@ -138,6 +138,11 @@ absl::Status Wal::create_in(const std::string& temporary, const SegmentName& nam
   writer_.put(RecordType::metadata, metadata_);
   writer_.put(RecordType::snapshot, encode(base));
   terms_ = TermHistory({base.term, base.index});
+  // The witness counts only if the salt survives, so the last sector must not have the only sync point.
+  if (!entries.empty() && !options_.witness_path.empty()) {
+    buffer({.term = state.term, .vote = state.vote, .commit = base.index}, {});
+    add_sync_point();
+  }
   buffer(state, entries);
   add_sync_point();  // it will be true by the time the segment has its name
   RETURN_IF_ERROR(flush_and_sync());

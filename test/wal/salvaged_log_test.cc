@@ -35,7 +35,7 @@ class SyncPointTest : public testing::Test {
   sim::SimDisk disk_{1};
   TestWorld test_{disk_};
   WalOptions options_{.segment_bytes = 16 << 10, .witness_path = "/witness"};
-  const std::string path_ = "/wal/" + SegmentName().text();
+  std::string path_ = "/wal/" + SegmentName().text();
   std::vector<raft::Entry> entries_;
 };
 
@@ -60,6 +60,16 @@ TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
     EXPECT_EQ(opened->contents.entries, entries_);
     EXPECT_EQ(opened->contents.metadata, "metadata");
   }
+}
+
+TEST_F(SyncPointTest, RewrittenSegmentIsNeverTorn) {
+  write();
+  const SalvagedLog log = *salvage(disk_, "/wal", "/witness");
+  ASSERT_EQ(Wal::rewrite(test_.world, options_, "/wal", log, {}, log.state, entries_), absl::OkStatus());
+  const Position end = read_witness(disk_, "/witness")->value().point.position;
+  path_ = "/wal/" + SegmentName{end.sequence, Index(0)}.text();
+  for (uint64_t offset = 0; offset < end.offset; offset += kSectorBytes)
+    EXPECT_EQ(open(*with_zeroed_sector(offset)), Fault::corrupt) << offset;
 }
 
 TEST_F(SyncPointTest, SyncPointsSufficeBeforeTheLastBatch) {
