@@ -8,6 +8,7 @@
 
 #include "api/services.h"
 #include "grpc/grpc_server.h"
+#include "rpc.pb.h"
 #include "rpc/call_gate.h"
 #include "rpc/grpc_health.h"
 #include "rpc/grpc_metrics.h"
