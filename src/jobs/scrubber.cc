@@ -163,9 +163,9 @@ void Scrubber::on_corrupt_segment(uint64_t sequence, std::string_view error) {
 void Scrubber::scrub_wal(wal::Position end) {
   if (segment_ == nullptr) {
     auto opened = wal::SegmentScrub::open(parts_.environment.files, config_.wal_path(), end, progress_.segment);
-    if (opened.ok()) segment_ = *std::move(opened);
-    if (opened.ok() && segment_ == nullptr) progress_.phase = Phase::database;
-    if (segment_ == nullptr) return end_step(opened.status());
+    if (opened.ok() && *opened == nullptr) progress_.phase = Phase::database;
+    if (!opened.ok() || *opened == nullptr) return end_step(opened.status());
+    segment_ = *std::move(opened);
   }
   const absl::StatusOr<bool> done = segment_->step(config_.thresholds.scrub_step_bytes);
   const bool is_corrupt = wal::fault_of(done.status()) == wal::Fault::corrupt;

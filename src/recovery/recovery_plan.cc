@@ -8,6 +8,7 @@
 
 #include "api/raft_request.h"
 #include "api/request_text.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
@@ -270,6 +271,7 @@ void extend_log(env::FileSystem& files, const std::vector<Survivor>& survivors, 
 
 // True if every quorum includes a voter whose WAL still has its end, so that no committed entry can be unknown.
 bool knows_end(const std::vector<Survivor>& survivors, const Candidate& chosen) {
+  CHECK(chosen.database != nullptr || chosen.log != nullptr);
   const Survivor& source = chosen.database != nullptr ? *chosen.database : *chosen.log;
   const auto changes_members = [&](const raft::Entry& entry) {
     return entry.index > source.data.applied && entry.type != raft::EntryType::normal;

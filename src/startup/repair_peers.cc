@@ -13,6 +13,7 @@
 #include "fmt/format.h"
 #include "lease/lessor.h"
 #include "membership/v2_store.h"
+#include "raft_internal.pb.h"
 
 namespace holdfast::startup {
 

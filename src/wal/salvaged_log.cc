@@ -47,7 +47,7 @@ absl::StatusOr<std::string> read_segment(env::File& file, absl::Status& unreadab
   const absl::StatusOr<uint64_t> size = file.size();
   RETURN_IF_ERROR(size.status());
   std::string bytes(*size, '\0');
-  const absl::Status whole = file.read_at(0, bytes.data(), bytes.size()).status();
+  absl::Status whole = file.read_at(0, bytes.data(), bytes.size()).status();
   if (whole.ok()) return bytes;
   if (!absl::IsDataLoss(whole)) return whole;
   for (size_t at = 0; at < bytes.size(); at += kSectorBytes) {
@@ -257,7 +257,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
   uint64_t durable_to = is_last ? 0 : UINT64_MAX;
   for (int records = 0; at_.offset < used_bytes_ || records < 2; ++records) {
     const std::optional<FramedRecord> next = record_at(at_.offset);
-    const absl::Status taken = next && next->follows(crc) ? take(next->record, at_.offset) : absl::DataLossError("");
+    absl::Status taken = next && next->follows(crc) ? take(next->record, at_.offset) : absl::DataLossError("");
     if (fault_of(taken) == Fault::metadata_conflict) return taken;
     if (taken.ok()) {
       crc = next->record.crc;

@@ -19,7 +19,10 @@ struct LogFragments {
   std::map<Term, EntryId> before_term;  // the entry that precedes each term's first one
 
   // Both return true if they added something new.
-  bool add(raft::Entry entry) { return entries.try_emplace({entry.index, entry.term}, std::move(entry)).second; }
+  bool add(raft::Entry entry) {
+    const std::pair id(entry.index, entry.term);
+    return entries.insert({id, std::move(entry)}).second;
+  }
   bool merge(LogFragments other);
 
   struct Trace {
