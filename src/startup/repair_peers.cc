@@ -13,7 +13,6 @@
 #include "fmt/format.h"
 #include "lease/lessor.h"
 #include "membership/v2_store.h"
-#include "raft_internal.pb.h"
 
 namespace holdfast::startup {
 
@@ -59,6 +58,14 @@ bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
     end = before->second;
   }
   return end.term == entry.term && entry.index <= end.index;
+}
+
+// Returns a field of a protobuf message, which is empty or 0 if it is absent.
+wire::Field field_in(std::string_view message, uint32_t number) {
+  wire::Reader reader(message);
+  for (wire::Field field; reader.next(field);)
+    if (field.number == number) return field;
+  return {};
 }
 
 // Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
@@ -160,11 +167,13 @@ void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
       continue;
     const bool is_grant = request.command() == api::Command::lease_grant;
     if (!is_grant && request.command() != api::Command::lease_revoke) continue;
-    const auto& grant = request.message().lease_grant();
-    const LeaseId lease(is_grant ? grant.id() : request.message().lease_revoke().id());
+    // A LeaseGrantRequest has the fields TTL and ID, a LeaseRevokeRequest only ID.
+    const std::string_view body = field_in(request.bytes(), static_cast<uint32_t>(request.command())).bytes;
+    const LeaseId lease(static_cast<int64_t>(field_in(body, is_grant ? 2 : 1).varint));
+    const auto ttl = static_cast<int64_t>(field_in(body, 1).varint);
     const std::string key = lease::record_key(lease);
     if (entry.index <= local.applied.metadata.index)
-      known[key] = is_grant ? std::optional(lease::record_value({lease, grant.ttl()})) : std::nullopt;
+      known[key] = is_grant ? std::optional(lease::record_value({lease, ttl})) : std::nullopt;
     else if (changed_later.insert(key).second && is_grant)
       known.emplace(key, std::nullopt);
   }
