@@ -1,5 +1,5 @@
-// A file or directory of a SimDisk: its current contents, and those that are durable after a power cut. Helper
-// functions create the errors that SimDisk returns.
+// DiskNode is the simulated disk's inode: it stores the cached and the durable contents of a file or directory.
+// Helper functions create the errors that SimDisk returns.
 #pragma once
 
 #include <algorithm>

@@ -1,4 +1,4 @@
-// Open file of a SimDisk. It becomes invalid at a crash or when the process exits.
+// SimFile implements env::File on the simulated disk. It becomes invalid at a crash or when the process exits.
 #pragma once
 
 #include <string>
