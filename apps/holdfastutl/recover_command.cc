@@ -151,34 +151,20 @@ void print_survivor(const recovery::Survivor& survivor) {
     fmt::print("  The database can't be used: {}\n", message(data.database));
 }
 
-void examine_corrupt(Console& console, const RecoverOptions& options, const cli::Arguments& directories,
-                     recovery::Survivor& survivor, const std::string& rebuilt) {
-  recovery::CorruptionOptions corruption{.drops_corrupt_data = options.drop_corrupt,
-                                         .disables_auth = options.disable_auth};
-  for (const std::string& directory : directories) {
-    const cluster::MemberConfig donor{.data_dir = directory};
-    const MemberId id =
-        wal::read_metadata(console.wal_environment(), donor.wal_path()).value_or(wal::Metadata()).node_id;
-    if (directory != survivor.paths.data_dir && !datadir::has_diverged(console.files, donor, id))
-      corruption.donors.push_back(donor.backend_path());
+void repair_databases(Console& console, const RecoverOptions& options, std::vector<recovery::Survivor>& survivors) {
+  const std::vector<absl::Status> results = value_of(
+      recovery::repair_databases(console.wal_environment(), survivors,
+                                 {.drops_corrupt_data = options.drop_corrupt, .disables_auth = options.disable_auth},
+                                 options.data_dir + "/" + kUnfinished));
+  for (size_t i = 0; i < survivors.size(); ++i) {
+    const recovery::Survivor& each = survivors[i];
+    if (each.corruption != nullptr)
+      fmt::print("After a repair, the database of {} can be read up to entry {}, {}.\n", each.paths.data_dir,
+                 each.data.applied.value,
+                 each.corruption->dropped.empty() ? "without a loss" : "without the damaged records");
+    else if (!results[i].ok() && results[i] != each.data.database)
+      fmt::print("The database of {} can't be repaired: {}\n", each.paths.data_dir, message(results[i]));
   }
-  const absl::Status status =
-      recovery::rebuild_database(console.files, survivor.paths.backend_path(), corruption.donors, rebuilt);
-  if (absl::IsResourceExhausted(status)) expect(status);  // records must not be dropped for lack of space
-  if (status.ok())
-    corruption.rebuilt = rebuilt;
-  else
-    fmt::print("  It can't be rebuilt completely: {}\n", message(status));
-  recovery::Survivor again =
-      value_of(recovery::examine_corrupt(console.wal_environment(), survivor.paths, std::move(corruption)));
-  if (!again.data.database.ok()) {
-    if (options.drop_corrupt && again.data.database != survivor.data.database)
-      fmt::print("  Nor without its damaged records: {}\n", message(again.data.database));
-    return;
-  }
-  fmt::print("  It can be read up to entry {}, after a repair, {}.\n", again.data.applied.value,
-             again.corruption->dropped.empty() ? "without a loss" : "without the damaged records");
-  survivor = std::move(again);
 }
 
 std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptions& options,
@@ -194,11 +180,9 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
                                                  message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
-    if (backend::is_corruption(survivors.back().data.database))
-      examine_corrupt(console, options, directories, survivors.back(),
-                      fmt::format("{}/{}/rebuilt-{}", options.data_dir, kUnfinished, i));
   }
-  expect(recovery::merge_logs(console.files, survivors));
+  repair_databases(console, options, survivors);
+  expect(recovery::merge_logs(console.wal_environment(), survivors));
   for (const recovery::Survivor& each : survivors)
     if (each.corrupt_log && each.data.log.ok())
       fmt::print("With the readable parts of all directories, the log of {} is complete up to entry {}.\n",
@@ -210,6 +194,7 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
   fmt::print("\nThe best directory is {}", plan.best->paths.data_dir);
   if (plan.database != nullptr && plan.database != plan.best)
     fmt::print(", together with the database of {}", plan.database->paths.data_dir);
+  if (plan.database == nullptr) fmt::print(", whose WAL has all entries since the cluster was bootstrapped");
   fmt::print(".\n\nKept:\n- {} keys as of revision {} (log entry {}), with the leases, users and roles. Auth is {}.\n",
              salvage.keys, salvage.revision.value, plan.last.value, salvage.has_auth ? "on" : "off");
   if (!salvage.unconfirmed.empty())

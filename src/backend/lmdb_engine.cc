@@ -245,7 +245,7 @@ absl::StatusOr<RebuildProgress> LmdbEngine::rebuild_step(const RecordFormat& for
     auto target = create_copy(options_, own_env().state(), files_, log_);
     if (!target.ok()) return target.status();
     auto rebuild =
-        std::make_unique<Rebuild>(*std::move(target), own_env().state_in_file(), format, Placeholders::allowed);
+        std::make_unique<Rebuild>(*std::move(target), own_env().state_in_file(), format, Rebuild::Mode::repair);
     rebuild_ = rebuild.get();
     copy_ = std::move(rebuild);
   }
@@ -451,8 +451,9 @@ class ClosedFileRebuild final : public OfflineRebuild {
     is_refused_ = *is_refused;
     auto target = create_copy(options_, found_.state, files_, log);
     RETURN_IF_ERROR(target.status());
-    rebuild_ = std::make_unique<Rebuild>(*std::move(target), found_.state, format,
-                                         is_refused_ ? Placeholders::refused : Placeholders::allowed);
+    using enum Rebuild::Mode;
+    const Rebuild::Mode mode = source != options_.path ? salvage : is_refused_ ? repair_values : repair;
+    rebuild_ = std::make_unique<Rebuild>(*std::move(target), found_.state, format, mode);
     return absl::OkStatus();
   }
 
@@ -469,6 +470,9 @@ class ClosedFileRebuild final : public OfflineRebuild {
     RETURN_IF_ERROR(files_.remove_all(refusal_path(options_.path)));
     RETURN_IF_ERROR(files_.sync_directory(env::parent_of(options_.path)));
     return RebuildProgress{.is_done = true};
+  }
+  absl::Status accept_gaps(const std::vector<StoredRecord>& unverified) override {
+    return rebuild_->accept_gaps(unverified);
   }
   std::string copy_path() const override { return options_.path + kDefragmentSuffix; }
 

@@ -50,19 +50,19 @@ struct LmdbOptions {
 absl::StatusOr<std::unique_ptr<Engine>> open_lmdb_engine(const LmdbOptions& options, env::FileSystem& files,
                                                          env::Process& process, Logger& log);
 
-// Whether a rebuilt file may contain corrupt values in place of lost records.
-enum class Placeholders : uint8_t { allowed, refused };
-
 // Rebuilds a file that open_lmdb_engine() rejects as corrupt. It holds the file's lock. One thread at a time.
 class OfflineRebuild {
  public:
   virtual ~OfflineRebuild() = default;
   // See Engine::rebuild_step(). After an error, the file is unchanged, and this object must be destroyed.
   virtual absl::StatusOr<RebuildProgress> step(size_t bytes, std::vector<StoredRecord> offered) = 0;
+  // Adds `unverified` to the copy, and lets the following steps complete it although gaps remain. Only with a `source`.
+  virtual absl::Status accept_gaps(const std::vector<StoredRecord>& unverified) = 0;
   virtual std::string copy_path() const = 0;
 };
 // Fails if the file's summary is lost, or if the disk has no space for a copy. If the file .refused exists, the result
-// has no placeholders. With `source`, that file is read and left unchanged, and the result is a new file.
+// has no placeholders. With `source`, that file is read and left unchanged, and the result is a new file. Each step then
+// reports all gaps, including one for each bucket that has wrong records.
 absl::StatusOr<std::unique_ptr<OfflineRebuild>> begin_rebuild(const LmdbOptions& options, const RecordFormat& format,
                                                               env::FileSystem& files, Logger& log,
                                                               const std::string& source = {});

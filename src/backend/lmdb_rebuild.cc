@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "backend/lmdb_writer.h"
+#include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 
@@ -26,12 +27,8 @@ lmdb::Digest digest_of_record(size_t tree, std::string_view key, std::string val
 
 }  // namespace
 
-Rebuild::Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format,
-                 Placeholders placeholders)
-    : PackedCopy(std::move(target)),
-      format_(format),
-      drops_index_(!lmdb::check_index(state).ok()),
-      placeholders_(placeholders) {}
+Rebuild::Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format, Mode mode)
+    : PackedCopy(std::move(target)), format_(format), drops_index_(!lmdb::check_index(state).ok()), mode_(mode) {}
 
 // A lookup also reads neighbouring pages. If a record is really lost here, the digests will differ.
 absl::Status Rebuild::copy_changed(size_t tree, const std::string& key, lmdb::TreeCursor& cursor, LmdbWriter& writer) {
@@ -83,7 +80,7 @@ absl::Status Rebuild::copy_listed(lmdb::TreeCursor& cursor, std::string_view key
   const std::string zeros(value_bytes, '\0');
   writer.put_in_tree(lmdb::kKeyTree, key, zeros, ~lmdb::record_checksum(lmdb::kKeyTree, key, zeros));
   corrupt_values_.emplace(key, value_bytes);
-  if (corrupt_values_.size() < CorruptionReport::kRecordsMax) return absl::OkStatus();
+  if (mode_ == Mode::salvage || corrupt_values_.size() < CorruptionReport::kRecordsMax) return absl::OkStatus();
   return corruption_error("too many records are lost");
 }
 
@@ -181,8 +178,39 @@ absl::StatusOr<bool> Rebuild::fill_gaps(size_t tree, const lmdb::Digest& expecte
   return true;
 }
 
+// Call it for a tree that doesn't have the expected digest. Fails if further records can't change that.
+absl::Status Rebuild::list_gaps(size_t tree, const lmdb::Digest& expected) {
+  has_lost_records_ = true;
+  const lmdb::Digest& copied = target()->state().digests[tree];
+  const bool can_be_filled = copied.records < expected.records && tree != lmdb::kLongKeysTree;
+  if (tree == lmdb::kIndexTree || (!can_be_filled && mode_ != Mode::salvage))
+    return lmdb::compare_digests(tree, copied, expected);
+  if (tree == lmdb::kLongKeysTree) {  // only users and roles have long keys
+    for (const Bucket bucket : {Bucket::auth_users, Bucket::auth_roles})
+      open_gaps_.push_back({.bucket = bucket, .from = {}, .records_max = 0});
+    return absl::OkStatus();
+  }
+  for (Gap gap : gaps_[tree]) {
+    gap.records_max = can_be_filled ? expected.records - copied.records + scavenged_records_ : 0;
+    open_gaps_.push_back(std::move(gap));
+  }
+  // A stale page looks intact, so the records may be missing anywhere.
+  if (gaps_[tree].empty() || !can_be_filled)
+    open_gaps_.push_back({.bucket = static_cast<Bucket>(tree), .from = tree == lmdb::kKeyTree ? indexed_to_ : ""});
+  return absl::OkStatus();
+}
+
+absl::Status Rebuild::accept_gaps(const std::vector<StoredRecord>& unverified) {
+  CHECK(mode_ == Mode::salvage && !open_gaps_.empty());
+  accepts_gaps_ = true;
+  return write([&](LmdbWriter& writer) {
+    for (const auto& [bucket, key, value] : unverified) writer.put_in_tree(static_cast<size_t>(bucket), key, value);
+  });
+}
+
 absl::StatusOr<bool> Rebuild::complete(const lmdb::FileState& state, size_t bytes) {
   open_gaps_.clear();
+  if (accepts_gaps_) return true;
   if (next_page_ < state.pages.count && (!corrupt_values_.empty() || !gaps_[lmdb::kKeyTree].empty())) {
     constexpr uint64_t kSpeedup = 4;  // it only reads, and sequentially
     const uint64_t end = std::min(state.pages.count, next_page_ + kSpeedup * bytes / state.pages.page_bytes + 1);
@@ -201,7 +229,7 @@ absl::StatusOr<bool> Rebuild::complete(const lmdb::FileState& state, size_t byte
     if (end < state.pages.count) return false;
   }
   next_page_ = lmdb::kNoPage;
-  if (placeholders_ == Placeholders::refused && !offered_[lmdb::kKeyTree].empty())
+  if (mode_ == Mode::repair_values && !offered_[lmdb::kKeyTree].empty())
     RETURN_IF_ERROR(write([&](LmdbWriter& writer) {
       std::erase_if(offered_[lmdb::kKeyTree],
                     [&](const auto& each) { return fill_placeholder(each.first, each.second, writer); });
@@ -211,24 +239,13 @@ absl::StatusOr<bool> Rebuild::complete(const lmdb::FileState& state, size_t byte
     const lmdb::Digest& expected = state.digests[tree];
     const absl::StatusOr<bool> is_complete = fill_gaps(tree, expected);
     RETURN_IF_ERROR(is_complete.status());
-    if (*is_complete) continue;
-    has_lost_records_ = true;
-    const lmdb::Digest& copied = target()->state().digests[tree];
-    if (copied.records >= expected.records || tree == lmdb::kIndexTree || tree == lmdb::kLongKeysTree)
-      return lmdb::compare_digests(tree, copied, expected);
-    for (Gap gap : gaps_[tree]) {
-      gap.records_max = expected.records - copied.records + scavenged_records_;
-      open_gaps_.push_back(std::move(gap));
-    }
-    // A stale page looks intact, so the records may be missing anywhere.
-    if (gaps_[tree].empty())
-      open_gaps_.push_back({.bucket = static_cast<Bucket>(tree), .from = tree == lmdb::kKeyTree ? indexed_to_ : ""});
+    if (!*is_complete) RETURN_IF_ERROR(list_gaps(tree, expected));
   }
-  if (placeholders_ == Placeholders::refused)
+  if (mode_ == Mode::repair_values)
     for (const auto& [key, size] : corrupt_values_)
       if (open_gaps_.size() < Gap::kCountMax)
         open_gaps_.push_back({.bucket = Bucket::key, .from = key, .to = key + '\0', .records_max = 1});
-  open_gaps_.resize(std::min(open_gaps_.size(), Gap::kCountMax));
+  if (mode_ != Mode::salvage) open_gaps_.resize(std::min(open_gaps_.size(), Gap::kCountMax));
   return open_gaps_.empty();
 }
 

@@ -13,15 +13,20 @@ namespace holdfast::backend {
 
 class Rebuild final : public PackedCopy {
  public:
-  // Reads the index snapshot of `state`. With Placeholders::refused, they count as gaps too. `target` is shared with the
-  // engine once it is complete.
-  Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format,
-          Placeholders placeholders);
+  enum class Mode : uint8_t {
+    repair,
+    repair_values,  // placeholders count as gaps too
+    salvage,        // for disaster recovery: any number of records may be lost, and accept_gaps() is allowed
+  };
+  // Reads the index snapshot of `state`. `target` is shared with the engine once it is complete.
+  Rebuild(std::shared_ptr<LmdbEnv> target, const lmdb::FileState& state, const RecordFormat& format, Mode mode);
 
   // What the last step() was waiting for. Empty while it makes progress.
   const std::vector<Gap>& open_gaps() const { return open_gaps_; }
   // Takes one member's records for the gaps. The next step() uses those that fit.
   void offer(std::vector<StoredRecord> records);
+  // See OfflineRebuild::accept_gaps().
+  absl::Status accept_gaps(const std::vector<StoredRecord>& unverified);
   // True if the index snapshot is corrupt, so that the copy has none.
   bool drops_index() const { return drops_index_; }
   bool has_found_corruption() const { return drops_index_ || has_lost_records_; }
@@ -41,11 +46,12 @@ class Rebuild final : public PackedCopy {
   void use_found(std::string_view key, std::string_view stored, LmdbWriter& writer);
   bool fill_placeholder(const std::string& key, std::string_view value, LmdbWriter& writer);
   absl::StatusOr<bool> fill_gaps(size_t tree, const lmdb::Digest& expected);
+  absl::Status list_gaps(size_t tree, const lmdb::Digest& expected);
 
   const RecordFormat format_;
   const bool drops_index_;
-  const Placeholders placeholders_;
-  bool has_lost_records_ = false;
+  const Mode mode_;
+  bool has_lost_records_ = false, accepts_gaps_ = false;
   std::string indexed_to_;  // the key of the last chunk
   std::array<std::vector<Gap>, lmdb::kTreeCount> gaps_;
   std::array<Records, lmdb::kTreeCount> offered_;

@@ -1,7 +1,6 @@
 #include "recovery/corrupt_database.h"
 
 #include <algorithm>
-#include <map>
 #include <optional>
 #include <utility>
 
@@ -11,7 +10,7 @@
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "cluster/repair_messages.h"
+#include "datadir/data_check.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
 
@@ -21,16 +20,17 @@ namespace {
 
 using backend::Bucket;
 using backend::DatabaseFile;
-using backend::RevisionPair;
-
-constexpr RevisionPair kEnd{INT64_MAX, 0};
+using backend::Gap;
 
 using Donors = std::vector<std::unique_ptr<DatabaseFile>>;
-using Records = std::map<std::string, std::string>;
+using Records = std::vector<backend::StoredRecord>;
 
-Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths) {
+// A rebuilt file also has the records that were found in corrupt pages.
+Donors open_donors(env::FileSystem& files, const std::vector<Replica>& replicas, const Replica& receiver) {
   Donors donors;
-  for (const std::string& path : paths) {
+  for (const Replica& replica : replicas) {
+    if (&replica == &receiver || !replica.may_donate) continue;
+    const std::string path = replica.rebuilt.value_or(replica.path);
     auto donor = backend::open_corrupt_lmdb_file(files, path);
     if (!donor.ok()) donor = backend::open_database_file(files, path);
     if (donor.ok()) donors.push_back(*std::move(donor));
@@ -38,27 +38,130 @@ Donors open_donors(env::FileSystem& files, const std::vector<std::string>& paths
   return donors;
 }
 
-// If the record is unreadable, all revisions count as compacted.
-int64_t compacted_revision(DatabaseFile& file) {
-  const auto stored = file.get(Bucket::meta, backend::kScheduledCompactKey);
-  if (!stored.ok()) return kEnd.main - 1;
+int64_t main_revision(std::string_view key) {
   backend::RevisionKey id;
-  return backend::parse_revision_key(stored->value_or(""), id) ? id.revision.main : 0;
+  return backend::parse_revision_key(key.substr(0, backend::kRevisionKeyBytes), id) ? id.revision.main : 0;
 }
 
-std::string key_of(RevisionPair revision) { return std::string(backend::RevisionKeyBytes(revision).view()); }
+// Returns 0 if the record is unreadable.
+int64_t stored_revision(DatabaseFile& file, std::string_view name) {
+  return main_revision(file.get(Bucket::meta, name).value_or(std::nullopt).value_or(""));
+}
 
-class CorruptDatabase final : public DatabaseFile {
+Records read_gaps(DatabaseFile& donor, std::vector<Gap> gaps) {
+  Records records;
+  for (Gap& gap : gaps)
+    if (gap.records_max > 0)
+      backend::scan_readable(donor, gap, [&](std::string_view key, std::string_view value) {
+        records.push_back({gap.bucket, std::string(key), std::string(value)});
+        --gap.records_max;
+        return gap.records_max > 0;
+      });
+  return records;
+}
+
+// Returns the donors' key-value records that belong into the gaps of `own` even though its digest can't confirm that.
+Records read_partial_gaps(DatabaseFile& own, const Donors& donors, const std::vector<Gap>& gaps) {
+  const int64_t compacted = stored_revision(own, backend::kScheduledCompactKey);
+  const Index applied = datadir::consistent_index_of(own).value_or(Index(0));
+  Records records;
+  for (const auto& donor : donors) {
+    const Index donor_applied = datadir::consistent_index_of(*donor).value_or(Index(0));
+    const bool may_be_ahead = !donor_applied || donor_applied > applied;
+    // A record that `own` has compacted could bring a deleted key back.
+    const int64_t after = stored_revision(*donor, backend::kFinishedCompactKey) >= compacted ? 0 : compacted;
+    for (const Gap& gap : gaps)
+      if (gap.bucket == Bucket::key && !(gap.to.empty() && may_be_ahead))
+        for (backend::StoredRecord& record : read_gaps(*donor, {{.from = gap.from, .to = gap.to}}))
+          if (main_revision(record.key) > after) records.push_back(std::move(record));
+  }
+  return records;
+}
+
+// Runs the rebuild of one replica, and keeps Replica::rebuilt and Replica::gaps up to date.
+class ReplicaRebuild {
  public:
-  CorruptDatabase(std::unique_ptr<DatabaseFile> file, std::string path, bool drops_corrupt_data,
+  // Copies what the replica itself has.
+  ReplicaRebuild(env::FileSystem& files, Replica& replica, std::string target)
+      : files_(files), replica_(replica), target_(std::move(target)) {
+    record(begin());
+  }
+  void complete(const std::vector<Replica>& replicas) {
+    if (rebuild_ != nullptr) record(fill_gaps(open_donors(files_, replicas, replica_)));
+  }
+
+ private:
+  absl::Status begin() {
+    RETURN_IF_ERROR(files_.open(target_, env::OpenMode::create).status());
+    auto begun = backend::begin_rebuild({.path = target_}, mvcc::kRecordFormat, files_, quiet_, replica_.path);
+    RETURN_IF_ERROR(begun.status());
+    rebuild_ = *std::move(begun);
+    return advance({}, replica_.gaps);
+  }
+
+  // Continues until the rebuild has gaps or is done.
+  absl::Status advance(Records offered, std::vector<Gap>& gaps) {
+    constexpr size_t kStepBytes = 16 << 20;
+    do {
+      auto progress = rebuild_->step(kStepBytes, std::exchange(offered, {}));
+      RETURN_IF_ERROR(progress.status());
+      gaps = std::move(progress->gaps);
+      if (progress->is_done) rebuild_.reset();
+    } while (rebuild_ != nullptr && gaps.empty());
+    return absl::OkStatus();
+  }
+
+  absl::Status fill_gaps(Donors donors) {
+    // A donor that has compacted less may offer records that don't belong here, so it is asked last.
+    std::ranges::stable_sort(donors, std::greater(),
+                             [](const auto& donor) { return stored_revision(*donor, backend::kScheduledCompactKey); });
+    for (const auto& donor : donors) {
+      RETURN_IF_ERROR(advance(read_gaps(*donor, replica_.gaps), replica_.gaps));
+      if (rebuild_ == nullptr) return absl::OkStatus();
+    }
+    const auto own = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
+    RETURN_IF_ERROR(own.status());
+    RETURN_IF_ERROR(rebuild_->accept_gaps(read_partial_gaps(**own, donors, replica_.gaps)));
+    std::vector<Gap> none;
+    return advance({}, none);
+  }
+
+  void record(const absl::Status& status) {
+    replica_.rebuilt = rebuild_ != nullptr ? rebuild_->copy_path() : target_;
+    if (status.ok()) return;
+    replica_.rebuilt = status;
+    rebuild_.reset();
+  }
+
+  env::FileSystem& files_;
+  Replica& replica_;
+  const std::string target_;
+  NullLogger quiet_;
+  std::unique_ptr<backend::OfflineRebuild> rebuild_;  // null when it is done or has failed
+};
+
+std::string describe_loss(const Gap& gap) {
+  if (gap.bucket == Bucket::key)
+    return fmt::format("changes of unknown keys from revision {} {}", main_revision(gap.from),
+                       gap.to.empty() ? "on" : fmt::format("to {}", main_revision(gap.to)));
+  return fmt::format("records of the bucket \"{}\"{}", backend::name(gap.bucket),
+                     gap.bucket == Bucket::lease  ? "; the keys of these leases no longer expire"
+                     : gap.bucket == Bucket::auth ? "; old JWTs may be valid again, so change their key"
+                                                  : "");
+}
+
+// Reads a rebuilt file, and replaces its corrupt values with the donors' copies.
+class RebuiltDatabase final : public DatabaseFile {
+ public:
+  RebuiltDatabase(std::unique_ptr<DatabaseFile> file, std::string path, Donors donors, CorruptionOptions options,
                   CorruptionHandling& handling)
       : DatabaseFile(std::move(path)),
         file_(std::move(file)),
-        drops_corrupt_data_(drops_corrupt_data),
+        donors_(std::move(donors)),
+        options_(options),
         handling_(handling) {}
 
-  void set_donors(Donors donors) { donors_ = std::move(donors); }
-  absl::Status check_auth(bool may_disable);
+  absl::Status drop_gaps(const std::vector<Gap>& gaps);
 
   uint64_t bytes() const override { return file_->bytes(); }
   std::unique_ptr<Cursor> cursor(Bucket bucket) override;
@@ -67,210 +170,114 @@ class CorruptDatabase final : public DatabaseFile {
   class RepairingCursor;
   absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
   std::optional<std::string> borrow(const std::string& key);
-  void borrow_uncompacted(RevisionPair after, RevisionPair before, Records& found);
-  Records fill_gap(RevisionPair after, RevisionPair before, const absl::Status& corruption);
+  absl::Status drop_value(const std::string& key);
 
   const std::unique_ptr<DatabaseFile> file_;
-  const bool drops_corrupt_data_;
+  const Donors donors_;
+  const CorruptionOptions options_;
   CorruptionHandling& handling_;
-  Donors donors_;
   bool disables_auth_ = false;
 };
 
-class CorruptDatabase::RepairingCursor final : public backend::RecordCursor {
+class RebuiltDatabase::RepairingCursor final : public backend::RecordCursor {
  public:
-  RepairingCursor(CorruptDatabase& database, Bucket bucket)
+  RepairingCursor(RebuiltDatabase& database, Bucket bucket)
       : database_(database), bucket_(bucket), all_(database.file_->cursor(bucket)) {}
 
   absl::StatusOr<bool> next() override {
-    absl::StatusOr<bool> more = next_readable();
-    const bool hides = bucket_ == Bucket::auth && database_.disables_auth_ && key_ == auth::kEnabledKey;
-    return more.value_or(false) && hides ? next_readable() : more;
+    while (true) {
+      absl::StatusOr<bool> more = all_->next();
+      key_ = all_->key();
+      value_ = all_->value();
+      if (more.value_or(false) && bucket_ == Bucket::auth && database_.disables_auth_ && key_ == auth::kEnabledKey)
+        continue;
+      if (bucket_ != Bucket::key || !all_->is_at_corrupt_value()) return more;
+      borrowed_ = database_.borrow(std::string(key_));
+      if (borrowed_) {
+        value_ = *borrowed_;
+        return true;
+      }
+      RETURN_IF_ERROR(database_.drop_value(std::string(key_)));
+    }
   }
 
  private:
-  absl::StatusOr<bool> next_mended();
-  absl::StatusOr<bool> next_readable();
-
-  CorruptDatabase& database_;
+  RebuiltDatabase& database_;
   const Bucket bucket_;
   const std::unique_ptr<Cursor> all_;
   std::optional<std::string> borrowed_;
-  Records queued_;  // the records of a gap, and the one after it
-  Records::node_type current_;
-  bool is_at_end_ = false;
-  RevisionPair revision_;  // of the last record of Bucket::key
 };
 
-absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_mended() {
-  absl::StatusOr<bool> more = all_->next();
-  key_ = all_->key();
-  value_ = all_->value();
-  if (!all_->is_at_corrupt_value()) return more;
-  borrowed_ = database_.borrow(std::string(key_));
-  if (!borrowed_) return more;
-  value_ = *borrowed_;
-  return true;
-}
-
-absl::StatusOr<bool> CorruptDatabase::RepairingCursor::next_readable() {
-  if (!queued_.empty()) {
-    current_ = queued_.extract(queued_.begin());
-    key_ = current_.key();
-    value_ = current_.mapped();
-    return true;
-  }
-  if (is_at_end_) return false;
-  absl::Status corruption;
-  absl::StatusOr<bool> more = next_mended();
-  while (backend::is_corruption(more.status()) && database_.drops_corrupt_data_ && bucket_ != Bucket::meta) {
-    corruption.Update(more.status());
-    more = next_mended();
-  }
-  if (!more.ok()) return more;
-  if (bucket_ == Bucket::key) {
-    backend::RevisionKey id{kEnd};
-    if (*more) backend::parse_revision_key(key_, id);
-    if (!corruption.ok()) queued_ = database_.fill_gap(revision_, id.revision, corruption);
-    revision_ = id.revision;
-    if (!queued_.empty()) {
-      if (*more) queued_.emplace(key_, value_);
-      is_at_end_ = !*more;
-      return next_readable();
-    }
-  } else if (!corruption.ok()) {
-    database_.handling_.dropped.insert(
-        fmt::format("records of the bucket \"{}\"{}", backend::name(bucket_),
-                    bucket_ == Bucket::lease  ? "; the keys of these leases no longer expire"
-                    : bucket_ == Bucket::auth ? "; old JWTs may be valid again, so change their key"
-                                              : ""));
-  }
-  return more;
-}
-
-std::unique_ptr<DatabaseFile::Cursor> CorruptDatabase::cursor(Bucket bucket) {
+std::unique_ptr<DatabaseFile::Cursor> RebuiltDatabase::cursor(Bucket bucket) {
   return std::make_unique<RepairingCursor>(*this, bucket);
 }
 
 // A revision has the same record on all members.
-std::optional<std::string> CorruptDatabase::borrow(const std::string& key) {
-  std::optional<std::string> found;
-  for (size_t i = 0; i < donors_.size() && !found; ++i)
-    backend::scan_readable(*donors_[i], {.from = key, .to = key + '\0'}, [&](std::string_view, std::string_view value) {
-      found = value;
-      return false;
-    });
-  return found;
-}
-
-// Without the index snapshot, only records after the last compaction are known to belong here. An older one could bring
-// a deleted key back.
-void CorruptDatabase::borrow_uncompacted(RevisionPair after, RevisionPair before, Records& found) {
-  const RevisionPair uncompacted{compacted_revision(*file_) + 1, 0};
-  if (uncompacted.main > 1 && after < uncompacted)
-    handling_.dropped.insert(fmt::format(
-        "keys that were last written between the revisions {} and {}, which can't be told from compacted ones",
-        after.main, std::min(before, uncompacted).main));
-  if (before == kEnd) return;  // a donor may be ahead
-  const RevisionPair first = std::max(RevisionPair{after.main, after.sub + 1}, uncompacted);
+std::optional<std::string> RebuiltDatabase::borrow(const std::string& key) {
   for (const auto& donor : donors_)
-    backend::scan_readable(*donor, {.from = key_of(first), .to = key_of(before)},
-                           [&](std::string_view key, std::string_view value) {
-                             found.emplace(key, value);
-                             return true;
-                           });
+    if (Records found = read_gaps(*donor, {{.from = key, .to = key + '\0', .records_max = 1}}); !found.empty())
+      return std::move(found.front().value);
+  return std::nullopt;
 }
 
-// Returns the lost records that donors have, and lists the others as dropped.
-// The index snapshot knows the keys of all but the last records.
-Records CorruptDatabase::fill_gap(RevisionPair after, RevisionPair before, const absl::Status& corruption) {
-  const std::string from = key_of(after);
-  Records found;
-  RevisionPair named = after;
-  bool is_complete = false;
-  for (const auto chunks = file_->cursor_near(Bucket::index, from); !is_complete && chunks->next().value_or(false);) {
-    if (chunks->value().empty()) break;  // it was corrupt
-    mvcc::visit_indexed_records(chunks->value(), [&](const backend::RevisionKey& id, std::string_view key) {
-      is_complete = id.revision >= before;
-      if (id.revision <= after || is_complete) return;
-      named = id.revision;
-      const std::string stored(backend::RevisionKeyBytes(id).view());
-      if (std::optional<std::string> value = borrow(stored))
-        found.emplace(stored, *std::move(value));
-      else
-        handling_.dropped.insert(
-            fmt::format("{} {} (revision {})", id.tombstone ? "delete" : "put", go_quote(key), named.main));
+absl::Status RebuiltDatabase::drop_value(const std::string& key) {
+  std::string change = "a change of an unknown key";
+  const std::string revision = key.substr(0, backend::kRevisionKeyBytes);
+  if (const auto chunk = file_->cursor_near(Bucket::index, revision); chunk->next().value_or(false))
+    mvcc::visit_indexed_records(chunk->value(), [&](const backend::RevisionKey& id, std::string_view name) {
+      if (backend::RevisionKeyBytes(id).view() == key)
+        change = fmt::format("{} {}", id.tombstone ? "delete" : "put", go_quote(name));
     });
-  }
-  if (!is_complete) borrow_uncompacted(named, before, found);
-  // The end of the bucket reveals records that are missing anywhere.
-  if (!is_complete || named == after)
-    handling_.dropped.insert(fmt::format("perhaps others {}: {}",
-                                         before == kEnd
-                                             ? "at unknown revisions"
-                                             : fmt::format("between the revisions {} and {}", named.main, before.main),
-                                         message(corruption)));
-  return found;
+  change += fmt::format(" (revision {})", main_revision(key));
+  if (!options_.drops_corrupt_data) return absl::DataLossError("no database has an intact copy of " + change);
+  handling_.dropped.insert(change);
+  return absl::OkStatus();
 }
 
-// Auth must not be disabled silently, and must not stay enabled without an administrator.
-absl::Status CorruptDatabase::check_auth(bool may_disable) {
+absl::Status RebuiltDatabase::drop_gaps(const std::vector<Gap>& gaps) {
+  for (const Gap& gap : gaps) {
+    if (!options_.drops_corrupt_data || gap.bucket == Bucket::meta)
+      return absl::DataLossError(
+          fmt::format("no database has the lost records of the bucket \"{}\"", backend::name(gap.bucket)));
+    handling_.dropped.insert(describe_loss(gap));
+  }
+  // Auth must not be disabled silently, and must not stay enabled without an administrator.
   const bool is_enabled = get(Bucket::auth, auth::kEnabledKey).value_or(std::nullopt) == "\1";
-  // Only the end of the bucket would reveal a stale page.
   if (is_enabled ? get(Bucket::auth_users, auth::kRoot).value_or(std::nullopt).has_value()
-                 : file_->for_each(Bucket::auth, [](const Cursor&) { return absl::OkStatus(); }).ok())
+                 : std::ranges::count(gaps, Bucket::auth, &Gap::bucket) == 0)
     return absl::OkStatus();
-  if (!may_disable)
+  if (!options_.disables_auth)
     return absl::DataLossError(
         fmt::format("{} has lost {}. With --drop-damaged and --disable-auth, the new cluster starts without auth",
                     path_, is_enabled ? "the user root" : "the record that says whether auth is on"));
   disables_auth_ = true;
   handling_.dropped.insert(
-      "auth is OFF; see to the user root and run `holdfastctl auth enable` before clients can connect");
+      "auth is OFF; create the root user and run `holdfastctl auth enable` before clients can connect");
   return absl::OkStatus();
 }
 
 }  // namespace
 
-absl::Status rebuild_database(env::FileSystem& files, const std::string& path, const std::vector<std::string>& donors,
-                              const std::string& target) {
-  NullLogger quiet;
-  const Thresholds thresholds;
-  RETURN_IF_ERROR(files.open(target, env::OpenMode::create).status());
-  const auto rebuild = backend::begin_rebuild({.path = target}, mvcc::kRecordFormat, files, quiet, path);
-  RETURN_IF_ERROR(rebuild.status());
-  Donors opened = open_donors(files, donors);
-  // A donor that has compacted less may offer records that don't belong here, so it is asked last.
-  std::ranges::stable_sort(opened, {}, [](const auto& donor) { return compacted_revision(*donor); });
-  size_t unasked = opened.size();
-  std::string first_gap;
-  for (std::vector<backend::StoredRecord> offered;;) {
-    const auto progress = (*rebuild)->step(thresholds.import_commit_bytes, std::exchange(offered, {}));
-    if (!progress.ok() || progress->is_done) return progress.status();
-    if (progress->gaps.empty()) continue;
-    if (first_gap < progress->gaps.front().from) {  // a limited number of gaps is open at a time
-      first_gap = progress->gaps.front().from;
-      unasked = opened.size();
-    }
-    if (unasked == 0)
-      return absl::DataLossError(fmt::format("no directory has the lost records of the bucket \"{}\"",
-                                             backend::name(progress->gaps.front().bucket)));
-    const auto scan = [&](const backend::Gap& gap, backend::Visitor visit) {
-      backend::scan_readable(*opened[unasked - 1], gap, visit);
-    };
-    offered = cluster::donate_records({.gaps = progress->gaps}, thresholds, scan).records;
-    --unasked;
-  }
+void rebuild_databases(env::FileSystem& files, std::vector<Replica>& replicas, const std::string& directory) {
+  std::vector<std::unique_ptr<ReplicaRebuild>> rebuilds;
+  for (Replica& replica : replicas)
+    if (replica.is_corrupt)
+      rebuilds.push_back(
+          std::make_unique<ReplicaRebuild>(files, replica, fmt::format("{}/rebuilt-{}", directory, rebuilds.size())));
+  for (const auto& rebuild : rebuilds) rebuild->complete(replicas);
 }
 
-absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_database(env::FileSystem& files, const std::string& path,
-                                                                    const CorruptionOptions& options,
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_rebuilt_database(env::FileSystem& files,
+                                                                    const std::vector<Replica>& replicas, size_t chosen,
+                                                                    CorruptionOptions options,
                                                                     CorruptionHandling& handling) {
-  auto file = backend::open_corrupt_lmdb_file(files, options.rebuilt.empty() ? path : options.rebuilt);
-  if (!file.ok()) return file;
-  auto database = std::make_unique<CorruptDatabase>(*std::move(file), path, options.drops_corrupt_data, handling);
-  database->set_donors(open_donors(files, options.donors));
-  if (options.drops_corrupt_data) RETURN_IF_ERROR(database->check_auth(options.disables_auth));
+  const Replica& replica = replicas.at(chosen);
+  RETURN_IF_ERROR(replica.rebuilt.status());
+  auto file = backend::open_corrupt_lmdb_file(files, *replica.rebuilt);
+  RETURN_IF_ERROR(file.status());
+  auto database = std::make_unique<RebuiltDatabase>(*std::move(file), replica.path,
+                                                    open_donors(files, replicas, replica), options, handling);
+  RETURN_IF_ERROR(database->drop_gaps(replica.gaps));
   return database;
 }
 

@@ -137,15 +137,16 @@ absl::Status check_can_merge(env::FileSystem& files, const Survivor& a, const Su
 }
 
 // A cluster that was bootstrapped again with the same flags has the same ID. Within one, index and term identify an
-// entry.
+// entry, and a committed entry is never replaced.
 absl::Status check_one_history(const std::vector<Survivor>& survivors) {
   for (const Survivor& a : survivors)
     for (const Survivor& b : survivors) {
       if (&b == &a) break;
       for (const raft::Entry& entry : a.data.entries) {
-        if (entry.index <= b.data.snapshot || entry.term <= Term(1) || term_in(b.data, entry.index) != entry.term)
-          continue;
-        if (b.data.entries[entry.index.value - b.data.snapshot.value - 1].data.view() != entry.data.view())
+        if (entry.index <= b.data.snapshot || entry.index > b.data.last || entry.term <= Term(1)) continue;
+        const raft::Entry& other = b.data.entries[entry.index.value - b.data.snapshot.value - 1];
+        if (other.term == entry.term ? other.data.view() != entry.data.view()
+                                     : entry.index <= std::min(committed_in(a.data), committed_in(b.data)))
           return different_histories(b, a, entry.index);
       }
     }
@@ -269,6 +270,15 @@ void extend_log(env::FileSystem& files, const std::vector<Survivor>& survivors, 
   data.snapshot_term = base.term;
 }
 
+// The log of a restored cluster begins with entry 1 too, but lacks the restored data. Only such a log has a snapshot
+// in term 1, because the first election begins term 2.
+bool began_empty(const wal::WalEnvironment& environment, const Survivor& survivor) {
+  const auto snapshots = wal::valid_snapshot_entries(environment, survivor.paths.wal_path());
+  const auto first = wal::read_fragments(environment.files, survivor.paths.wal_path(), Index(1), Index(1), SIZE_MAX);
+  return snapshots.ok() && !snapshots->empty() && !snapshots->front().index && first.ok() && !first->entries.empty() &&
+         std::ranges::count(*snapshots, Term(1), &wal::SnapshotRecord::term) == 0;
+}
+
 // True if every quorum includes a voter whose WAL still has its end, so that no committed entry can be unknown.
 bool knows_end(const std::vector<Survivor>& survivors, const Candidate& chosen) {
   CHECK(chosen.database != nullptr || chosen.log != nullptr);
@@ -350,19 +360,36 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
   return Survivor{paths, *std::move(data), open_backend, *lacks_entries, has_diverged};
 }
 
-absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
-                                         CorruptionOptions options) {
-  const auto handling = std::make_shared<CorruptionHandling>();  // shared by the survivor and its function
-  auto survivor =
-      examine(environment, paths,
-              [&files = environment.files, options = std::move(options), handling](const std::string& path) {
-                return open_corrupt_database(files, path, options, *handling);
-              });
-  if (survivor.ok()) survivor->corruption = handling;
-  return survivor;
+absl::StatusOr<std::vector<absl::Status>> repair_databases(const wal::WalEnvironment& environment,
+                                                           std::vector<Survivor>& survivors, CorruptionOptions options,
+                                                           const std::string& directory) {
+  std::vector<Replica> replicas;
+  replicas.reserve(survivors.size());
+  for (const Survivor& each : survivors)
+    replicas.push_back({.path = each.paths.backend_path(),
+                        .is_corrupt = backend::is_corruption(each.data.database),
+                        .may_donate = !each.has_diverged});
+  rebuild_databases(environment.files, replicas, directory);
+  std::vector<absl::Status> results(survivors.size());
+  for (size_t i = 0; i < survivors.size(); ++i) {
+    if (!replicas[i].is_corrupt) continue;
+    // Records must not be dropped for lack of space.
+    if (absl::IsResourceExhausted(replicas[i].rebuilt.status())) return replicas[i].rebuilt.status();
+    const auto handling = std::make_shared<CorruptionHandling>();  // shared by the survivor and its function
+    auto repaired = examine(environment, survivors[i].paths,
+                            [&files = environment.files, replicas, i, options, handling](const std::string&) {
+                              return open_rebuilt_database(files, replicas, i, options, *handling);
+                            });
+    RETURN_IF_ERROR(repaired.status());
+    repaired->corruption = handling;
+    results[i] = repaired->data.database;
+    if (results[i].ok()) survivors[i] = *std::move(repaired);
+  }
+  return results;
 }
 
-absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors) {
+absl::Status merge_logs(const wal::WalEnvironment& environment, std::vector<Survivor>& survivors) {
+  env::FileSystem& files = environment.files;
   for (Survivor& survivor : survivors) {
     datadir::DataCheck& data = survivor.data;
     if (data.log.ok() && wal::fault_of(data.both) == wal::Fault::none) continue;
@@ -373,8 +400,7 @@ absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors
     if (!data.identity.cluster_id) data.identity = wal::decode_metadata(log->metadata).value_or(wal::Metadata{});
     survivor.corrupt_log = merge_log(files, survivors, *std::move(log), data);
   }
-  // An older database can stand in for one that has lost records. An empty one can't: the log of a restored cluster
-  // begins with entry 1 too, but lacks the restored data.
+  // An older database, or even an empty one, can stand in for one that has lost records.
   for (Survivor& each : survivors) {
     const bool is_complete =
         each.data.database.ok() && !each.has_diverged && (!each.corruption || each.corruption->dropped.empty());
@@ -383,6 +409,7 @@ absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors
     if (is_complete || !each.data.log.ok()) continue;
     for (const Survivor& other : survivors)
       if (other.data.database.ok()) extend_log(files, survivors, applied_position(other.data), each.data);
+    if (began_empty(environment, each)) extend_log(files, survivors, {}, each.data);
   }
   return absl::OkStatus();
 }

@@ -29,7 +29,7 @@ struct Survivor {
   cluster::OpenBackendFile open_backend;  // reads the database as `data` describes it
   bool lacks_entries = false;             // its WAL has lost acknowledged entries, so the member must not vote
   bool has_diverged = false;              // see datadir::has_diverged()
-  // The records that `open_backend` has dropped. Null unless the survivor comes from examine_corrupt().
+  // The records that `open_backend` has dropped. Null unless repair_databases() has made the database usable.
   // Shared with `open_backend`.
   std::shared_ptr<CorruptionHandling> corruption = nullptr;
   // Set by compare_copies(), in which the databases vote on each record. `outvoted` counts the records where this
@@ -44,13 +44,15 @@ struct Survivor {
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend);
 
-// Re-examines a survivor whose database failed verification, using open_corrupt_database(). Errors: as for examine().
-absl::StatusOr<Survivor> examine_corrupt(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
-                                         CorruptionOptions options);
+// Repairs the corrupt databases from each other, with temporary files in `directory`. Returns for each survivor why its
+// corrupt database remains unusable, or OK. Errors: as for examine(), and ResourceExhausted if the disk is full.
+absl::StatusOr<std::vector<absl::Status>> repair_databases(const wal::WalEnvironment& environment,
+                                                           std::vector<Survivor>& survivors, CorruptionOptions options,
+                                                           const std::string& directory);
 
 // Completes each corrupt WAL with entries from the other survivors (docs/decisions/0115). If a needed entry has no
 // copy, the log ends before it, and Plan::log_losses reports that. Call it after the databases have been examined.
-absl::Status merge_logs(env::FileSystem& files, std::vector<Survivor>& survivors);
+absl::Status merge_logs(const wal::WalEnvironment& environment, std::vector<Survivor>& survivors);
 
 // Compares the key-value records of the survivors' intact databases, and sets `outvoted`, `disputed` and
 // `first_difference`. A record with a checksum (Holdfast's format) has 3 votes; an etcd record or a missing record has
@@ -90,8 +92,7 @@ struct Plan {
   std::vector<std::string> log_losses;
 };
 
-// Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs have different
-// entries with the same index and term (a cluster was bootstrapped twice with one ID); DataLoss if no survivor has
+// Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs contradict each other (a cluster was bootstrapped twice with one ID); DataLoss if no survivor has
 // usable data.
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 

@@ -7,6 +7,7 @@ import mmap
 import os
 import pathlib
 import random
+import shutil
 import struct
 import subprocess
 import threading
@@ -62,6 +63,13 @@ def zero_page(member, text):
     zero_around(database(member), text, PAGE_BYTES)
 
 
+def zero_branch_pages(member):
+    with open(database(member), "r+b") as file:
+        for number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b"")):
+            if struct.unpack_from("<Q2xH", page) == (number, 1):
+                os.pwrite(file.fileno(), bytes(PAGE_BYTES), number * PAGE_BYTES)
+
+
 def tool(*command):
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     return done.returncode, done.stdout or done.stderr
@@ -80,6 +88,20 @@ class Damage(unittest.TestCase):
             client.Hash()  # commits
             client.Defragment()
         return leader
+
+    def start_restored(self, members):
+        """Like start(), but no WAL has the keys."""
+        path = f"{self.start(1).data_dir}.db"
+        self.assertEqual(tool(harness.CTL, "--endpoints", self.cluster.members[0].url, "snapshot", "save", path)[0], 0)
+        self.cluster.members[0].stop()
+        self.cluster = Cluster(*[harness.HOLDFAST] * members, flags=["--snapshot-count=5"])
+        self.addCleanup(self.cluster.close)
+        peers = ",".join(f"{member.name}={member.peer_url}" for member in self.cluster.members)
+        for member in self.cluster.members:
+            status, output = tool(harness.UTL, "snapshot", "restore", path, f"--data-dir={member.data_dir}", f"--name={member.name}",
+                                  f"--initial-cluster={peers}", f"--initial-advertise-peer-urls={member.peer_url}")
+            self.assertEqual(status, 0, output)
+        return self.cluster.start().leader()
 
     def reads_all(self, member):
         """Returns False if the member is unavailable. It must not return wrong data."""
@@ -210,7 +232,7 @@ class Damage(unittest.TestCase):
         return done.returncode, done.stdout + done.stderr
 
     def test_recover_takes_damaged_values_from_the_other_directories(self):
-        self.start(3, "--snapshot-count=5")  # otherwise the Raft log would be enough
+        self.start_restored(3)
         self.cluster.assert_equal_hashes(self)
         for number, member in enumerate(self.cluster.members):
             member.stop()
@@ -224,7 +246,7 @@ class Damage(unittest.TestCase):
             self.assertNotIn("These damaged records", output)
 
     def test_recover_takes_lost_pages_from_directories_that_are_corrupt_elsewhere(self):
-        leader = self.start(3, "--snapshot-count=5")
+        leader = self.start_restored(3)
         with connect(leader) as client:
             client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
         self.cluster.assert_equal_hashes(self)
@@ -253,10 +275,40 @@ class Damage(unittest.TestCase):
         self.assertEqual(status, 0, output)
         self.assertIn('records of the bucket "lease";', output)
         with connect(leader.start(f"--data-dir={self.cluster.folder}/new").wait_ready()) as client:
-            self.assertTrue([pair.value for pair in client.Range(**ALL).kvs] == [value_of(n) for n in range(KEYS) if n != 78])
+            self.assertTrue([pair.value for pair in client.Range(**ALL).kvs] == [value_of(n) for n in range(KEYS) if n != 78], output)
+
+    def test_recover_takes_records_from_below_another_directorys_lost_branch_pages(self):
+        self.start_restored(2)
+        first, second = self.cluster.members
+        first.stop(), second.stop()
+        zero_page(first, value_of(1234)), zero_page(second, value_of(77))
+        zero_branch_pages(first), zero_branch_pages(second)
+        status, output = self.recover(first.data_dir, second.data_dir)
+        self.assertEqual(status, 0, output)
+        self.assertIn(f"{KEYS} keys", output)
+
+    def test_recover_replays_the_wal_if_no_database_has_a_value(self):
+        member = self.start(1, "--snapshot-count=5")
+        member.stop()
+        zero_page(member, value_of(77))
+        status, output = self.recover(member.data_dir, "--drop-damaged", "--dry-run=false", "--yes")
+        self.assertEqual(status, 0, output)
+        self.assertTrue(self.reads_all(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready()))
+
+    def test_recover_doesnt_repair_from_an_earlier_cluster_with_the_same_id(self):
+        member = self.start_restored(1)
+        member.stop()
+        earlier = shutil.copytree(member.data_dir, member.data_dir + ".earlier")
+        for directory, puts in (earlier, 10), (member.data_dir, 30):  # no entries in common after the snapshots
+            with connect(member.start(f"--data-dir={directory}").wait_ready()) as client:
+                for _ in range(puts):
+                    client.Put(key=b"puts", value=b"%d" % puts)
+            member.stop()
+        overwrite(member, value_of(77), b"!")
+        self.assertIn("an earlier cluster", self.recover(member.data_dir, earlier)[1])
 
     def test_recover_names_what_it_drops_and_keeps_auth_on(self):
-        member = self.start(1, "--snapshot-count=5")
+        member = self.start_restored(1)
         with connect(member) as client:
             client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
             client.RoleAdd(name="root")

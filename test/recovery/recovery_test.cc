@@ -163,7 +163,7 @@ void recover_wreck(uint64_t seed, WreckCounts& counts) {
     corrupted = corrupted || !survivor->data.can_start();
     if (survivor->data.identity.cluster_id) survivors.push_back(*std::move(survivor));
   }
-  ASSERT_EQ(recovery::merge_logs(wreck.disk, survivors), absl::OkStatus());
+  ASSERT_EQ(recovery::merge_logs(wreck.world_on(wreck.disk), survivors), absl::OkStatus());
   const auto plan = recovery::make_plan(survivors);
   if (absl::IsDataLoss(plan.status()) && served <= Revision(1)) return;
   ASSERT_EQ(plan.status(), absl::OkStatus());
@@ -229,6 +229,11 @@ TEST(Recovery, ALaterTermBeatsALongerLog) {
 TEST(Recovery, ACommittedEntryBeatsALaterTerm) {
   const std::vector survivors = {survivor_with(10, {3}), survivor_with(10, {2}, 11)};
   EXPECT_EQ(recovery::make_plan(survivors)->best, &survivors[1]);
+}
+
+TEST(Recovery, RefusesLogsThatHaveCommittedDifferentTerms) {
+  const std::vector survivors = {survivor_with(10, {3}, 11), survivor_with(10, {2}, 11)};
+  EXPECT_TRUE(absl::IsInvalidArgument(recovery::make_plan(survivors).status()));
 }
 
 TEST(Recovery, ALogContinuesTheDatabaseOfAnotherMemberUnlessThereIsAGap) {
