@@ -131,6 +131,8 @@ void draw_quota(Random& random, Knobs& knobs) {
   if (random.chance(3, 4)) return;
   knobs.config.quota_backend_bytes = pick(random, {80'000, 200'000});
   knobs.config.quota_like_etcd = random.chance(1, 4);
+  // etcd's quota counts free pages too, with which even an empty database reaches 82 kB.
+  if (knobs.config.quota_like_etcd) knobs.config.quota_backend_bytes += 40'000;
   knobs.config.space_check_interval = milliseconds(pick(random, {200, 1'000}));
 }
 

@@ -251,6 +251,9 @@ void Nemesis::corrupt_other_file(Machine& machine) {
     if (used == 0 || disk_random_.chance(1, 2)) continue;
     size_t offset = disk_random_.below(used);
     for (int attempt = 0; attempt < 100 && bytes[offset] == 0; ++attempt) offset = disk_random_.below(used);
+    // Only a checksum protects a value, so aim at the padding of one.
+    if (const size_t padding = bytes.rfind("....", offset); padding != std::string::npos && offset % 2 == 0)
+      offset = padding;
     note(FaultKind::corrupt_other_file, "a file is corrupted", machine.name());
     corrupt_sector(machine, path, offset);
   }
