@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import shlex
+import re
 import shutil
 import signal
 import subprocess
@@ -16,6 +17,7 @@ import time
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 BINARIES = pathlib.Path(os.environ.get("HOLDFAST_TOOLS") or ROOT / "build/dev/bin").resolve()
 TIMEOUT_SECONDS = 120
+NOTICE_SECONDS = 15  # a longer wait says what it is for
 
 
 class Failure(Exception):
@@ -70,6 +72,7 @@ class Member:
 
     def log_excerpt(self):
         lines = self.log.read_bytes()[self.log_offset:].decode(errors="replace").splitlines()
+        lines = [line for line in lines if not re.match(r"\s*(@|#\d+)?\s*0x[0-9a-f]+", line)]  # a stack trace would hide the reason
         is_usage_error = self.process and self.process.poll() == 2  # the message precedes the help text
         return "\n".join(lines[:1] if is_usage_error else lines[-8:])
 
@@ -83,6 +86,8 @@ class Cluster:
         # The handlers only record the signal, so they can't interrupt the cleanup or the start of a process.
         self.signals = []
         for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT:
+            if number == signal.SIGHUP and signal.getsignal(number) == signal.SIG_IGN:  # nohup
+                continue
             signal.signal(number, lambda number, _: self.signals.append(number))
         sys.stdout.reconfigure(line_buffering=True)
         self.is_temporary = not directory
@@ -144,8 +149,12 @@ class Cluster:
 
     def wait_for(self, description, condition):
         """Polls until `condition` returns a true value, and returns that value. Failed requests are retried."""
-        deadline, last_error = time.monotonic() + TIMEOUT_SECONDS, ""
-        while time.monotonic() < deadline:
+        waited, next_notice, last_error = 0, NOTICE_SECONDS, ""
+        while waited < TIMEOUT_SECONDS:
+            began = time.monotonic()
+            if waited >= next_notice:
+                print(f"  Still waiting for {description}{last_error}")
+                next_notice *= 2
             if self.signals:
                 sys.exit(128 + self.signals[0])
             for member in self.running():
@@ -157,6 +166,7 @@ class Cluster:
             except RequestError as error:
                 last_error = f" (last error: {error})"
             time.sleep(0.1)
+            waited += min(time.monotonic() - began, NOTICE_SECONDS)  # time during a Ctrl-Z doesn't count
         raise Failure(f"timed out after {TIMEOUT_SECONDS} s waiting for {description}{last_error}")
 
     def wait_until_healthy(self):
