@@ -471,9 +471,10 @@ class ClosedFileRebuild final : public OfflineRebuild {
     RETURN_IF_ERROR(files_.sync_directory(env::parent_of(options_.path)));
     return RebuildProgress{.is_done = true};
   }
-  absl::Status accept_gaps(const std::vector<StoredRecord>& unverified) override {
-    return rebuild_->accept_gaps(unverified);
+  absl::Status add_unverified(const std::vector<StoredRecord>& records) override {
+    return rebuild_->add_unverified(records);
   }
+  void accept_gaps() override { rebuild_->accept_gaps(); }
   std::string copy_path() const override { return options_.path + kDefragmentSuffix; }
 
  private:

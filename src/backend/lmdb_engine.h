@@ -56,8 +56,10 @@ class OfflineRebuild {
   virtual ~OfflineRebuild() = default;
   // See Engine::rebuild_step(). After an error, the file is unchanged, and this object must be destroyed.
   virtual absl::StatusOr<RebuildProgress> step(size_t bytes, std::vector<StoredRecord> offered) = 0;
-  // Adds `unverified` to the copy, and lets the following steps complete it although gaps remain. Only with a `source`.
-  virtual absl::Status accept_gaps(const std::vector<StoredRecord>& unverified) = 0;
+  // These two need a `source` and a gap. They write records into the copy whatever its digest, and let the following
+  // steps complete it although gaps remain.
+  virtual absl::Status add_unverified(const std::vector<StoredRecord>& records) = 0;
+  virtual void accept_gaps() = 0;
   virtual std::string copy_path() const = 0;
 };
 // Fails if the file's summary is lost, or if the disk has no space for a copy. If the file .refused exists, the result

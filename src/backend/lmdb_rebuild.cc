@@ -116,12 +116,14 @@ bool Rebuild::fill_placeholder(const std::string& key, std::string_view value, L
   return true;
 }
 
+bool Rebuild::is_in_key_gap(std::string_view key) const {
+  return std::ranges::any_of(gaps_[lmdb::kKeyTree], [key](const Gap& gap) { return gap.contains(key); });
+}
+
 void Rebuild::use_found(std::string_view key, std::string_view stored, LmdbWriter& writer) {
-  const bool is_in_gap =
-      std::ranges::any_of(gaps_[lmdb::kKeyTree], [key](const Gap& gap) { return gap.contains(key); });
-  if ((!is_in_gap && !corrupt_values_.contains(key)) || !lmdb::verify_record(lmdb::kKeyTree, key, stored)) return;
+  if (!lmdb::verify_record(lmdb::kKeyTree, key, stored)) return;
   coverage_probe<"backend.record_scavenged">();
-  if (fill_placeholder(std::string(key), stored, writer) || !is_in_gap) return;
+  if (fill_placeholder(std::string(key), stored, writer) || !is_in_key_gap(key)) return;
   writer.put_in_tree(lmdb::kKeyTree, key, stored);
   ++scavenged_records_;
 }
@@ -132,7 +134,8 @@ void Rebuild::scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writ
   const std::string_view bytes = pages.read(page, 0, buffer).value_or("");
   if (bytes.empty()) return;
   if (lmdb::load<uint64_t>(bytes) != page) return;  // the middle of a value, or a misdirected write
-  lmdb::visit_leaf_nodes(bytes, page, [&](auto key, auto stored) { use_found(key, stored, writer); });
+  const auto is_lost = [this](std::string_view key) { return corrupt_values_.contains(key) || is_in_key_gap(key); };
+  lmdb::visit_leaf_nodes(pages, bytes, page, is_lost, [&](auto key, auto stored) { use_found(key, stored, writer); });
   const uint64_t run_pages = lmdb::overflow_pages(bytes);
   if (run_pages == 0 || page + run_pages > pages.count) return;
   next_page_ = page + run_pages;  // a client's value could imitate pages
@@ -200,11 +203,10 @@ absl::Status Rebuild::list_gaps(size_t tree, const lmdb::Digest& expected) {
   return absl::OkStatus();
 }
 
-absl::Status Rebuild::accept_gaps(const std::vector<StoredRecord>& unverified) {
+absl::Status Rebuild::add_unverified(const std::vector<StoredRecord>& records) {
   CHECK(mode_ == Mode::salvage && !open_gaps_.empty());
-  accepts_gaps_ = true;
   return write([&](LmdbWriter& writer) {
-    for (const auto& [bucket, key, value] : unverified) writer.put_in_tree(static_cast<size_t>(bucket), key, value);
+    for (const auto& [bucket, key, value] : records) writer.put_in_tree(static_cast<size_t>(bucket), key, value);
   });
 }
 

@@ -25,8 +25,9 @@ class Rebuild final : public PackedCopy {
   const std::vector<Gap>& open_gaps() const { return open_gaps_; }
   // Takes one member's records for the gaps. The next step() uses those that fit.
   void offer(std::vector<StoredRecord> records);
-  // See OfflineRebuild::accept_gaps().
-  absl::Status accept_gaps(const std::vector<StoredRecord>& unverified);
+  // See OfflineRebuild.
+  absl::Status add_unverified(const std::vector<StoredRecord>& records);
+  void accept_gaps() { accepts_gaps_ = true; }
   // True if the index snapshot is corrupt, so that the copy has none.
   bool drops_index() const { return drops_index_; }
   bool has_found_corruption() const { return drops_index_ || has_lost_records_; }
@@ -43,6 +44,7 @@ class Rebuild final : public PackedCopy {
   absl::StatusOr<bool> copy_readable(const lmdb::FileState& state, std::string_view last, size_t& bytes,
                                      LmdbWriter& writer);
   void scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writer);
+  bool is_in_key_gap(std::string_view key) const;
   void use_found(std::string_view key, std::string_view stored, LmdbWriter& writer);
   bool fill_placeholder(const std::string& key, std::string_view value, LmdbWriter& writer);
   absl::StatusOr<bool> fill_gaps(size_t tree, const lmdb::Digest& expected);

@@ -168,11 +168,23 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
   return Found::absent;
 }
 
-void visit_leaf_nodes(std::string_view page, uint64_t id,
+void visit_leaf_nodes(const Pages& pages, std::string_view page, uint64_t id,
+                      absl::FunctionRef<bool(std::string_view key)> is_wanted,
                       absl::FunctionRef<void(std::string_view key, std::string_view stored)> visit) {
-  for (ptrdiff_t i = node_count(page, id, /*is_leaf=*/true) - 1; i >= 0; --i)
-    if (Node node; read_node(page, i, node) && !node.is_big() && has_data_inside(page, node))
+  std::string buffer;
+  for (ptrdiff_t i = node_count(page, id, /*is_leaf=*/true) - 1; i >= 0; --i) {
+    Node node;
+    if (!read_node(page, i, node) || !has_data_inside(page, node) || !is_wanted(node.key)) continue;
+    if (!node.is_big()) {
       visit(node.key, node.data());
+      continue;
+    }
+    const uint64_t first = load<uint64_t>(node.data()), bytes = kPageHeaderBytes + node.value_bytes();
+    const auto header = pages.read(first, 0, buffer);
+    if (!header.ok() || overflow_pages(*header) * pages.page_bytes < bytes) continue;  // the size may be corrupt
+    if (const auto run = pages.read(first, bytes, buffer); run.ok())
+      visit(node.key, run->substr(kPageHeaderBytes, node.value_bytes()));
+  }
 }
 
 uint64_t overflow_pages(std::string_view page) {

@@ -101,9 +101,10 @@ enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
                   std::string_view& value);
 
-// These two read a page whose place in the trees is unknown. visit_leaf_nodes() visits the well-formed nodes with
-// inline values, even in a corrupt leaf. overflow_pages() returns the length of the value that begins there, or 0.
-void visit_leaf_nodes(std::string_view page, uint64_t id,
+// These two read a page whose place in the trees is unknown. visit_leaf_nodes() visits the well-formed nodes,
+// even in a corrupt leaf. overflow_pages() returns the length of the value that begins there, or 0.
+void visit_leaf_nodes(const Pages& pages, std::string_view page, uint64_t id,
+                      absl::FunctionRef<bool(std::string_view key)> is_wanted,
                       absl::FunctionRef<void(std::string_view key, std::string_view stored)> visit);
 uint64_t overflow_pages(std::string_view page);
 

@@ -1,6 +1,7 @@
 #include "recovery/corrupt_database.h"
 
 #include <algorithm>
+#include <map>
 #include <optional>
 #include <utility>
 
@@ -25,15 +26,16 @@ using backend::Gap;
 using Donors = std::vector<std::unique_ptr<DatabaseFile>>;
 using Records = std::vector<backend::StoredRecord>;
 
-// A rebuilt file also has the records that were found in corrupt pages.
+// A rebuilt file also has the records that were found in corrupt pages. etcd's files come last.
 Donors open_donors(env::FileSystem& files, const std::vector<Replica>& replicas, const Replica& receiver) {
   Donors donors;
   for (const Replica& replica : replicas) {
     if (&replica == &receiver || !replica.may_donate) continue;
     const std::string path = replica.rebuilt.value_or(replica.path);
     auto donor = backend::open_corrupt_lmdb_file(files, path);
-    if (!donor.ok()) donor = backend::open_database_file(files, path);
-    if (donor.ok()) donors.push_back(*std::move(donor));
+    const bool has_checksums = donor.ok();
+    if (!has_checksums) donor = backend::open_database_file(files, path);
+    if (donor.ok()) donors.insert(has_checksums ? donors.begin() : donors.end(), *std::move(donor));
   }
   return donors;
 }
@@ -60,21 +62,44 @@ Records read_gaps(DatabaseFile& donor, std::vector<Gap> gaps) {
   return records;
 }
 
-// Returns the donors' key-value records that belong into the gaps of `own` even though its digest can't confirm that.
-Records read_partial_gaps(DatabaseFile& own, const Donors& donors, const std::vector<Gap>& gaps) {
-  const int64_t compacted = stored_revision(own, backend::kScheduledCompactKey);
-  const Index applied = datadir::consistent_index_of(own).value_or(Index(0));
-  Records records;
+Records read_record(DatabaseFile& file, std::string_view key) {
+  return read_gaps(file, {{.from = std::string(key), .to = std::string(key) + '\0', .records_max = 1}});
+}
+
+// A revision has the same record on all members.
+std::optional<std::string> borrow(const Donors& donors, std::string_view key) {
+  for (const auto& donor : donors)
+    if (Records found = read_record(*donor, key); !found.empty()) return std::move(found.front().value);
+  return std::nullopt;
+}
+
+// Returns the donors' key-value records that belong into a gap of `copy` even though its digest can't confirm that.
+Records read_partial_gap(DatabaseFile& original, DatabaseFile& copy, const Donors& donors, const Gap& gap) {
+  std::set<std::string> keys;
+  const auto want = [&](std::string_view key) {
+    if (gap.contains(key) && read_record(copy, key).empty()) keys.emplace(key);
+  };
+  for (const auto cursor = original.cursor_near(Bucket::key, gap.from);;) {
+    const absl::StatusOr<bool> more = cursor->next();
+    if (cursor->is_at_corrupt_value()) want(cursor->key());
+    if (more.ok() ? !*more || !gap.contains(cursor->key()) : !backend::is_corruption(more.status())) break;
+  }
+  const int64_t compacted = stored_revision(copy, backend::kScheduledCompactKey);
+  const Index applied = datadir::consistent_index_of(copy).value_or(Index(0));
   for (const auto& donor : donors) {
     const Index donor_applied = datadir::consistent_index_of(*donor).value_or(Index(0));
-    const bool may_be_ahead = !donor_applied || donor_applied > applied;
-    // A record that `own` has compacted could bring a deleted key back.
+    if (gap.to.empty() && (!donor_applied || donor_applied > applied)) continue;  // it may have later revisions
+    // A record that the copy has compacted could bring a deleted key back.
     const int64_t after = stored_revision(*donor, backend::kFinishedCompactKey) >= compacted ? 0 : compacted;
-    for (const Gap& gap : gaps)
-      if (gap.bucket == Bucket::key && !(gap.to.empty() && may_be_ahead))
-        for (backend::StoredRecord& record : read_gaps(*donor, {{.from = gap.from, .to = gap.to}}))
-          if (main_revision(record.key) > after) records.push_back(std::move(record));
+    backend::scan_readable(*donor, gap, [&](std::string_view key, std::string_view) {
+      if (main_revision(key) > after) want(key);
+      return true;
+    });
   }
+  Records records;
+  for (const std::string& key : keys)
+    if (std::optional<std::string> value = borrow(donors, key))
+      records.push_back({Bucket::key, key, *std::move(value)});
   return records;
 }
 
@@ -111,19 +136,30 @@ class ReplicaRebuild {
     return absl::OkStatus();
   }
 
-  absl::Status fill_gaps(Donors donors) {
+  absl::Status fill_gaps(const Donors& donors) {
     // A donor that has compacted less may offer records that don't belong here, so it is asked last.
-    std::ranges::stable_sort(donors, std::greater(),
-                             [](const auto& donor) { return stored_revision(*donor, backend::kScheduledCompactKey); });
-    for (const auto& donor : donors) {
+    std::multimap<int64_t, DatabaseFile*, std::greater<>> by_compaction;
+    for (const auto& donor : donors)
+      by_compaction.emplace(stored_revision(*donor, backend::kScheduledCompactKey), donor.get());
+    for (const auto& [compacted, donor] : by_compaction) {
       RETURN_IF_ERROR(advance(read_gaps(*donor, replica_.gaps), replica_.gaps));
       if (rebuild_ == nullptr) return absl::OkStatus();
     }
-    const auto own = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
-    RETURN_IF_ERROR(own.status());
-    RETURN_IF_ERROR(rebuild_->accept_gaps(read_partial_gaps(**own, donors, replica_.gaps)));
+    for (const Gap& gap : replica_.gaps)
+      if (gap.bucket == Bucket::key) RETURN_IF_ERROR(fill_partially(donors, gap));
+    RETURN_IF_ERROR(advance({}, replica_.gaps));
+    if (rebuild_ == nullptr) return absl::OkStatus();
+    rebuild_->accept_gaps();
     std::vector<Gap> none;
     return advance({}, none);
+  }
+
+  absl::Status fill_partially(const Donors& donors, const Gap& gap) {
+    const auto original = backend::open_corrupt_lmdb_file(files_, replica_.path);
+    RETURN_IF_ERROR(original.status());
+    const auto copy = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
+    RETURN_IF_ERROR(copy.status());
+    return rebuild_->add_unverified(read_partial_gap(**original, **copy, donors, gap));
   }
 
   void record(const absl::Status& status) {
@@ -142,8 +178,8 @@ class ReplicaRebuild {
 
 std::string describe_loss(const Gap& gap) {
   if (gap.bucket == Bucket::key)
-    return fmt::format("changes of unknown keys from revision {} {}", main_revision(gap.from),
-                       gap.to.empty() ? "on" : fmt::format("to {}", main_revision(gap.to)));
+    return fmt::format("changes of unknown keys from revision {} {}, and perhaps at other revisions",
+                       main_revision(gap.from), gap.to.empty() ? "on" : fmt::format("to {}", main_revision(gap.to)));
   return fmt::format("records of the bucket \"{}\"{}", backend::name(gap.bucket),
                      gap.bucket == Bucket::lease  ? "; the keys of these leases no longer expire"
                      : gap.bucket == Bucket::auth ? "; old JWTs may be valid again, so change their key"
@@ -169,7 +205,6 @@ class RebuiltDatabase final : public DatabaseFile {
  private:
   class RepairingCursor;
   absl::StatusOr<bool> is_intact() override { return file_->confirm(absl::OkStatus()).ok(); }
-  std::optional<std::string> borrow(const std::string& key);
   absl::Status drop_value(const std::string& key);
 
   const std::unique_ptr<DatabaseFile> file_;
@@ -192,7 +227,7 @@ class RebuiltDatabase::RepairingCursor final : public backend::RecordCursor {
       if (more.value_or(false) && bucket_ == Bucket::auth && database_.disables_auth_ && key_ == auth::kEnabledKey)
         continue;
       if (bucket_ != Bucket::key || !all_->is_at_corrupt_value()) return more;
-      borrowed_ = database_.borrow(std::string(key_));
+      borrowed_ = borrow(database_.donors_, key_);
       if (borrowed_) {
         value_ = *borrowed_;
         return true;
@@ -212,14 +247,6 @@ std::unique_ptr<DatabaseFile::Cursor> RebuiltDatabase::cursor(Bucket bucket) {
   return std::make_unique<RepairingCursor>(*this, bucket);
 }
 
-// A revision has the same record on all members.
-std::optional<std::string> RebuiltDatabase::borrow(const std::string& key) {
-  for (const auto& donor : donors_)
-    if (Records found = read_gaps(*donor, {{.from = key, .to = key + '\0', .records_max = 1}}); !found.empty())
-      return std::move(found.front().value);
-  return std::nullopt;
-}
-
 absl::Status RebuiltDatabase::drop_value(const std::string& key) {
   std::string change = "a change of an unknown key";
   const std::string revision = key.substr(0, backend::kRevisionKeyBytes);
@@ -236,10 +263,15 @@ absl::Status RebuiltDatabase::drop_value(const std::string& key) {
 
 absl::Status RebuiltDatabase::drop_gaps(const std::vector<Gap>& gaps) {
   for (const Gap& gap : gaps) {
+    if (gap.bucket == Bucket::local) continue;  // it isn't copied
     if (!options_.drops_corrupt_data || gap.bucket == Bucket::meta)
       return absl::DataLossError(
           fmt::format("no database has the lost records of the bucket \"{}\"", backend::name(gap.bucket)));
     handling_.dropped.insert(describe_loss(gap));
+    if (gap.bucket == Bucket::lease) handling_.lease_gaps.push_back(gap);
+    if (gap.bucket == Bucket::key)
+      handling_.unnamed =
+          std::max(handling_.unnamed, static_cast<int64_t>(std::min<uint64_t>(gap.records_max, INT32_MAX)));
   }
   // Auth must not be disabled silently, and must not stay enabled without an administrator.
   const bool is_enabled = get(Bucket::auth, auth::kEnabledKey).value_or(std::nullopt) == "\1";

@@ -40,6 +40,8 @@ struct CorruptionOptions {
 // The records that were dropped while reading a corrupt database.
 struct CorruptionHandling {
   std::set<std::string> dropped;  // a description of each loss
+  int64_t unnamed = 0;            // an estimate of the key-value records in gaps
+  std::vector<backend::Gap> lease_gaps;
 };
 
 // Returns a reader for replicas[chosen].rebuilt. Its cursors list the losses in `handling`, which must outlive it. This

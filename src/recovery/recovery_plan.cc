@@ -13,7 +13,9 @@
 #include "datadir/member_identity.h"
 #include "datadir/takeover.h"
 #include "fmt/format.h"
+#include "wal/replay.h"
 #include "wal/salvaged_log.h"
+#include "wal/segments.h"
 
 namespace holdfast::recovery {
 
@@ -69,10 +71,10 @@ struct Candidate {
   // the others, then to the one that loses least to corruption, and then to an intact directory.
   auto rank() const {
     const CorruptionHandling* corruption = database != nullptr ? database->corruption.get() : nullptr;
-    const auto losses = corruption != nullptr ? std::ssize(corruption->dropped) : 0;
+    const int64_t losses = corruption != nullptr ? std::ssize(corruption->dropped) + corruption->unnamed : 0;
     const bool is_outvoted = database != nullptr && (database->outvoted > 0 || database->has_diverged);
-    return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, corruption == nullptr, database == log,
-                      database != nullptr);
+    return std::tuple(committed, last.term, last.index, !is_outvoted, -losses, database != nullptr,
+                      corruption == nullptr, database == log);
   }
 };
 
@@ -84,7 +86,7 @@ std::vector<Candidate> candidates_among(const std::vector<Survivor>& survivors) 
     if (!data.log.ok()) continue;
     const Position last{data.last, term_in(data, data.last)};
     const Index committed = confirmed_in(data, survivors);
-    if (data.snapshot == Index(0)) candidates.push_back({nullptr, &survivor, last, committed});
+    if (data.snapshot == Index(0) && survivor.began_empty) candidates.push_back({nullptr, &survivor, last, committed});
     for (const Survivor& other : survivors)
       if (other.data.database.ok() && other.data.applied >= data.snapshot &&
           log_contains(data, applied_position(other.data)))
@@ -115,25 +117,6 @@ absl::Status different_histories(const Survivor& a, const Survivor& b, Index ind
       fmt::format("{} and {} have different entries at index {}, so one of them is from an earlier cluster "
                   "with the same ID; leave that one out",
                   a.paths.data_dir, b.paths.data_dir, index.value));
-}
-
-// Compares the newest entries that both WALs may have, even before their snapshots, because a merge uses those too.
-absl::Status check_can_merge(env::FileSystem& files, const Survivor& a, const Survivor& b) {
-  constexpr size_t kComparedBytes = 1 << 20;
-  if (&a == &b) return absl::OkStatus();
-  if (a.data.identity.cluster_id != b.data.identity.cluster_id) return absl::OkStatus();  // make_plan() reports that
-  const auto read = [&](const Survivor& each) {
-    return wal::read_fragments(files, each.paths.wal_path(), Index(1), std::min(a.data.last, b.data.last),
-                               kComparedBytes)
-        .value_or(wal::LogFragments())
-        .entries;
-  };
-  const auto others = read(b);
-  for (const auto& [id, entry] : read(a))
-    if (const auto other = others.find(id);
-        other != others.end() && entry.term > Term(1) && other->second.data.view() != entry.data.view())
-      return different_histories(a, b, entry.index);
-  return absl::OkStatus();
 }
 
 // A cluster that was bootstrapped again with the same flags has the same ID. Within one, index and term identify an
@@ -221,6 +204,34 @@ wal::LogFragments::Trace trace_in_all(env::FileSystem& files, const std::vector<
   }
 }
 
+// Compares the newest entries that both WALs may have, even before their snapshots, because a merge uses those too.
+absl::Status check_can_merge(env::FileSystem& files, const std::vector<Survivor>& survivors, const Survivor& a,
+                             const Survivor& b) {
+  constexpr size_t kComparedBytes = 1 << 20;
+  if (&a == &b) return absl::OkStatus();
+  if (a.data.identity.cluster_id != b.data.identity.cluster_id) return absl::OkStatus();  // make_plan() reports that
+  const auto read = [&](const Survivor& each) {
+    return wal::read_fragments(files, each.paths.wal_path(), Index(1), std::min(a.data.last, b.data.last),
+                               kComparedBytes)
+        .value_or(wal::LogFragments())
+        .entries;
+  };
+  const auto others = read(b);
+  for (const auto& [id, entry] : read(a))
+    if (const auto other = others.find(id);
+        other != others.end() && entry.term > Term(1) && other->second.data.view() != entry.data.view())
+      return different_histories(a, b, entry.index);
+  // The later of their last committed entries must descend from the earlier one.
+  const auto committed = [](const Survivor& each) {
+    return raft::EntryId{term_in(each.data, committed_in(each.data)), committed_in(each.data)};
+  };
+  const auto [earlier, later] = std::ranges::minmax({committed(a), committed(b)}, {}, &raft::EntryId::index);
+  if (!earlier.term || !later.term || earlier == later) return absl::OkStatus();
+  wal::LogFragments fragments;
+  const wal::LogFragments::Trace trace = trace_in_all(files, survivors, fragments, earlier, later);
+  return trace.missing || !trace.entries.empty() ? absl::OkStatus() : different_histories(a, b, earlier.index);
+}
+
 // Replaces the log in `data`, which belongs to one of the survivors.
 CorruptLog merge_log(env::FileSystem& files, const std::vector<Survivor>& survivors, wal::SalvagedLog log,
                      datadir::DataCheck& data) {
@@ -272,11 +283,21 @@ void extend_log(env::FileSystem& files, const std::vector<Survivor>& survivors, 
 
 // The log of a restored cluster begins with entry 1 too, but lacks the restored data. Only such a log has a snapshot
 // in term 1, because the first election begins term 2.
-bool began_empty(const wal::WalEnvironment& environment, const Survivor& survivor) {
-  const auto snapshots = wal::valid_snapshot_entries(environment, survivor.paths.wal_path());
-  const auto first = wal::read_fragments(environment.files, survivor.paths.wal_path(), Index(1), Index(1), SIZE_MAX);
-  return snapshots.ok() && !snapshots->empty() && !snapshots->front().index && first.ok() && !first->entries.empty() &&
-         std::ranges::count(*snapshots, Term(1), &wal::SnapshotRecord::term) == 0;
+bool began_empty(const wal::WalEnvironment& environment, const std::vector<Survivor>& survivors) {
+  bool has_proof = false;
+  for (const Survivor& each : survivors) {
+    const std::string path = each.paths.wal_path();
+    const auto segments = wal::list_segments(environment.files, environment.logger, path);
+    if (!segments.ok() || segments->front().sequence != 0) continue;
+    const auto snapshots = wal::valid_snapshot_entries(environment, path);
+    if (!snapshots.ok() || snapshots->empty() || snapshots->front().index) continue;
+    if (std::ranges::count(*snapshots, Term(1), &wal::SnapshotRecord::term) != 0) return false;
+    const auto first = wal::read_fragments(environment.files, path, Index(1), Index(1), SIZE_MAX);
+    // A zeroed sector would end the list early.
+    has_proof |= !each.corrupt_log && wal::newest_of(*snapshots).index == each.data.snapshot && first.ok() &&
+                 !first->entries.empty();
+  }
+  return has_proof;
 }
 
 // True if every quorum includes a voter whose WAL still has its end, so that no committed entry can be unknown.
@@ -366,7 +387,7 @@ absl::StatusOr<std::vector<absl::Status>> repair_databases(const wal::WalEnviron
   std::vector<Replica> replicas;
   replicas.reserve(survivors.size());
   for (const Survivor& each : survivors)
-    replicas.push_back({.path = each.paths.backend_path(),
+    replicas.push_back({.path = each.data.backend_file.empty() ? each.paths.backend_path() : each.data.backend_file,
                         .is_corrupt = backend::is_corruption(each.data.database),
                         .may_donate = !each.has_diverged});
   rebuild_databases(environment.files, replicas, directory);
@@ -401,15 +422,17 @@ absl::Status merge_logs(const wal::WalEnvironment& environment, std::vector<Surv
     survivor.corrupt_log = merge_log(files, survivors, *std::move(log), data);
   }
   // An older database, or even an empty one, can stand in for one that has lost records.
+  const bool was_empty = began_empty(environment, survivors);
   for (Survivor& each : survivors) {
+    each.began_empty = was_empty;
     const bool is_complete =
         each.data.database.ok() && !each.has_diverged && (!each.corruption || each.corruption->dropped.empty());
     if (!is_complete || each.corruption || each.corrupt_log)
-      for (const Survivor& other : survivors) RETURN_IF_ERROR(check_can_merge(files, each, other));
+      for (const Survivor& other : survivors) RETURN_IF_ERROR(check_can_merge(files, survivors, each, other));
     if (is_complete || !each.data.log.ok()) continue;
     for (const Survivor& other : survivors)
       if (other.data.database.ok()) extend_log(files, survivors, applied_position(other.data), each.data);
-    if (began_empty(environment, each)) extend_log(files, survivors, {}, each.data);
+    if (was_empty) extend_log(files, survivors, {}, each.data);
   }
   return absl::OkStatus();
 }

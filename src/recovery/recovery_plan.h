@@ -37,6 +37,7 @@ struct Survivor {
   uint64_t outvoted = 0, disputed = 0;
   Revision first_difference = {};                        // of the first outvoted or disputed record
   std::optional<CorruptLog> corrupt_log = std::nullopt;  // if set, `data` describes the merged log
+  bool began_empty = false;  // set by merge_logs(): the cluster is known not to be restored from a snapshot
 };
 
 // Reads and checks one data directory. Corruption isn't an error, but is reported in Survivor::data. Errors: NotFound

@@ -1,9 +1,13 @@
 #include "recovery/salvage.h"
 
+#include <algorithm>
+#include <map>
 #include <span>
 
+#include "api/lease_references.h"
 #include "base/errors.h"
 #include "datadir/snapshot_import.h"
+#include "lease/lessor.h"
 #include "recovery/offline_machine.h"
 
 namespace holdfast::recovery {
@@ -21,6 +25,30 @@ absl::Status copy_database(env::FileSystem& files, const Survivor& survivor, bac
   int64_t indexed_bytes = 0;
   return (*file)->confirm(
       backend::import_database(**file, to, [&] { return mvcc::index_imported_records(to, indexed_bytes); }));
+}
+
+// A request that names a lost lease would fail as a whole, although the old cluster has probably applied it. So such
+// leases are created again, with the longest TTL.
+absl::Status replace_lost_leases(const Plan& plan, backend::Engine& engine) {
+  if (plan.database->corruption == nullptr || plan.database->corruption->lease_gaps.empty()) return absl::OkStatus();
+  std::map<LeaseId, api::Command> first_uses;
+  api::ParsedRequest request;
+  for (const raft::Entry& entry : plan.entries)
+    if (entry.type == raft::EntryType::normal && !entry.data.empty() && request.parse(entry.data.view()))
+      for (const api::LeaseReference& lease : api::lease_references(request))
+        first_uses.emplace(lease.id, request.command());
+  const auto file = plan.database->open_backend(plan.database->data.backend_file);
+  RETURN_IF_ERROR(file.status());
+  return engine.commit([&](backend::Engine::Writer& writer) {
+    for (const auto& [id, command] : first_uses) {
+      const std::string key = lease::record_key(id);
+      const auto has_it = [&](const backend::Gap& gap) { return gap.contains(key); };
+      if (id && command != api::Command::lease_grant &&
+          std::ranges::any_of(plan.database->corruption->lease_gaps, has_it) &&
+          !(*file)->get(backend::Bucket::lease, key).value_or(std::nullopt))
+        writer.put(backend::Bucket::lease, key, lease::record_value({id, lease::kTtlMax}));
+    }
+  });
 }
 
 struct ChangeRecorder : apply::StateObserver {
@@ -62,6 +90,7 @@ absl::StatusOr<Salvage> salvage(const wal::WalEnvironment& environment, env::Pro
     RETURN_IF_ERROR(copy_database(environment.files, *plan.database, **engine));
     if (datadir::consistent_index_of(**engine) != plan.database->data.applied)
       return absl::AbortedError(plan.database->paths.data_dir + " has changed since it was examined");
+    RETURN_IF_ERROR(replace_lost_leases(plan, **engine));
   }
   const auto machine =
       OfflineMachine::open(environment, process, *std::move(engine), plan.best->data.identity.cluster_id,

@@ -136,8 +136,9 @@ void DataRepair::end_round(const std::string& obstacle) {
         "replace this member instead. If it has none and the others are lost, use `holdfastutl recover`",
         {{"reason", obstacle},
          {"corruption", message(error_)},
-         {"peer-error",
-          survey_.etcd_urls != 0 ? "etcd members can't send data for a repair" : message(survey_.error)}});
+         {"peer-error", survey_.etcd_urls != 0  ? "etcd members can't send data for a repair"
+                        : survey_.old_urls != 0 ? "Holdfast 0.1.0 can't send its log; upgrade those members"
+                                                : message(survey_.error)}});
   }
   parts_.executor.post_after(std::clamp((parts_.executor.now() - began_) / 10, kRoundPauseMin, kRoundPauseMax),
                              [this] { begin_round(); });
@@ -214,9 +215,8 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
     if (missing) continue;
     return finish(write_log(base, trace.entries));
   }
-  // That many requests mean that the member is far behind, which is better left to Raft. A hung peer must not cost more
-  // than one timeout for each target.
-  if (local_.log.corruption.ok() && requests >= (is_overdue() && has_failed_request_ ? 1 : kTornTailRequestsMax)) {
+  // That many requests mean that the member is far behind, which is better left to Raft.
+  if (local_.log.corruption.ok() && requests >= kTornTailRequestsMax) {
     missing_ = missing;
     return complete_log(target + 1, 0);
   }
@@ -230,11 +230,15 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
               {.kind = Kind::entries, .index = missing, .first = after + 1},
               [this, target, requests, missing](RepairPeers::Responses responses) {
                 bool has_grown = false;
-                for (auto& response : responses)
-                  if (response.ok())
+                for (size_t i = responses.size(); i > 0; --i) {
+                  if (auto& response = responses[i - 1]; response.ok()) {
                     has_grown |= local_.log.fragments.merge(std::move(response->fragments));
-                  else
-                    has_failed_request_ = true;
+                    continue;
+                  }
+                  has_failed_request_ = true;
+                  // A hung peer must not cost more than one timeout in a round.
+                  survey_.donors.erase(survey_.donors.begin() + static_cast<ptrdiff_t>(i - 1));
+                }
                 if (!has_grown) missing_ = std::min(missing_, missing);
                 has_grown ? complete_log(target, requests + 1) : complete_log(target + 1, 0);
               });
@@ -280,7 +284,9 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
   if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
   state.commit = std::clamp(state.commit, at.index, last);
   RETURN_IF_ERROR(datadir::store_data_format(environment.files, config_));
-  if (local_.log.corruption.ok()) return extend_log(state, entries);
+  // The WAL may have become corrupt since it was read.
+  if (local_.log.corruption.ok())
+    if (absl::Status status = extend_log(state, entries); !is_repairable(status)) return status;
   if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
   const wal::SnapshotRecord record =
       base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};

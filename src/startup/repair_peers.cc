@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "api/raft_request.h"
+#include "api/lease_references.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -13,6 +13,7 @@
 #include "fmt/format.h"
 #include "lease/lessor.h"
 #include "membership/v2_store.h"
+#include "wal/snap_file.h"
 
 namespace holdfast::startup {
 
@@ -60,11 +61,16 @@ bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
   return end.term == entry.term && entry.index <= end.index;
 }
 
-// Returns a field of a protobuf message, which is empty or 0 if it is absent.
-wire::Field field_in(std::string_view message, uint32_t number) {
-  wire::Reader reader(message);
-  for (wire::Field field; reader.next(field);)
-    if (field.number == number) return field;
+// A restored cluster's log begins with a snapshot in term 1. If its record were forgotten, a leader would send the log
+// from entry 1 to new members, without the restored data. Returns {} if the snapshot's file doesn't exist.
+wal::SnapshotRecord restored_snapshot(env::FileSystem& files, const std::string& directory) {
+  constexpr uint64_t kBytesMax = 16 << 20;
+  for (const std::string& name : files.list(directory).value_or(std::vector<std::string>())) {
+    if (!name.starts_with("0000000000000001-") || !name.ends_with(".snap")) continue;
+    const auto snapshot =
+        wal::decode_snapshot_file(env::read_file(files, fmt::format("{}/{}", directory, name), kBytesMax).value_or(""));
+    if (snapshot.ok()) return {snapshot->metadata.index, snapshot->metadata.term, snapshot->metadata.conf_state};
+  }
   return {};
 }
 
@@ -126,6 +132,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                     config.wal_path(), config.data_dir));
   LocalData local{.self = *self, .log = *std::move(salvaged)};
   wal::SalvagedLog& log = local.log;
+  if (!log.snapshot.index && !log.corruption.ok()) log.snapshot = restored_snapshot(files, config.snap_dir());
   const auto applied = describe_database(files, config.backend_path(), self->cluster_id);
   if (absl::IsUnknown(applied.status()) || absl::IsPermissionDenied(applied.status())) return applied.status();
   local.applied = applied.value_or(raft::Snapshot());
@@ -167,10 +174,7 @@ void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
       continue;
     const bool is_grant = request.command() == api::Command::lease_grant;
     if (!is_grant && request.command() != api::Command::lease_revoke) continue;
-    // A LeaseGrantRequest has the fields TTL and ID, a LeaseRevokeRequest only ID.
-    const std::string_view body = field_in(request.bytes(), static_cast<uint32_t>(request.command())).bytes;
-    const LeaseId lease(static_cast<int64_t>(field_in(body, is_grant ? 2 : 1).varint));
-    const auto ttl = static_cast<int64_t>(field_in(body, 1).varint);
+    const auto [lease, ttl] = api::lease_references(request).front();
     const std::string key = lease::record_key(lease);
     if (entry.index <= local.applied.metadata.index)
       known[key] = is_grant ? std::optional(lease::record_value({lease, ttl})) : std::nullopt;

@@ -7,6 +7,7 @@ import mmap
 import os
 import pathlib
 import random
+import re
 import shutil
 import struct
 import subprocess
@@ -20,6 +21,7 @@ from cluster_harness import Cluster, harness_wait
 from restore_test import digests
 
 KEYS, PAGE_BYTES, SECTOR_BYTES = 2000, 4096, 512
+BRANCH_PAGE, OVERFLOW_PAGE = 1, 4
 LAST_PAGE_OFFSET = 136  # in a meta page
 ALL = {"key": b"k", "range_end": b"l"}
 
@@ -63,11 +65,14 @@ def zero_page(member, text):
     zero_around(database(member), text, PAGE_BYTES)
 
 
-def zero_branch_pages(member):
+def zero_pages(member, kind, unless=None):
+    """Zeroes all pages of this kind that don't contain `unless`."""
     with open(database(member), "r+b") as file:
-        for number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b"")):
-            if struct.unpack_from("<Q2xH", page) == (number, 1):
-                os.pwrite(file.fileno(), bytes(PAGE_BYTES), number * PAGE_BYTES)
+        numbers = [number for number, page in enumerate(iter(lambda: file.read(PAGE_BYTES), b""))
+                   if struct.unpack_from("<Q2xH", page) == (number, kind) and not (unless and unless in page[:100])]
+        for number in numbers:
+            os.pwrite(file.fileno(), bytes(PAGE_BYTES), number * PAGE_BYTES)
+    assert numbers
 
 
 def tool(*command):
@@ -89,12 +94,12 @@ class Damage(unittest.TestCase):
             client.Defragment()
         return leader
 
-    def start_restored(self, members):
+    def start_restored(self, members, flags=("--snapshot-count=5",)):
         """Like start(), but no WAL has the keys."""
         path = f"{self.start(1).data_dir}.db"
         self.assertEqual(tool(harness.CTL, "--endpoints", self.cluster.members[0].url, "snapshot", "save", path)[0], 0)
         self.cluster.members[0].stop()
-        self.cluster = Cluster(*[harness.HOLDFAST] * members, flags=["--snapshot-count=5"])
+        self.cluster = Cluster(*[harness.HOLDFAST] * members, flags=flags)
         self.addCleanup(self.cluster.close)
         peers = ",".join(f"{member.name}={member.peer_url}" for member in self.cluster.members)
         for member in self.cluster.members:
@@ -249,6 +254,7 @@ class Damage(unittest.TestCase):
         leader = self.start_restored(3)
         with connect(leader) as client:
             client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
+            client.Put(key=b"k00000", value=value_of(0))  # a grant has no revision to wait for
         self.cluster.assert_equal_hashes(self)
         behind, other = self.cluster.followers()
         behind.stop()  # it keeps the deleted key
@@ -281,8 +287,8 @@ class Damage(unittest.TestCase):
         self.start_restored(2)
         first, second = self.cluster.members
         first.stop(), second.stop()
-        zero_page(first, value_of(1234)), zero_page(second, value_of(77))
-        zero_branch_pages(first), zero_branch_pages(second)
+        for member, number in (first, 1234), (second, 77):
+            zero_pages(member, BRANCH_PAGE), zero_page(member, value_of(number))
         status, output = self.recover(first.data_dir, second.data_dir)
         self.assertEqual(status, 0, output)
         self.assertIn(f"{KEYS} keys", output)
@@ -296,16 +302,64 @@ class Damage(unittest.TestCase):
         self.assertTrue(self.reads_all(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready()))
 
     def test_recover_doesnt_repair_from_an_earlier_cluster_with_the_same_id(self):
+        for has_other_term in False, True:
+            member = self.start_restored(1)
+            member.stop()
+            earlier = shutil.copytree(member.data_dir, member.data_dir + ".earlier")
+            runs = [(member.data_dir, 0)] * has_other_term + [(earlier, 10), (member.data_dir, 30)]
+            for directory, puts in runs:  # no entries in common after the snapshots
+                with connect(member.start(f"--data-dir={directory}").wait_ready()) as client:
+                    for _ in range(puts):
+                        client.Put(key=b"puts", value=b"%d" % puts)
+                member.stop()
+            overwrite(member, value_of(77), b"!")
+            self.assertIn("an earlier cluster", self.recover(member.data_dir, earlier)[1])
+
+    def test_recover_and_repair_dont_forget_that_a_cluster_was_restored(self):
+        member = self.start_restored(1, flags=())
+        member.stop()
+        with open(min(pathlib.Path(member.data_dir).glob("member/wal/*.wal")), "r+b") as file:
+            record = re.search(rb"(?s)\x08\x05\x10.{1,5}\x1a.\x08\x01\x10\x01", file.read(PAGE_BYTES))  # snapshot 1 of term 1
+            os.pwrite(file.fileno(), b"\3", record.end() - 1)
+        unrepaired = shutil.copytree(member.data_dir, member.data_dir + ".copy")
+        member.start().wait_ready().stop()
+        self.assertTrue(member.has_said('repaired the WAL","snapshot-index":1,'), member.log())
+        for directory in unrepaired, member.data_dir:
+            os.remove(f"{directory}/member/snap/db")
+            self.assertIn("no directory has data that can be used", self.recover(directory)[1])
+
+    def test_recover_without_an_index_borrows_values_but_no_deleted_keys(self):
+        leader = self.start_restored(3)
+        behind, other = self.cluster.followers()
+        behind.stop()
+        with connect(leader) as client:
+            client.Compact(revision=client.DeleteRange(key=b"k00076").header.revision, physical=True)
+            client.Compact(revision=client.Put(key=b"k00000", value=value_of(0)).header.revision, physical=True)
+        other.stop(), leader.stop()
+        overwrite(leader, value_of(77), b"!")
+        zero_pages(leader, OVERFLOW_PAGE, unless=b"<value")  # the index snapshot
+        status, output = self.recover(leader.data_dir, behind.data_dir)
+        self.assertEqual(status, 0, output)
+        self.assertIn("without a loss", output)
+        self.assertIn(f"{KEYS - 1} keys", output)
+
+    def test_recover_finds_large_values_without_index_and_branch_pages(self):
         member = self.start_restored(1)
         member.stop()
-        earlier = shutil.copytree(member.data_dir, member.data_dir + ".earlier")
-        for directory, puts in (earlier, 10), (member.data_dir, 30):  # no entries in common after the snapshots
-            with connect(member.start(f"--data-dir={directory}").wait_ready()) as client:
-                for _ in range(puts):
-                    client.Put(key=b"puts", value=b"%d" % puts)
-            member.stop()
-        overwrite(member, value_of(77), b"!")
-        self.assertIn("an earlier cluster", self.recover(member.data_dir, earlier)[1])
+        zero_pages(member, BRANCH_PAGE), zero_pages(member, OVERFLOW_PAGE, unless=b"<value")
+        self.assertIn(f"{KEYS} keys", self.recover(member.data_dir)[1])
+
+    def test_recover_applies_entries_that_name_a_lost_lease(self):
+        member = self.start_restored(1, flags=())
+        with connect(member) as client:
+            client.LeaseGrant(ID=0x4142434445464748, TTL=1000)
+        member.stop()
+        older = database(member).read_bytes()
+        with connect(member.start().wait_ready()) as client:
+            client.Txn(success=[{"request_put": {"key": b"leased", "lease": 0x4142434445464748}}, {"request_put": {"key": b"plain"}}])
+        member.stop()
+        database(member).write_bytes(older.replace(b"ABCDEFGH", b"BBCDEFGH"))
+        self.assertIn(f"{KEYS + 2} keys", self.recover(member.data_dir, "--drop-damaged")[1])
 
     def test_recover_names_what_it_drops_and_keeps_auth_on(self):
         member = self.start_restored(1)
