@@ -264,8 +264,12 @@ void Boot::repair(absl::Status corruption) {
                                                                          .on_progress = parts_.on_progress},
                                               config_);
   if (!enter(State::repairing)) return;
-  repair_->run(std::move(corruption),
-               [this](absl::Status status) { status.ok() ? open_member() : wait_for_cluster(std::move(status)); });
+  repair_->run(std::move(corruption), [this](absl::Status status) {
+    if (wal::fault_of(status) != wal::Fault::none && startup::is_repairable(status))
+      parts_.environment.process.restart(
+          fmt::format("the data is corrupt again during its repair: {}", message(status)));
+    status.ok() ? open_member() : wait_for_cluster(std::move(status));
+  });
 }
 
 void Boot::verify() {

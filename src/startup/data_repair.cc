@@ -284,9 +284,7 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
   if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
   state.commit = std::clamp(state.commit, at.index, last);
   RETURN_IF_ERROR(datadir::store_data_format(environment.files, config_));
-  // The WAL may have become corrupt since it was read.
-  if (local_.log.corruption.ok())
-    if (absl::Status status = extend_log(state, entries); !is_repairable(status)) return status;
+  if (local_.log.corruption.ok()) return extend_log(state, entries);
   if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
   const wal::SnapshotRecord record =
       base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};
