@@ -78,17 +78,23 @@ Machine* ClusterRun::find_url(const std::string& url) {
 }
 
 bool ClusterRun::last_voter_is_stranded() const {
-  const auto voters_at = [](const auto& machine) {
-    return machine->serving() ? machine->member().info().cluster()->voters() : std::vector<MemberId>();
+  const auto can_vote = [this](MemberId id) {
+    return std::ranges::any_of(machines_, [id](const auto& each) {
+      return each->id() == id && !(each->serving() && each->member().is_removed(id));
+    });
   };
-  // A machine is taken out only after its removal was committed.
-  if (std::ranges::count_if(machines_, &Machine::in_cluster) == 1)
-    return voters_at(*std::ranges::find_if(machines_, &Machine::in_cluster)).size() == 2;
   return std::ranges::any_of(machines_, [&](const auto& last) {
-    return voters_at(last).size() == 2 && std::ranges::any_of(machines_, [&](const auto& other) {
-             return voters_at(other) == std::vector{last->id()} &&
-                    other->member().info().applied() > last->member().info().applied();
-           });
+    if (!last->serving()) return false;
+    const std::vector<MemberId> voters = last->member().info().cluster()->voters();
+    if (voters.size() != 2 || std::ranges::count(voters, last->id()) == 0) return false;
+    const MemberId other = voters[voters.front() == last->id() ? 1 : 0];
+    const auto& log = last->member().node().raft().log();
+    const auto uncommitted = log.entries(log.committed() + 1, UINT64_MAX);
+    return !can_vote(other) && std::any_of(uncommitted->begin(), uncommitted->end(), [&](const raft::Entry& entry) {
+      const auto change = raft::decode_conf_change(entry.data);
+      return entry.type == raft::EntryType::conf_change && change.ok() && change->node_id == other &&
+             change->type == raft::ConfChangeType::remove_node;
+    });
   });
 }
 
