@@ -251,7 +251,7 @@ void DataRepair::on_log_incomplete() {
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
     coverage_probe<"startup.wal_repaired_with_snapshot">();
     bases_ = {std::move(snapshot)};
-    recover_log();
+    begin_round();
   });
 }
 
