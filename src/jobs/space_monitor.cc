@@ -33,7 +33,9 @@ SpaceMonitor::SpaceMonitor(Parts parts, Options options)
       used_ratio_(parts_.metrics.gauge("holdfast_server_quota_used_ratio",
                                        "Used part of the backend quota: 1 means that writes are rejected.")),
       warning_(parts_.metrics.gauge("holdfast_server_space_warning",
-                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {}
+                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {
+  for (const apply::Alarm& alarm : parts_.member.alarms()) alarmed_at_start_.insert(alarm.member);
+}
 
 void SpaceMonitor::run() {
   const double used = used_part_of_quota();
@@ -47,7 +49,8 @@ void SpaceMonitor::run() {
   const bool alarm = has_alarm();
   if (!disk_full) {
     gave_up_leadership_ = has_missed_responses_ = false;
-    if (alarm && has_space_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd();
+    const MemberId owner = alarm ? parts_.member.member_id() : former_member_with_alarm();
+    if (owner && has_space_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd(owner);
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
     parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
@@ -156,10 +159,22 @@ bool SpaceMonitor::has_alarm() const {
          alarms.end();
 }
 
-void SpaceMonitor::clear_alarm_without_etcd() {
+// An operator may raise an alarm for any ID, such as 0.
+MemberId SpaceMonitor::former_member_with_alarm() const {
+  for (const apply::Alarm& alarm : parts_.member.alarms()) {
+    if (alarm.type != apply::AlarmType::nospace || !alarm.member) continue;
+    const auto cluster = parts_.member.cluster();
+    if (cluster->is_removed(alarm.member) ||
+        (alarmed_at_start_.contains(alarm.member) && cluster->find(alarm.member) == nullptr))
+      return alarm.member;
+  }
+  return {};
+}
+
+void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {
   if (parts_.executor.now() < next_query_at_) return;
   busy_ = true;
-  parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
+  parts_.get_statuses([this, owner](const cluster::MemberStatuses& statuses) {
     busy_ = false;
     if (stopped()) return;
     // A member that doesn't respond keeps its previous classification.
@@ -169,20 +184,19 @@ void SpaceMonitor::clear_alarm_without_etcd() {
       else if (cluster::runs_etcd(status))
         etcd_members_.insert(id);
     std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
-    if (etcd_members_.empty()) return clear_alarm();
+    if (etcd_members_.empty()) return clear_alarm(owner);
     next_query_at_ = parts_.executor.now() + kQueryInterval;
   });
 }
 
-void SpaceMonitor::clear_alarm() {
+void SpaceMonitor::clear_alarm(MemberId owner) {
   coverage_probe<"jobs.space_alarm_cleared">();
   busy_ = true;
-  holdfast::jobs::clear_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
-                              [this](const absl::Status& status) {
-                                busy_ = false;
-                                if (status.ok())
-                                  parts_.log.info("cleared the alarm NOSPACE of this member: there is room again");
-                              });
+  holdfast::jobs::clear_alarm(
+      parts_.proposer, parts_.executor, owner, etcdserverpb::NOSPACE, [this, owner](const absl::Status& status) {
+        busy_ = false;
+        if (status.ok()) parts_.log.info("cleared the NOSPACE alarm: there is room again", {{"member-id", owner}});
+      });
 }
 
 }  // namespace holdfast::jobs

@@ -3,8 +3,8 @@
 //  - It raises the NOSPACE alarm shortly before a disk is full, so that reads, deletes and compactions continue. But if
 //    other members with space form a quorum, the cluster continues to write without this one. It gives up leadership,
 //    and exits when it can't store anything more, so that its clients fail over to the others.
-//  - It clears this member's own alarm when there is free space again. etcd leaves that to the operator. So the alarm
-//    stays while etcd members are in the cluster, and with --quota-like-etcd.
+//  - When there is free space again, it clears this member's own alarm, and those of former members.
+//    etcd leaves that to the operator. So an alarm stays while etcd members are in the cluster, and with --quota-like-etcd.
 #pragma once
 
 #include <cstdint>
@@ -63,14 +63,16 @@ class SpaceMonitor : public PeriodicJob {
   void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
-  void clear_alarm_without_etcd();
-  void clear_alarm();
+  MemberId former_member_with_alarm() const;
+  void clear_alarm_without_etcd(MemberId owner);
+  void clear_alarm(MemberId owner);
 
   const Parts parts_;
   const Options options_;
   const api::Quota quota_;
   env::Gauge& used_ratio_;
   env::Gauge& warning_;
+  std::set<MemberId> alarmed_at_start_;  // after a restore, these IDs are neither members nor removed
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
   bool stops_puts_ = false;
