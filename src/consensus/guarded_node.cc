@@ -23,6 +23,13 @@ constexpr std::string_view kEntriesLost =
     "this member lacks entries that it has acknowledged. If its data directory was deleted or replaced by an older "
     "copy, remove the member from the cluster and add it again with an empty one";
 
+constexpr std::string_view kOtherHistory =
+    "this member is the only voter by its own log, so the sender has a different history under the same cluster ID";
+// A sole voter stops leading after this many heartbeats of another leader, so that one stray message costs nothing.
+constexpr int kForeignHeartbeatsMin = 3;
+// It leads again after this many election timeouts without any, unless they had continued for as long.
+constexpr int kFenceTimeouts = 3;
+
 bool is_valid_snapshot(const raft::Message& message, const raft::ProgressTracker& tracker) {
   if (!message.snapshot) return false;
   const raft::SnapshotMetadata& snapshot = message.snapshot->metadata;
@@ -34,6 +41,12 @@ bool is_valid_snapshot(const raft::Message& message, const raft::ProgressTracker
 bool has_conf_change(const raft::Message& message) {
   return std::any_of(message.entries.begin(), message.entries.end(),
                      [](const raft::Entry& entry) { return entry.type != raft::EntryType::normal; });
+}
+
+bool is_removal(const raft::Entry& entry) {
+  if (entry.type != raft::EntryType::conf_change) return false;
+  const auto change = raft::decode_conf_change(entry.data);
+  return change.ok() && change->type == raft::ConfChangeType::remove_node;
 }
 
 // Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
@@ -77,9 +90,60 @@ void GuardedNode::tick() {
   const raft::Unstable& unsaved = raft().log().unstable();
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
   unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
-  if (log_state_ == LogState::unknown || log_state_ == LogState::confirmed) RawNode::tick();
+  const int64_t fence_ticks = kFenceTimeouts * silent_ticks_max_;
+  ++foreign_.silent_ticks;
+  if (foreign_.silent_ticks > fence_ticks && foreign_.active_ticks < fence_ticks) foreign_ = {};
+  if (!lacks_entries() && !is_fenced()) RawNode::tick();
   // A voter notices the loss of its leader by campaigning. Clients that require a leader must leave a learner too.
   if (raft().election_elapsed() > silent_ticks_max_ && is_learner() && has_leader()) (void)forget_leader();
+}
+
+void GuardedNode::campaign() {
+  if (!is_fenced()) (void)RawNode::campaign();
+}
+
+bool GuardedNode::is_only_voter() const {
+  return conf_state_.voters.size() == 1 && conf_state_.voters.front() == id() && conf_state_.voters_outgoing.empty();
+}
+
+bool GuardedNode::is_fenced() const {
+  return is_only_voter() && (is_forbidden_alone_ || foreign_.heartbeats >= kForeignHeartbeatsMin);
+}
+
+void GuardedNode::forbid_leading_alone(bool is_forbidden) {
+  is_forbidden_alone_ = is_forbidden;
+  if (is_fenced() && state() != raft::StateType::follower) step_down();
+}
+
+std::optional<std::set<MemberId>> GuardedNode::pending_learners_of_sole_voter() const {
+  const auto& log = raft().log();
+  // A member that catches up passes through configurations that are long gone, such as that of the first entry.
+  if (!is_only_voter() || lacks_entries() || log.last_id().term <= Term(1)) return std::nullopt;
+  const auto pending = log.entries(applied() + 1, UINT64_MAX);
+  if (!pending.ok()) return std::nullopt;  // a snapshot is being installed
+  std::set<MemberId> learners;
+  for (const raft::Entry& entry : *pending) {
+    if (entry.type == raft::EntryType::normal) continue;
+    const auto change = raft::decode_conf_change(entry.data);
+    if (!change.ok() || (change->type == raft::ConfChangeType::add_node && change->node_id != id()))
+      return std::nullopt;
+    if (change->type == raft::ConfChangeType::add_learner_node) learners.insert(change->node_id);
+  }
+  return learners;
+}
+
+void GuardedNode::on_foreign_heartbeat(const raft::Message& heartbeat) {
+  if (foreign_.heartbeats > 0) foreign_.active_ticks += foreign_.silent_ticks;
+  foreign_.silent_ticks = 0;
+  ++foreign_.heartbeats;
+  if (foreign_.heartbeats != kForeignHeartbeatsMin) return;
+  logger_.error(
+      "{:x} stops serving, because {:x} leads this cluster in term {}, although it isn't a voter here. If this "
+      "member's "
+      "disk was rolled back, replace the member. If you have restored it on purpose, stop the former members, and "
+      "restart this one",
+      id().value, heartbeat.from.value, heartbeat.term.value);
+  step_down();
 }
 
 // Returns why raft must not process the message, or an empty string.
@@ -90,11 +154,15 @@ std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   if (m.term.value > kCounterMax || m.index.value > kCounterMax) return "its term or index is too large";
   if (m.term == Term(0) && m.type != prop && m.type != raft::MessageType::read_index) return "it has no term";
   if (m.type == snap && !is_valid_snapshot(m, raft().tracker())) return "its snapshot is invalid";
+  const bool is_election = m.type == vote || m.type == pre_vote || m.type == timeout_now;
+  if ((m.type == heartbeat || m.type == app || m.type == snap || is_election) && is_only_voter() &&
+      pending_learners_of_sole_voter())
+    return kOtherHistory;
   const Index last = raft().log().last_index();
   if (m.type == app_resp && !m.reject && state() == raft::StateType::leader && m.term == term() && m.index > last)
     return "it acknowledges entries that don't exist";
   if (unsaved_ticks_ > unsaved_ticks_max_) return "this member's disk hangs";
-  if (log_state_ == LogState::recovering && (m.type == vote || m.type == pre_vote || m.type == timeout_now))
+  if (log_state_ == LogState::recovering && is_election)
     return "this member doesn't vote until a leader has sent its lost entries again. If no leader can be elected "
            "without it, see `holdfastutl recover`";
   if (m.type == heartbeat && m.term >= term()) return m.commit > last ? kEntriesLost : "";
@@ -121,6 +189,8 @@ bool GuardedNode::admit(const raft::Message& message) {
   const bool is_heartbeat = message.type == raft::MessageType::heartbeat && message.term >= term();
   if (is_heartbeat && (objection.empty() || objection == kEntriesLost)) compare_log_with(message);
   if (objection.empty()) return true;
+  if (objection == kOtherHistory && message.from == last_removed_) return false;
+  if (objection == kOtherHistory && message.type == raft::MessageType::heartbeat) on_foreign_heartbeat(message);
   if (quiet_ticks_ == 0) {
     quiet_ticks_ = kTicksBetweenErrors;
     logger_.error("{:x} [lastindex: {}] dropped {} from {:x} [term: {}, index: {}, commit: {}]: {}", id().value,
@@ -148,6 +218,14 @@ void GuardedNode::step_from_peer(raft::Message message) {
   // The sender may have applied the previous change, and responded to its client, before this member has.
   if (message.type == raft::MessageType::prop && has_conf_change(message) && !accepts_conf_change()) {
     coverage_probe<"consensus.forwarded_conf_change_delayed">();
+    // Otherwise its checks didn't cover that change, and a removal could cost the quorum. etcd drops it too.
+    const bool is_concurrent = raft().pending_conf_index() > committed() || !delayed_changes_.empty();
+    if (is_concurrent) {
+      std::vector<raft::Entry> kept(message.entries.begin(), message.entries.end());
+      std::erase_if(kept, is_removal);
+      if (kept.empty()) return;
+      message.entries = raft::Entries(std::move(kept));
+    }
     if (delayed_changes_.size() < kDelayedChangesMax) delayed_changes_.push_back(std::move(message));
     return;
   }
@@ -207,6 +285,7 @@ void GuardedNode::propose_delayed_changes() {
 
 void GuardedNode::apply_conf_change(const raft::ConfChange& change, Index entry) {
   conf_state_ = RawNode::apply_conf_change(change, entry);
+  if (change.type == raft::ConfChangeType::remove_node) last_removed_ = change.node_id;
 }
 
 bool GuardedNode::knows_commit_index() const {

@@ -3,6 +3,7 @@
 //  - It drops messages that no correct member sends. Raft would abort the process on them.
 //  - If the first heartbeat shows that this member has lost entries, it takes no part in elections until a new leader
 //    has sent them again (docs/decisions/0081).
+//  - A sole voter neither follows nor elects another leader, and stops leading if one keeps sending heartbeats (docs/decisions/0117).
 //  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
 //  - Nor does a removed leader that leaves one voter behind. Raft would mistake itself for that voter.
@@ -15,6 +16,8 @@
 
 #include <cstdint>
 #include <deque>
+#include <optional>
+#include <set>
 #include <string_view>
 #include <vector>
 
@@ -30,11 +33,12 @@ class GuardedNode : private raft::RawNode {
   explicit GuardedNode(const raft::Config& config, bool lacks_entries = false);
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
-  using RawNode::campaign, RawNode::has_ready, RawNode::propose;
+  using RawNode::has_ready, RawNode::propose;
   using RawNode::report_snapshot, RawNode::report_unreachable, RawNode::transfer_leader;
   const RawNode& raw() const { return *this; }
 
   void tick();
+  void campaign();
   void step_from_peer(raft::Message message);
   // Processes a response of the log writer or of the apply thread.
   void step_from_storage(raft::Message response);
@@ -58,6 +62,11 @@ class GuardedNode : private raft::RawNode {
   bool knows_commit_index() const;
   // True if this member leads and the cluster has no other member, not even a learner.
   bool leads_alone() const;
+  // If this member is the only voter, and no entry that it hasn't applied adds another one, returns the learners that
+  // those entries add.
+  std::optional<std::set<MemberId>> pending_learners_of_sole_voter() const;
+  // While this is set, the member doesn't lead if it is the only voter.
+  void forbid_leading_alone(bool is_forbidden);
   bool is_learner() const;
   // True if, since this process started, a heartbeat has carried a commit index beyond the end of the log. That means
   // that this member has lost entries that it had acknowledged. Stays true after it has received them again.
@@ -70,6 +79,9 @@ class GuardedNode : private raft::RawNode {
   // Whether the log has all entries that the leader expects.
   enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
 
+  bool is_only_voter() const;
+  bool is_fenced() const;
+  void on_foreign_heartbeat(const raft::Message& heartbeat);
   bool is_only_voter_another() const;
   std::string_view rejection_reason(const raft::Message& message) const;
   void compare_log_with(const raft::Message& heartbeat);
@@ -83,7 +95,13 @@ class GuardedNode : private raft::RawNode {
   Index first_unsaved_;
   bool missed_entries_ = false;
   LogState log_state_;
-  int quiet_ticks_ = 0;  // until a dropped message is logged again
+  bool is_forbidden_alone_ = false;
+  struct {
+    int64_t heartbeats = 0;
+    int64_t active_ticks = 0, silent_ticks = 0;  // from the first heartbeat to the last, and since then
+  } foreign_;                                    // another leader, although this member is the sole voter
+  MemberId last_removed_;                        // its last heartbeats may still be queued
+  int quiet_ticks_ = 0;                          // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;
   std::pair<Term, Index> acknowledged_;  // the last acknowledgement sent to a leader

@@ -25,6 +25,7 @@ struct Proposal {
   raft::EntryType type;
   SharedBytes data;
   bool only_as_leader = false;  // on a follower, fail with not_leader instead of forwarding it
+  bool has_waited = false;      // for a leader, or for an earlier conf change
 };
 
 class PrefixGate {

@@ -207,8 +207,17 @@ std::vector<Proposal> RaftOwner::take_early_changes() {
   std::vector<Proposal> others;
   bool accepted = node_.accepts_conf_change();
   for (Proposal& p : proposals_) {
-    const bool waits = is_change(p) && !std::exchange(accepted, false);
-    (waits ? early : others).push_back(std::move(p));
+    if (!is_change(p)) {
+      others.push_back(std::move(p));
+    } else if (!accepted) {
+      p.has_waited = true;
+      early.push_back(std::move(p));
+    } else if (p.has_waited) {
+      waits_.fail(p.id, error(EtcdError::leader_changed));
+    } else {
+      accepted = false;
+      others.push_back(std::move(p));
+    }
   }
   proposals_ = std::move(others);
   drop_abandoned(early);
@@ -260,7 +269,12 @@ void RaftOwner::set_gate(std::unique_ptr<PrefixGate> gate) {
 }
 
 void RaftOwner::campaign() {
-  (void)node_.campaign();
+  node_.campaign();
+  schedule_ready();
+}
+
+void RaftOwner::forbid_leading_alone(bool is_forbidden) {
+  node_.forbid_leading_alone(is_forbidden);
   schedule_ready();
 }
 
@@ -348,7 +362,10 @@ void RaftOwner::submit_proposals() {
   were_waiting_ = must_wait;
   if (gate_ != nullptr) must_wait ? gate_->release(proposals_) : gate_->filter(proposals_, executor_.now());
   refuse_writes_beyond_log_space();
-  if (must_wait) return;
+  if (must_wait) {
+    for (Proposal& p : proposals_) p.has_waited = true;
+    return;
+  }
   std::vector<Proposal> early = take_early_changes();
   if (proposals_.empty()) {
     proposals_ = std::move(early);
@@ -375,6 +392,9 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
       waits_.drop_if_abandoned(p.id);
       if (p.only_as_leader) {
         waits_.fail(p.id, error(EtcdError::not_leader));
+      } else if (p.type != raft::EntryType::normal) {
+        // The former leader may still look connected, so even a new check could pass wrongly.
+        waits_.fail(p.id, error(EtcdError::timeout_due_to_leader_fail));
       } else if (waits_.contains(p.id)) {
         coverage_probe<"consensus.lost_proposal_repeated">();
         if (gate_ != nullptr) gate_->on_lost(p.id);

@@ -80,6 +80,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void post_message(raft::Message message, Task stepped = {});
   // `taken` runs on the raft executor after raft has processed all messages, possibly inside the call.
   void post_messages(std::vector<raft::Message> messages, Task taken);
+  // A conf change is proposed at most once, and only without a delay, because its checks would be out of date. One that
+  // had to wait for a leader or another change fails with leader_changed when its turn comes, and has had no effect.
   void post_conf_change(const raft::ConfChange& change, bool only_as_leader = false);
   void begin_transfer(MemberId to) override;
   void query_match_index(MemberId id, env::Executor& reply_on,
@@ -101,11 +103,13 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   // Sets the filter that enforces per-prefix quotas on proposals. Null turns them off.
   void set_gate(std::unique_ptr<PrefixGate> gate);
   void campaign();
+  void forbid_leading_alone(bool is_forbidden);  // see GuardedNode
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
 
   const raft::RawNode& node() const { return node_.raw(); }
+  const GuardedNode& guarded_node() const { return node_; }
   // True if a heartbeat since startup has shown that the log had lost acknowledged entries.
   bool has_missed_entries() const { return node_.has_missed_entries(); }
   bool lacks_entries() const { return node_.lacks_entries(); }

@@ -261,7 +261,7 @@ void AutoMembership::take(const cluster::MembershipStep& step) {
       probe_ = Probe{parts_.member.committed(), parts_.executor.now() + kRoundsOfAProbe * round};
       return run_after(kRoundInterval);  // so that all voters can save it
     }
-    if (status.ok()) return run_now();
+    if (status.ok() || is(status, EtcdError::leader_changed)) return run_now();
     if (!stopped()) parts_.environment.log.warn("failed to change the members", {{"error", message(status)}});
   };
   if (step.action == cluster::MembershipStep::Action::transfer_leadership) {

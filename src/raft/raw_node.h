@@ -81,6 +81,9 @@ class RawNode {
   Index applied() const { return raft_.log().applied(); }
   const Raft& raft() const { return raft_; }
 
+  // Becomes a follower without a leader, in the same term.
+  void step_down() { raft_.become_follower(term(), kNone); }
+
   // Sets the current election timeout in ticks, until the next change of role. For tests that count ticks.
   void set_randomized_election_timeout(int ticks) { raft_.set_randomized_election_timeout(ticks); }
 

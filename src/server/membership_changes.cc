@@ -60,16 +60,19 @@ size_t MembershipChanges::connected_since(env::Instant since, const std::vector<
   }));
 }
 
-void MembershipChanges::configure(const consensus::CallContext& context, raft::ConfChange change, MembersDone done) {
-  const raft::ConfChangeType type = change.type;
-  const MemberId id = change.node_id;
+void MembershipChanges::configure(consensus::CallContext context, raft::ConfChange change,
+                                  std::function<absl::Status()> check, MembersDone done) {
+  if (absl::Status status = check(); !status.ok()) return done(std::move(status));
   parts_.proposer.propose_conf_change(
-      context, std::move(change),
-      [this, type, id, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+      context, change,
+      [this, context, change, check = std::move(check),
+       done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
+        if (is(result->status, EtcdError::leader_changed))
+          return configure(std::move(context), std::move(change), std::move(check), std::move(done));
         if (!result->status.ok()) return done(std::move(result->status));
         parts_.log.info("applied a configuration change through raft", {{"local-member-id", parts_.member.member_id()},
-                                                                        {"raft-conf-change", type_name(type)},
-                                                                        {"raft-conf-change-node-id", id}});
+                                                                        {"raft-conf-change", type_name(change.type)},
+                                                                        {"raft-conf-change-node-id", change.node_id}});
         done(members());
       });
 }
@@ -106,15 +109,16 @@ void MembershipChanges::add(const consensus::CallContext& context, const std::ve
     return done(std::move(status));
   membership::MemberRecord member{.peer_urls = *std::move(urls), .is_learner = role == Role::learner};
   member.id = membership::member_id(member.peer_urls, "", parts_.clock.unix_nanoseconds() / 1'000'000'000);
-  if (absl::Status status = may_add(member); !status.ok()) return done(std::move(status));
   raft::ConfChange change;
   change.type = member.is_learner ? raft::ConfChangeType::add_learner_node : raft::ConfChangeType::add_node;
   change.node_id = member.id;
   change.context = SharedBytes(membership::to_json(member));
-  configure(context, std::move(change), [member, done = std::move(done)](absl::StatusOr<Members> members) mutable {
-    if (!members.ok()) return done(members.status());
-    done(Added{std::move(member), *std::move(members)});
-  });
+  const auto check = [this, member] { return may_add(member); };
+  configure(context, std::move(change), check,
+            [member, done = std::move(done)](absl::StatusOr<Members> members) mutable {
+              if (!members.ok()) return done(members.status());
+              done(Added{std::move(member), *std::move(members)});
+            });
 }
 
 // --- remove ---
@@ -151,11 +155,10 @@ absl::Status MembershipChanges::may_remove(MemberId id) const {
 void MembershipChanges::remove(const consensus::CallContext& context, MemberId id, MembersDone done) {
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
-  if (absl::Status status = may_remove(id); !status.ok()) return done(std::move(status));
   raft::ConfChange change;
   change.type = raft::ConfChangeType::remove_node;
   change.node_id = id;
-  configure(context, std::move(change), std::move(done));
+  configure(context, std::move(change), [this, id] { return may_remove(id); }, std::move(done));
 }
 
 // --- update ---
@@ -184,6 +187,9 @@ void MembershipChanges::update(const consensus::CallContext& context, MemberId i
     configure(
         context,
         {.type = raft::ConfChangeType::update_node, .node_id = id, .context = SharedBytes(membership::to_json(record))},
+        [is_learner, record] {
+          return is_learner() == record.is_learner ? absl::OkStatus() : error(EtcdError::leader_changed);
+        },
         std::move(done));
   };
   if (is_learner()) return parts_.reader.wait_read(context, std::move(propose));
@@ -221,13 +227,16 @@ void MembershipChanges::promote_here(const consensus::CallContext& context, Memb
         [this, context, id, done = std::move(done)](absl::StatusOr<consensus::RaftControl::Match> match) mutable {
           if (!match.ok()) return done(match.status());
           if (absl::Status status = is_ready(id, *match); !status.ok()) return done(std::move(status));
-          if (absl::Status status = may_promote(id); !status.ok()) return done(std::move(status));
           raft::ConfChange change;
           change.type = raft::ConfChangeType::add_node;
           change.node_id = id;
           change.context =
               SharedBytes(membership::to_json(membership::ConfChangeContext{{.id = id}, /*is_promote=*/true}));
-          configure(context, std::move(change), std::move(done));
+          // Only the leader knows whether the learner is still ready.
+          const auto check = [this, id] {
+            return parts_.member.leader() == parts_.member.member_id() ? may_promote(id) : error(EtcdError::not_leader);
+          };
+          configure(context, std::move(change), check, std::move(done));
         });
   });
 }

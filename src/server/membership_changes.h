@@ -9,6 +9,7 @@
 // ClusterServices bundles MembershipChanges with the services for leader transfer and downgrades.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <vector>
 
@@ -72,7 +73,9 @@ class MembershipChanges {
   absl::Status may_promote(MemberId id) const;
   void promote_here(const consensus::CallContext& context, MemberId id, MembersDone done);
   void forward_to_leader(consensus::CallContext context, MemberId id, std::string token, MembersDone done);
-  void configure(const consensus::CallContext& context, raft::ConfChange change, MembersDone done);
+  // Proposes the change if `check` passes. Runs the check again if the change had to wait.
+  void configure(consensus::CallContext context, raft::ConfChange change, std::function<absl::Status()> check,
+                 MembersDone done);
   size_t connected_since(env::Instant since, const std::vector<MemberId>& voters) const;
   Members members() const;
 

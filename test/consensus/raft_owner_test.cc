@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "api/raft_request.h"
+#include "base/errors.h"
 #include "base/random.h"
 #include "consensus/apply_lag.h"
 #include "consensus/member_dependencies.h"
@@ -117,6 +118,69 @@ TEST_F(RaftOwnerTest, AScarceLogKeepsSpaceForDeletes) {
   EXPECT_EQ(accepted_of_ten(api::Command::delete_range, 5000), 10u);
   log_space_.reset();
   EXPECT_EQ(accepted_of_ten(api::Command::put, 300'000), 10u);
+}
+
+TEST_F(RaftOwnerTest, ASoleVoterStopsLeadingWhileAnotherLeaderExists) {
+  const auto leads_after = [&](int heartbeats, int silent_ticks) {
+    for (int i = 0; i < heartbeats; ++i)
+      owner_->post_message(
+          {.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(7), .term = Term(2)});
+    executor_.run();
+    for (int i = 0; i < silent_ticks; ++i) {
+      owner_->advance_ticks(1);
+      executor_.run();
+    }
+    return raft_state_.is_leader();
+  };
+  owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)},
+                            kBootstrapIndex + 1);
+  owner_->forbid_leading_alone(true);
+  EXPECT_FALSE(leads_after(0, 100));
+  owner_->forbid_leading_alone(false);
+  EXPECT_TRUE(leads_after(0, 100));
+  EXPECT_TRUE(leads_after(1, 0));
+  EXPECT_FALSE(leads_after(2, 25));
+  EXPECT_TRUE(leads_after(0, 100));
+  EXPECT_TRUE(leads_after(1000, 100)) << "a short burst";
+  for (const int ticks : {20, 20, 1000}) EXPECT_FALSE(leads_after(3, ticks));
+
+  const Term term = owner_->node().term();
+  owner_->post_message({.type = raft::MessageType::vote, .to = MemberId(1), .from = MemberId(7), .term = term + 1});
+  executor_.run();
+  EXPECT_EQ(owner_->node().term(), term) << "it may have forgotten entries, and must not vote";
+}
+
+TEST_F(RaftOwnerTest, DropsAForwardedRemovalThatIsConcurrentWithAnotherChange) {
+  const Index before = storage_.last_index();
+  for (const uint64_t id : {2, 3}) {
+    const raft::ConfChange change{.type = raft::ConfChangeType::remove_node, .node_id = MemberId(id)};
+    owner_->post_message(
+        {.type = raft::MessageType::prop,
+         .to = MemberId(1),
+         .from = MemberId(9),
+         .entries = {raft::Entry{.type = raft::EntryType::conf_change, .data = SharedBytes(raft::encoded(change))},
+                     raft::Entry{}}});
+  }
+  executor_.run();
+  EXPECT_EQ(storage_.last_index(), before + 3);
+}
+
+TEST_F(OwnerTest, ALostConfChangeIsNotRepeated) {
+  start({MemberId(1), MemberId(2), MemberId(3)});
+  owner_->post_message({.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(2), .term = Term(2)});
+  executor_.run();
+  raft::ConfChange change{.type = raft::ConfChangeType::remove_node, .node_id = MemberId(3)};
+  change.id = ids_.next();
+  absl::Status status;
+  waits_.add(change.id, {&executor_, executor_.now(), executor_.now() + std::chrono::seconds(1), {}, [&](auto result) {
+                           status = result->status;
+                         }});
+  owner_->post_conf_change(change);
+  executor_.run();
+  owner_->repeat_lost_proposals(Term(3), {});
+  executor_.run();
+  EXPECT_EQ(std::ranges::count(sent_, raft::MessageType::prop, &raft::Message::type), 1);
+  EXPECT_EQ(status, error(EtcdError::timeout_due_to_leader_fail));
 }
 
 // LEA-07. The first tick after a pause says nothing about what the others have done meanwhile.
@@ -456,11 +520,14 @@ TEST_F(RaftOwnerTest, ConfChangesWaitForTheLastOneToBeApplied) {
   executor_.run();
   EXPECT_EQ(changes_in_log(), 2);
   std::vector<raft::ConfChange> own = {add_learner(4), add_learner(5), add_learner(6)};
-  for (size_t i = 0; i < 2; ++i)
-    waits_.add(own[i].id, {&executor_, executor_.now(), executor_.now() + std::chrono::seconds(1), {}, [](auto) {}});
+  absl::Status second;
+  waits_.add(own[1].id, {&executor_, executor_.now(), executor_.now() + std::chrono::seconds(1), {}, [&](auto result) {
+                           second = result->status;
+                         }});
   for (const raft::ConfChange& change : own) owner_->post_conf_change(change);
   executor_.run();
-  EXPECT_EQ(changes_in_log(), 4) << "nobody waits for the last one";
+  EXPECT_EQ(changes_in_log(), 3);
+  EXPECT_EQ(second, error(EtcdError::leader_changed)) << "it must be checked again";
 }
 
 TEST_F(RaftOwnerTest, IgnoresHeartbeatFromItself) {
