@@ -61,13 +61,14 @@ struct MemberStatus {
   std::string cluster_version = {};   // empty: not decided
   bool is_downgrading = false;
   // --leader-priority; higher values are preferred as leader. Reported as 0 while --members-file doesn't list the
-  // member, or any of the five conditions below is true.
+  // member, or any of the six conditions below is true.
   uint64_t leader_priority = kDefaultLeaderPriority;
   bool lacks_entries = false;   // its log has lost acknowledged entries, so it doesn't vote
   bool has_slow_disk = false;   // jobs::StallMonitor has recently found its disk slow
   bool has_full_disk = false;   // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;  // in its database, not repaired yet
   bool is_stopping = false;
+  bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
 };
 

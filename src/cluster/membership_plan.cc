@@ -117,6 +117,17 @@ class Planner {
     const auto own = each.status->wanted.find(each.name);
     if (own == each.status->wanted.end() || own->second != each.urls)
       return blocked(each, "has another URL in its own list");
+    // A copy of this cluster has its own list, and must not move the original's members.
+    bool is_confirmed =
+        !moved_.contains(self_.id) || std::ranges::count(self_.members, false, &MemberRecord::is_learner) == 1;
+    for (const Participant& other : input_.participants) {
+      if (&other == &each || moved_.contains(other.member) || !(runs_as_member(other) || runs_etcd(other.status)))
+        continue;
+      if (other.status.ok() && other.status->is_auto && !lists_any(other.status->wanted, each.urls))
+        return blocked(each, fmt::format("has moved, but not in the list of {}", other.name));
+      is_confirmed = true;
+    }
+    if (!is_confirmed) return blocked(each, "has moved, but no member at its stored URL confirms that");
     return MembershipStep{Action::update,
                           {.id = each.member, .peer_urls = each.urls, .is_learner = !votes(each)},
                           fmt::format("{} has moved", each.name)};

@@ -77,6 +77,8 @@ TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {
   statuses['x'] = statuses['c'];
   EXPECT_EQ(step(), "") << "it answers at both";
   statuses.erase('x');
+  statuses['b'].wanted = list_of("abx");
+  EXPECT_EQ(step(), "c has moved, but not in the list of b") << "this leader may be a clone";
   input.removes_unwanted = false;
   EXPECT_EQ(step(), "c is stored with another URL than in the list; see `member update`");
 }

@@ -1,0 +1,41 @@
+// These pure functions decide whether a data directory is a copy, was rolled back, or should be opened again
+// (docs/decisions/0117).
+#pragma once
+
+#include <set>
+#include <string>
+#include <vector>
+
+#include "cluster/remote_cluster.h"
+
+namespace holdfast::cluster {
+
+// The settings that say which member of which cluster the operator means to start.
+struct StartSettings {
+  std::string name;
+  std::string token;                   // token_digest()
+  std::vector<std::string> own_urls;   // advertised
+  std::vector<std::string> peer_urls;  // of the other listed members
+};
+// True if the advertised address differs. A changed scheme or a removed flag doesn't count.
+bool has_new_address(const StartSettings& last, const StartSettings& now);
+// For a member with a new address: returns why `now` belongs to another cluster, or an empty string. `stored_peers` has
+// the URLs that the cluster stores for the other members.
+std::string find_foreign_setting(const StartSettings& last, const StartSettings& now,
+                                 const std::vector<std::string>& stored_peers);
+
+// Returns how `other` proves that the history of the sole voter `self` isn't the cluster's, or an empty string. `self`,
+// the last index of its log, and the learners that its unapplied entries add, must be newer than `other`.
+std::string find_contradiction(const MemberStatus& self, Index last, const std::set<MemberId>& pending,
+                               const MemberStatus& other);
+
+// The situation of a member whose data directory is no longer the one that it has opened.
+struct DetachedMember {
+  MemberStatus self;
+  ClusterId found_cluster = {};   // of the WAL that the path leads to now; 0: none
+  bool has_bootstrapped = false;  // this process took part in creating the cluster, only minutes ago
+};
+// Returns why the member must keep running with its open files, or an empty string if it should restart.
+std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& others);
+
+}  // namespace holdfast::cluster
