@@ -68,7 +68,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
       os::PosixFileSystem files;
       return env::read_file(files, path, kBytesMax);
     };
-    // Only a hint, for the repair of a database.
+    // For the checks and repairs at startup.
     member.initial_cluster =
         cluster::parse_members_file(member.read_members_file().value_or("")).value_or(membership::InitialCluster());
   }

@@ -32,6 +32,7 @@
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
 #include "startup/auto_finder.h"
+#include "startup/copy_check.h"
 #include "startup/data_repair.h"
 #include "tls/tls.h"
 
@@ -288,6 +289,9 @@ class StartCheck {
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = datadir::check_markers(files_, settings_);
     NullLogger quiet;
+    if (const auto copy = startup::check_for_copy({files_, clock_, quiet, metrics}, settings_);
+        !expect_access(copy.status(), settings_.data_dir))
+      return "";
     const absl::Status& log = data->log.ok() ? data->both : data->log;
     const bool tries_log_repair =
         startup::is_repairable(log) && !backend::is_corruption(log) && !data->is_etcd && !data->is_in_use;

@@ -6,6 +6,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
+#include "cluster/member_status.h"
 #include "datadir/file_names.h"
 #include "fmt/format.h"
 #include "raft/raftpb.h"
@@ -22,10 +23,20 @@ std::string next_id_path(const cluster::MemberConfig& config) {
   return config.data_dir + "/" + std::string(kNextIdFile);
 }
 
-MemberId read_next_id(env::FileSystem& files, const cluster::MemberConfig& config) {
-  constexpr size_t kDigits = 16;
-  const std::string stored = env::read_file(files, next_id_path(config), kDigits).value_or("");
-  return stored.size() == kDigits ? membership::parse_member_key(stored).value_or(MemberId()) : MemberId();
+constexpr size_t kIdDigits = 16;
+
+// Follows the ID in its file.
+std::string machine_digest(const cluster::MemberConfig& config) {
+  return " " + cluster::token_digest(fmt::format("{}={}", config.name, fmt::join(config.advertise_peer_urls, ",")));
+}
+
+std::string read_next_id_file(env::FileSystem& files, const cluster::MemberConfig& config) {
+  return env::read_file(files, next_id_path(config), 4 * kIdDigits).value_or("");
+}
+
+MemberId next_id_in(std::string_view stored) {
+  return stored.size() < kIdDigits ? MemberId()
+                                   : membership::parse_member_key(stored.substr(0, kIdDigits)).value_or(MemberId());
 }
 
 bool is_valid(MemberId id) { return id && !raft::is_local_target(id); }
@@ -38,9 +49,12 @@ absl::Status remove_durably(env::FileSystem& files, const std::string& path) {
 }
 
 // Keeps files of other programs, and the directories that have any. What can't be deleted only takes space.
-void delete_earlier(env::FileSystem& files, const std::string& parent, const std::string& current) {
+void delete_earlier(env::FileSystem& files, const cluster::MemberConfig& config, const std::string& parent,
+                    const std::string& current) {
   for (const std::string& directory : files.list(parent).value_or(std::vector<std::string>())) {
     if (!directory.starts_with(kSetAsidePrefix) || directory == current) continue;
+    if (has_marker(files, {.data_dir = config.data_dir + "/" + directory}, Marker::contradicted).value_or(true))
+      continue;
     for (const char* part : {"/member/wal", "/member/snap", "/member", ""}) {
       const std::string path = fmt::format("{}/{}{}", parent, directory, part);
       if (remove_member_files(files, path).ok()) files.remove(path).IgnoreError();  // fails if other files remain
@@ -78,9 +92,11 @@ absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& con
 }
 
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config) {
-  for (const auto& [marker, text] :
-       {std::pair(Marker::retired, "the cluster has removed this member"),
-        {Marker::lacks_entries, "the log lacks entries that this member has acknowledged"}}) {
+  for (const auto& [marker, text] : {std::pair(Marker::retired, "the cluster has removed this member"),
+                                     {Marker::lacks_entries, "the log lacks entries that this member has acknowledged"},
+                                     {Marker::contradicted,
+                                      "the cluster has a different history, as after a rollback of this disk; "
+                                      "--force-new-cluster overrules that"}}) {
     const absl::StatusOr<bool> has = has_marker(files, config, marker);
     RETURN_IF_ERROR(has.status());
     if (*has) return make_needs_new_id(failed_precondition(fmt::format("{} ({})", text, marker_path(config, marker))));
@@ -111,7 +127,8 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
                                  MemberId refused) {
   const std::string path = next_id_path(config);
   // Any error will do as a reason for a new ID: the cluster replaces one that it has added already.
-  MemberId id = read_next_id(files, config);
+  const std::string stored = read_next_id_file(files, config), machine = machine_digest(config);
+  MemberId id = stored.ends_with(machine) ? next_id_in(stored) : MemberId();
   const bool is_new = !is_valid(id) || id == refused;
   while (!is_valid(id) || id == refused) id = MemberId(random.next());
   RETURN_IF_ERROR(files.create_directories(config.data_dir));
@@ -119,7 +136,7 @@ absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& rand
   RETURN_IF_ERROR(file.status());
   if (is_new) {
     RETURN_IF_ERROR((*file)->truncate(0));
-    RETURN_IF_ERROR((*file)->write_at(0, fmt::format("{:016x}", id.value)));
+    RETURN_IF_ERROR((*file)->write_at(0, fmt::format("{:016x}{}", id.value, machine)));
   }
   RETURN_IF_ERROR((*file)->sync());
   RETURN_IF_ERROR(files.sync_directory(config.data_dir));
@@ -136,7 +153,7 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
     return is_marked.status();
   const absl::StatusOr<bool> has_log = wal::exists(files, config.wal_path());
   RETURN_IF_ERROR(has_log.status());
-  const MemberId id = read_next_id(files, config);
+  const MemberId id = next_id_in(read_next_id_file(files, config));
   if (!id || (*has_log && wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{}).node_id != id))
     return failed_precondition(
         fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
@@ -158,12 +175,12 @@ absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster
   if (!config.wal_dir.empty()) {
     RETURN_IF_ERROR(set_marker(files, config, Marker::retired, true));  // nobody must use what a crash leaves
     RETURN_IF_ERROR(move_log(files, config.wal_dir, config.wal_dir + "/" + name));
-    delete_earlier(files, config.wal_dir, name);
+    delete_earlier(files, config, config.wal_dir, name);
   }
   RETURN_IF_ERROR(files.create_directories(directory));
   RETURN_IF_ERROR(env::rename_durably(files, config.member_dir(), directory + "/member"));
   RETURN_IF_ERROR(files.sync_directory(config.data_dir));
-  delete_earlier(files, config.data_dir, name);
+  delete_earlier(files, config, config.data_dir, name);
   return directory;
 }
 

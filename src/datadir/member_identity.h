@@ -23,7 +23,8 @@ enum class Marker : uint8_t {
   retired,          // the cluster has removed the member
   wrongly_removed,  // a peer reported the member as removed, but a later linearizable read showed that it isn't
   restoring,        // the database and the WAL are being made from a backup, and may be incomplete
-  restored_alone    // the member was restored from a backup, and no second voter has the data yet
+  restored_alone,   // the member was restored from a backup, and no second voter has the data yet
+  contradicted      // the cluster has a different history; this data may have the only copy of some writes
 };
 std::string marker_path(const cluster::MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker);
@@ -32,7 +33,7 @@ absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& con
 // The text with which a member restarts after it has set a marker, in order to join under a new ID.
 inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
 
-// Fails if Marker::retired or Marker::lacks_entries is set. needs_new_id() is true for the error.
+// Fails if Marker::retired, Marker::lacks_entries or Marker::contradicted is set. needs_new_id() is true for the error.
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config);
 // Fails, with an error for which needs_new_id() is true, if the directory was copied from another member. `stored` is
 // the database's record for the WAL's member ID, or null. The directory counts as a copy if that record shares neither
@@ -44,7 +45,7 @@ bool needs_new_id(const absl::Status& status);
 absl::Status make_needs_new_id(absl::Status status);
 
 // Returns the unused ID under which this member will next join a cluster. It is kept in the file next-member-id, so
-// that it survives restarts. Stores a new random ID first if there is none, or if the stored ID equals `refused`.
+// that it survives restarts. Stores a new random ID first if there is none, if it equals `refused`, or if it was stored under another name or URL, as in a copied disk image.
 absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const cluster::MemberConfig& config,
                                  MemberId refused = {});
 // Deletes the file next-member-id, so that the ID is never used for a second WAL. Must be called once the WAL exists,
@@ -56,7 +57,7 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
 
 // Moves unusable data out of the way, so that the member can rejoin under the new ID `next`. member/ moves into
 // {data-dir}/set-aside-{next}, whose path is returned. With --wal-dir, the WAL moves into {wal-dir}/set-aside-{next}.
-// Deletes the WAL and database in older set-aside directories. May be retried after a crash.
+// Deletes the WAL and database in older set-aside directories, unless they have Marker::contradicted. May be retried after a crash.
 absl::StatusOr<std::string> set_data_aside(env::FileSystem& files, const cluster::MemberConfig& config, MemberId next);
 // Returns the path of a directory that set_data_aside() has created, or an empty string if there is none.
 absl::StatusOr<std::string> find_data_set_aside(env::FileSystem& files, const cluster::MemberConfig& config);

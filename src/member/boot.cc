@@ -11,6 +11,7 @@
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "jobs/scrubber.h"
+#include "startup/copy_check.h"
 
 namespace holdfast::member {
 
@@ -117,6 +118,9 @@ absl::Status Boot::inspect() {
   const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
   RETURN_IF_ERROR(has_wal.status());
   had_wal_ = *has_wal;
+  const absl::StatusOr<bool> stores = had_wal_ ? startup::check_for_copy(parts_.environment.for_wal(), config_) : true;
+  RETURN_IF_ERROR(stores.status());
+  stores_settings_ = *stores;
   RETURN_IF_ERROR(read_database_format());
   return parts_.environment.files.remove_all(config_.restore_dir());
 }
@@ -286,8 +290,10 @@ void Boot::verify() {
   if (!enter(State::verifying)) return;
   // This release doesn't depend on these files, so a disk that is too full for them stops nothing.
   env::FileSystem& files = parts_.environment.files;
-  for (const absl::Status& status : {datadir::store_data_format(files, config_),
-                                     datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})
+  for (const absl::Status& status :
+       {datadir::store_data_format(files, config_),
+        stores_settings_ || origin_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
+        datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})
     if (!status.ok() && !absl::IsResourceExhausted(status)) return fail(status);
   parts_.on_progress("comparing the data with the other members");
   member_->check_for_corruption([this](absl::Status status) {

@@ -104,6 +104,7 @@ class Boot {
   UniqueFunction<void(absl::Status)> opened_;
   Task ready_;
   bool had_wal_ = false;
+  bool stores_settings_ = false;  // see startup::check_for_copy()
   bool has_etcd_database_ = false;
   bool is_restored_alone_ = false;  // see datadir::Marker::restored_alone
   std::optional<cluster::ClusterOrigin> origin_;

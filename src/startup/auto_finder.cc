@@ -173,6 +173,7 @@ AutoFinder::AutoFinder(Parts parts, const cluster::MemberConfig& config, absl::S
       config_(config),
       unusable_(std::move(unusable)),
       owner_(std::move(owner)),
+      had_wal_(!unusable_.ok() && wal::exists(parts_.files, config.wal_path()).value_or(true)),
       may_be_foreign_(!unusable_.ok()),
       wanted_(config, parts_.log),
       status_{.state = State::starting,
@@ -276,6 +277,10 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   // A disk may fail for a moment, or be mounted late.
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && datadir::check_markers(parts_.files, config_).ok())
     parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", datadir::kNeedsNewId));
+  const absl::StatusOr<bool> has_new_wal = had_wal_ ? false : wal::exists(parts_.files, config_.wal_path());
+  if (!has_new_wal.ok()) return wait(std::string(message(has_new_wal.status())));
+  if (*has_new_wal)
+    parts_.process.restart(fmt::format("{} has appeared, as after a late mount; starting again", config_.wal_path()));
   const cluster::MemberStatus self = status();
   BootstrapDecision prospect = decide_bootstrap(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
@@ -337,8 +342,10 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
       return done_(make_status(directory.status().code(),
                                fmt::format("the unusable data in {} can't be set aside; move it away: {}",
                                            config_.member_dir(), message(directory.status()))));
-    parts_.log.warn("set the unusable data aside; it can be deleted when this member is healthy",
-                    {{"folder", *directory}, {"error", message(unusable_)}});
+    parts_.log.warn(
+        "set the unusable data aside; it can be deleted when this member is healthy, unless clients wrote to it after "
+        "a rollback",
+        {{"folder", *directory}, {"error", message(unusable_)}});
   }
   parts_.log.info(
       origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "founding a cluster" : "joining the cluster",

@@ -88,6 +88,7 @@ class AutoFinder {
   const cluster::MemberConfig& config_;
   const absl::Status unusable_;
   const datadir::ClusterIdentity owner_;
+  const bool had_wal_;
   bool may_be_foreign_;  // it has data, and the last round hasn't shown which cluster it belongs to
   cluster::DesiredMembers wanted_;
   ClusterFinder::Done done_;

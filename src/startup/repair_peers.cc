@@ -81,6 +81,7 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
   if (const auto cluster = membership::from_v2_store_json(newest.data.view(), local.self.cluster_id)) {
     records = cluster->members_except(local.self.node_id);
     local.removed = cluster->removed();
+    if (const auto* own = cluster->find(local.self.node_id)) local.own_urls = own->peer_urls;
   }
   std::set<MemberId> members = datadir::members_of(newest.metadata.conf_state, {});
   for (const auto& [id, entry] : local.log.fragments.entries) {
@@ -96,6 +97,8 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
     if (!context) continue;
     members.insert(change->node_id);
     records.push_back(context->member);
+    if (change->node_id == local.self.node_id && !context->member.peer_urls.empty())
+      local.own_urls = context->member.peer_urls;
   }
   if (config.force_new_cluster || members == std::set{local.self.node_id}) return absl::OkStatus();
   const auto stored = env::list_if_present(files, config.snap_dir());

@@ -20,6 +20,7 @@ struct LocalData {
   raft::Snapshot applied = {};  // describes the database's state; empty if that can't be read
   cluster::LogSummary summary = {};
   std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
+  std::vector<std::string> own_urls = {};   // as the cluster stores them
   std::set<MemberId> removed = {};
   bool lacks_entries = false;  // see datadir::Marker
   bool has_diverged = false;   // its database is known to differ from those of the other members

@@ -1,0 +1,17 @@
+// check_for_copy() keeps a copied data directory that is started with another cluster's settings from contacting the
+// original cluster (docs/decisions/0117). It compares the settings with those in the file member/last-start. The
+// functions block on the disk.
+#pragma once
+
+#include "absl/status/statusor.h"
+#include "cluster/member_config.h"
+#include "wal/wal.h"
+
+namespace holdfast::startup {
+
+// FailedPrecondition, with the remedies, for such a copy. Otherwise returns whether store_start_settings() should be
+// called once the member is open: a new address counts only when the cluster has stored it. Changes nothing.
+absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+absl::Status store_start_settings(env::FileSystem& files, const cluster::MemberConfig& config);
+
+}  // namespace holdfast::startup
