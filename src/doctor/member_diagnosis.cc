@@ -148,6 +148,7 @@ class MemberChecks {
     check_majority();
     check_links();
     check_wanted();
+    check_directories();
     return std::move(findings_);
   }
 
@@ -387,6 +388,16 @@ class MemberChecks {
         is_cut ? "If one of them leads, the other is cut off, and the loss of another member may stop the cluster."
                : "Snapshots and requests about leases may not get through.",
         "Check firewalls, routes and peer certificates between these two machines.");
+  }
+
+  void check_directories() {
+    for (const MemberReport* each : having([](const MemberReport& m) { return tells(m) && view_of(m).is_detached; }))
+      add(Severity::critical, "directory-replaced",
+          fmt::format("The data directory of {} is no longer the one that it has opened.", each->name()),
+          "It was mounted over, unmounted or replaced. The member won't find its data at its next start.",
+          fmt::format(
+              "Run {}, then restore the mount or replace the member. Its server log says why it doesn't restart.",
+              command_("snapshot save backup.db")));
   }
 
   void check_wanted() {

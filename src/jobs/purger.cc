@@ -67,6 +67,7 @@ void Purger::run() {
 }
 
 void Purger::purge(const std::string& directory, const wal::PurgeRule& rule) {
+  if (options_.is_detached && options_.is_detached()) return;
   const absl::StatusOr<size_t> gone = wal::purge(files_, log_, directory, rule);
   if (!gone.ok()) process_.die(message(gone.status()));
 }

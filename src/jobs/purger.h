@@ -31,6 +31,8 @@ class Purger : public PeriodicJob {
     // Returns the database's size. At most that much WAL (or 2 GiB, if more) is kept for a follower that isn't catching
     // up. Required if `needs` is set.
     std::function<int64_t()> database_bytes = {};
+    // Returns true if the directories are no longer this member's. Optional.
+    std::function<bool()> is_detached = {};
   };
   Purger(env::Executor& executor, env::FileSystem& files, env::Process& process, Logger& log, Options options);
 

@@ -10,6 +10,7 @@
 #include "consensus/snapshot.h"
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
+#include "jobs/history_check.h"
 #include "jobs/leader_preference.h"
 #include "jobs/periodic_job.h"
 #include "jobs/publisher.h"
@@ -161,7 +162,14 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                     .raft = *consensus.raft,
                                     .waits = shared.waits,
                                     .auth_precheck = services.auth_precheck,
-                                    .log = dependencies.environment.log}))) {
+                                    .log = dependencies.environment.log}))),
+      directory_(add(std::make_unique<jobs::DirectoryMonitor>(
+          jobs::DirectoryMonitor::Parts{.executor = dependencies.executors.bulk,
+                                        .config = dependencies.config,
+                                        .environment = dependencies.environment,
+                                        .own_status = [this] { return status(); },
+                                        .remote = network.remote,
+                                        .has_bootstrapped = !dependencies.log.initial_members.empty()}))) {
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
   auto_membership_ = &add(
       std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{.executor = dependencies.executors.timers,
@@ -204,7 +212,8 @@ cluster::MemberStatus MemberJobs::status() const {
                                .has_slow_disk = view.has_slow_disk(),
                                .has_full_disk = view.has_low_disk(),
                                .has_corruption = !view.backend()->corruption().empty(),
-                               .is_stopping = is_stopping_};
+                               .is_stopping = is_stopping_,
+                               .is_detached = directory_.is_detached()};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the initial members
   for (const auto& [id, member] : cluster->members()) {
@@ -215,7 +224,7 @@ cluster::MemberStatus MemberJobs::status() const {
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
   const bool is_unfit = status.is_stopping || status.lacks_entries || status.has_slow_disk || status.has_full_disk ||
-                        status.has_corruption;
+                        status.has_corruption || status.is_detached;
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
   const MutexLock lock(mutex_);
@@ -267,6 +276,13 @@ void MemberJobs::listen(Member::Events events) {
   consensus_.apply->add_listener(leases);
   consensus_.raft->add_listener(leases);
   if (auto_membership_ != nullptr) events.removed = nullptr;  // the others may still need this member's vote
+  if (auto_membership_ != nullptr && log.reopened && !config.force_new_cluster)
+    add(std::make_unique<jobs::HistoryCheck>(jobs::HistoryCheck::Parts{.raft = *consensus_.raft,
+                                                                       .bulk = executors.bulk,
+                                                                       .config = config,
+                                                                       .environment = environment,
+                                                                       .own_status = [this] { return status(); },
+                                                                       .remote = *remote_}));
   if (config.leader_priority != cluster::kDefaultLeaderPriority && remote_ != nullptr)
     add(std::make_unique<jobs::LeaderPreference>(
         jobs::LeaderPreference::Parts{.executor = executors.timers,
@@ -329,7 +345,8 @@ void MemberJobs::listen(Member::Events events) {
       executors.bulk, environment.files, environment.process, environment.log,
       jobs::Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),
                             static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
-                            [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); }}));
+                            [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); },
+                            [this] { return !directory_.find_detached_path().empty(); }}));
 }
 
 void MemberJobs::add_disk_monitors() {

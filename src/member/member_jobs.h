@@ -14,6 +14,7 @@
 #include "jobs/auto_membership.h"
 #include "jobs/background_job.h"
 #include "jobs/corruption_monitor.h"
+#include "jobs/directory_monitor.h"
 #include "jobs/lease_jobs.h"
 #include "jobs/prefix_quotas.h"
 #include "jobs/revision_timeline.h"
@@ -72,6 +73,7 @@ class MemberJobs {
   std::vector<std::unique_ptr<jobs::BackgroundJob>> jobs_;
   jobs::CorruptionMonitor& corruption_;
   jobs::PrefixQuotas& prefix_quotas_;
+  jobs::DirectoryMonitor& directory_;
   jobs::LeaseExpirer* lease_expirer_ = nullptr;
   jobs::AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;

@@ -11,7 +11,7 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(abandoned_requests auto backup quotas OPTIONS PARTS core threads)
+holdfast_e2e_tests(abandoned_requests auto backup identity quotas OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts scrub wal_corruption OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")

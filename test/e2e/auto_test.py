@@ -2,7 +2,6 @@
 import contextlib
 import glob
 import itertools
-import json
 import os
 import pathlib
 import shutil
@@ -11,65 +10,15 @@ import subprocess
 import threading
 import time
 import unittest
-import urllib.error
-import urllib.request
 
 import harness
 from authority import Authority
+from auto_case import AUTO, AutoCase, voters_of, wipe
 from cluster_harness import harness_wait
 from monitor_case import TIMEOUT, MonitorCase, ctl, encoded, post, put
 
-AUTO = "--initial-cluster-state=auto"
 
-
-def readiness(member):
-    try:
-        with urllib.request.urlopen(member.url + "/readyz", timeout=2) as response:
-            return response.read().decode()
-    except urllib.error.HTTPError as error:
-        return error.read().decode()
-    except OSError:
-        return ""
-
-
-def voters_of(member):
-    """Returns the IDs of the voters by name, or nothing while there is a learner."""
-    members = json.loads(ctl(member, "member", "list", "-w", "json", "--command-timeout=2s").stdout or "{}").get("members", [])
-    return {} if any(each.get("isLearner") for each in members) else {each.get("name"): each["ID"] for each in members}
-
-
-def wipe(member):
-    member.kill()
-    shutil.rmtree(member.data_dir)
-
-
-class Auto(MonitorCase):
-    def auto_cluster(self, size, *flags):
-        return self.new_cluster(size, AUTO, *flags)
-
-    def use_file(self, cluster, members):
-        path = pathlib.Path(cluster.folder, "members")
-        path.write_text("".join(f"{member.name}={member.peer_url}\n" for member in members))
-        for member in cluster.members:
-            member.bootstrap = [f"--members-file={path}"]
-
-    def wait_for_voters(self, members):
-        names = {member.name for member in members}
-        self.eventually(lambda: (voters_of(members[0]), members[0].log()), lambda seen: set(seen[0]) == names)
-        for member in members:
-            member.wait_ready(TIMEOUT)
-
-    def wait_for_new_id(self, member, other, before):
-        self.eventually(lambda: (voters_of(other), member.log()),
-                        lambda seen: set(seen[0]) == set(before) and seen[0][member.name] != before[member.name])
-        self.assertEqual(member.wait_ready(TIMEOUT).get("key"), "value")
-
-    def expect_waiting(self, member, reason):
-        self.eventually(lambda: readiness(member), lambda text: reason in text)
-        member.wait_until_said(reason)
-        with self.assertRaises(ConnectionError):  # and no timeout, so that a balancer's clients move on
-            urllib.request.urlopen(member.url + "/health", timeout=TIMEOUT)
-
+class Auto(AutoCase):
     @contextlib.contextmanager
     def load(self, members):
         """Writes through the members. Afterwards the first of them must have all acknowledged keys."""

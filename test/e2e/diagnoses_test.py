@@ -121,6 +121,11 @@ class Diagnoses(MonitorCase):
         second.start("--initial-cluster-state=existing")
         self.expect(first, {"lost-entries": second.name}, SHORT)
 
+    def test_a_data_directory_that_is_gone(self):
+        member = self.single()
+        os.rename(member.data_dir, member.data_dir + ".hidden")
+        self.expect(member, {"directory-replaced": member.name})
+
     def test_a_proxy_is_no_separate_cluster(self):
         proxy = Proxy(self.single().url)
         self.addCleanup(proxy.stop)

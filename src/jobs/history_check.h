@@ -1,0 +1,44 @@
+// HistoryCheck keeps a sole voter with automatic membership from leading if its disk was rolled back to before the
+// cluster grew (docs/decisions/0117). It queries the listed members before the first election, and while the member has
+// no other voter. If their leader contradicts this member, the process restarts and rejoins under a new ID.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "cluster/member_config.h"
+#include "cluster/remote_cluster.h"
+#include "consensus/raft_owner.h"
+#include "jobs/periodic_job.h"
+
+namespace holdfast::jobs {
+
+// Runs on the raft executor. Must be created before the raft owner starts.
+class HistoryCheck final : public PeriodicJob {
+ public:
+  struct Parts {
+    consensus::RaftOwner& raft;
+    env::Executor& bulk;  // writes the marker
+    const cluster::MemberConfig& config;
+    const cluster::Environment& environment;
+    std::function<cluster::MemberStatus()> own_status;
+    cluster::RemoteCluster& remote;
+  };
+  explicit HistoryCheck(Parts parts);
+
+ private:
+  enum class State : uint8_t { unchecked, may_lead, contradicted };
+  void run() override;
+  void conclude(const cluster::StatusSurvey::Responses& responses);
+  bool is_overdue() const;
+  void allow_leading();
+  void fence(const cluster::MemberStatus& self, const cluster::MemberStatus& other, const std::string& evidence);
+
+  const Parts parts_;
+  const env::Instant began_;
+  State state_ = State::unchecked;
+  bool is_querying_ = false;
+  env::Instant next_message_;
+};
+
+}  // namespace holdfast::jobs

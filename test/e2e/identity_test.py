@@ -1,0 +1,147 @@
+"""Clones, rolls back and replaces the data directories of members (docs/volumes.md)."""
+import glob
+import os
+import shutil
+import subprocess
+
+import harness
+from auto_case import AutoCase, voters_of, wipe
+from monitor_case import TIMEOUT, ctl, post, put
+
+
+def replace_directory(member, by):
+    """Has the effect of a mount, but needs no privileges. Returns the new path of the hidden directory."""
+    hidden = member.data_dir + ".hidden"
+    member.pause()
+    os.rename(member.data_dir, hidden)
+    if by:
+        os.rename(by, member.data_dir)
+    member.resume()
+    return hidden
+
+
+class Identity(AutoCase):
+    def voters(self, member):
+        return self.eventually(lambda: voters_of(member), bool)
+
+    def test_a_clone_doesnt_start_but_can_be_forked_or_moved(self):
+        production, staging = self.new_cluster(3).start(), self.new_cluster(3)
+        original, clone, other = production.members[0], staging.members[0], production.members[1]
+        put(original, "key", "value")
+        member_id = original.hex_id()
+        original.stop()
+        shutil.copytree(original.data_dir, clone.data_dir)
+        self.assertIn("its list of members names none of its peers", clone.start_in_vain())
+        self.assertIn(f"member update {member_id} --peer-urls {clone.peer_url}", clone.start_in_vain())
+
+        fork = clone.data_dir + ".fork"
+        subprocess.run([harness.UTL, "recover", clone.data_dir, "--name", clone.name, "--initial-advertise-peer-urls", clone.peer_url,
+                        "--data-dir", fork, "--yes"], check=True, capture_output=True)
+        self.assertEqual(clone.start(f"--data-dir={fork}").wait_ready().get("key"), "value")
+        put(clone, "key", "staging")
+        clone.stop()
+
+        other.etcdctl_when_healthy("member", "update", member_id, "--peer-urls", clone.peer_url)
+        os.remove(clone.data_dir + "/member/last-start")
+        self.assertEqual(clone.start().wait_ready().get("key"), "value")
+
+    def test_a_member_whose_new_url_is_stored_starts_with_any_list(self):
+        member = self.new_cluster(2).start().members[0]
+        member.peer_port, = harness.free_ports(1)
+        member.etcdctl("member", "update", member.hex_id(), "--peer-urls", member.peer_url)
+        member.kill()
+        put(member.start(f"--initial-cluster={member.name}={member.peer_url}").wait_ready(), "key")
+
+    def roll_back_to_a_single_member(self):
+        """Grows a cluster from one member to three. The first one is then stopped, with its data from before that."""
+        cluster = self.auto_cluster(3)
+        first, second, third = cluster.members
+        self.use_file(cluster, [first])
+        put(first.start().wait_ready(), "key", "old")
+        first.stop()
+        snapshot = shutil.copytree(first.data_dir, first.data_dir + ".snapshot")
+        self.use_file(cluster, cluster.members)
+        self.wait_for_voters([member.start() for member in cluster.members])
+        put(second, "key", "value")
+        self.assertEqual(third.get("key"), "value")
+        before = self.voters(second)
+        wipe(first)
+        os.rename(snapshot, first.data_dir)
+        return *cluster.members, before
+
+    def test_a_rolled_back_member_waits_for_a_leader_and_keeps_its_data(self):
+        first, second, third, before = self.roll_back_to_a_single_member()
+        third.kill(), second.kill()
+        elections = second.times_said("is starting a new election")
+        second.start()
+        self.eventually(lambda: second.times_said("is starting a new election"), lambda count: count > elections)
+        first.start().wait_until_said("a later history")
+        self.assertNotIn("became leader", first.log().split("restarting local member")[-1])
+        third.start()
+        self.wait_for_new_id(first, second, before)
+        kept, = glob.glob(first.data_dir + "/set-aside-*/member/snap/db")
+        before = self.voters(second)
+        first.kill()
+        shutil.rmtree(first.data_dir + "/member/wal")
+        self.wait_for_new_id(first.start(), second, before)
+        self.assertTrue(os.path.exists(kept))
+
+    def test_a_rolled_back_member_stops_serving_without_automatic_membership(self):
+        first, *_ = self.roll_back_to_a_single_member()
+        first.bootstrap = None
+        first.start("--initial-cluster-state=new").wait_until_said("stops serving")
+        self.assertEqual(ctl(first, "get", "key", "--command-timeout=3s").stdout, "")
+
+    def test_two_volumes_arrive_after_their_members_have_rejoined(self):
+        cluster = self.auto_cluster(3).start()
+        first, *late = cluster.members
+        put(first, "key", "value")
+        for member in late:
+            before = self.voters(first)
+            member.stop()
+            os.rename(member.data_dir, member.data_dir + ".volume")
+            self.wait_for_new_id(member.start(), first, before)
+        before = self.voters(first)
+        for member in late:
+            replace_directory(member, member.data_dir + ".volume")
+        for member in late:
+            self.wait_for_new_id(member, first, before)
+        for member in cluster.members:
+            member.kill()
+        self.assertEqual(cluster.start().members[0].get("key"), "value")
+
+    def test_a_volume_arrives_while_its_member_waits(self):
+        first, late = self.auto_cluster(2).start().members
+        put(first, "key", "value")
+        late.stop()
+        os.rename(late.data_dir, late.data_dir + ".volume")
+        self.expect_waiting(late.start(), "its cluster has no leader")
+        replace_directory(late, late.data_dir + ".volume")
+        self.assertEqual(late.wait_ready(TIMEOUT).get("key"), "value")
+
+    def test_the_last_copy_stays_open(self):
+        member, = self.auto_cluster(1).start().members
+        put(member, "key", "value")
+        hidden = replace_directory(member, None)
+        member.wait_until_said("the open files may be the last copy")
+        self.assertEqual(ctl(member, "snapshot", "save", hidden + ".db").returncode, 0)
+
+    def test_machines_from_one_image_choose_different_ids(self):
+        first, second, _ = self.auto_cluster(3).members
+        self.expect_waiting(first.start(), "doesn't answer")
+        first.stop()
+        shutil.copytree(first.data_dir, second.data_dir)
+        self.expect_waiting(second.start(), "doesn't answer")
+        with open(first.data_dir + "/next-member-id") as one, open(second.data_dir + "/next-member-id") as other:
+            self.assertNotEqual(one.read(16), other.read(16))
+
+    def test_a_nospace_alarm_goes_with_its_member(self):
+        member = self.single()
+        learner = member.json("member", "add", "new", "--learner", "--peer-urls=http://127.0.0.1:1")["member"]["ID"]
+        for owner in learner, 12345:
+            post(member, "maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=str(owner))
+        member.etcdctl("member", "remove", f"{learner:x}")
+        self.eventually(lambda: ctl(member, "alarm", "list").stdout.split(), lambda words: words == ["memberID:12345", "alarm:NOSPACE"])
+        member.stop()  # an unknown ID at startup is what a restore leaves
+        member.start()
+        self.eventually(lambda: ctl(member, "put", "key", "value").returncode, lambda status: status == 0)
