@@ -30,6 +30,7 @@ nav:
       - quotas.md
       - lost-majority.md
       - corruption.md
+      - volumes.md
       - tuning.md
       - security.md
       - proxy.md
