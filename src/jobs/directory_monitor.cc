@@ -1,6 +1,5 @@
 #include "jobs/directory_monitor.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "cluster/identity_rules.h"
@@ -16,49 +15,15 @@ constexpr uint64_t kFailedChecksMin = 3;
 // A cluster that has run for longer than this was not created by accident.
 constexpr env::Duration kLateMountMax = std::chrono::minutes(5);
 
-std::string guard_path(const cluster::MemberConfig& config) { return config.backend_path() + ".guard"; }
-
-// A copy has no lock, even if it has the same inode number. An error is no evidence.
-bool is_unlocked(env::FileSystem& files, const std::string& path) {
-  const auto file = files.open(path, env::OpenMode::read);
-  if (!file.ok()) return absl::IsNotFound(file.status());
-  const auto lock = (*file)->find_lock();
-  return lock.ok() && !*lock;
-}
-
 }  // namespace
 
 DirectoryMonitor::DirectoryMonitor(Parts parts)
     : PeriodicJob(parts.executor, std::chrono::seconds(parts.config.maintains_database ? 1 : 0),
                   FirstRun::after_interval),
       parts_(std::move(parts)),
-      began_(parts_.executor.now()) {
-  if (!parts_.config.maintains_database) return;
-  // A separate file tells whether this file system reports locks, because the volume may have arrived already.
-  env::FileSystem& files = parts_.environment.files;
-  const std::string path = parts_.config.member_dir() + "/.touch";
-  if (const auto probe = files.open(path, env::OpenMode::create_or_open); probe.ok()) {
-    sees_locks_ = (*probe)->try_lock().ok() && !is_unlocked(files, path);
-    files.remove(path).IgnoreError();  // the next start reuses it
-  } else {
-    sees_locks_ = !is_unlocked(files, guard_path(parts_.config));
-  }
-}
-
-std::string DirectoryMonitor::find_detached_path() const {
-  if (!sees_locks_) return "";
-  env::FileSystem& files = parts_.environment.files;
-  const cluster::MemberConfig& config = parts_.config;
-  const bool lacks_guard = is_unlocked(files, guard_path(config));
-  if (!lacks_guard && config.wal_dir.empty()) return "";
-  if (lacks_guard && !config.wal_dir.empty()) return config.data_dir;
-  // In one directory, both locks must be gone, because somebody may have deleted a single file.
-  const auto names = env::list_if_present(files, config.wal_path());
-  const auto is_own = [&](const std::string& name) {
-    return name.ends_with(".wal") && !is_unlocked(files, config.wal_path() + "/" + name);
-  };
-  if (!names.ok() || std::any_of(names->rbegin(), names->rend(), is_own)) return "";
-  return lacks_guard ? config.data_dir : config.wal_dir;
+      began_(parts_.executor.now()),
+      probe_(parts_.environment.files, parts_.config) {
+  if (parts_.config.maintains_database) probe_.enable();
 }
 
 void DirectoryMonitor::run() {

@@ -9,6 +9,7 @@
 
 #include "cluster/member_config.h"
 #include "cluster/remote_cluster.h"
+#include "datadir/attached_files.h"
 #include "jobs/periodic_job.h"
 
 namespace holdfast::jobs {
@@ -27,7 +28,7 @@ class DirectoryMonitor final : public PeriodicJob {
   explicit DirectoryMonitor(Parts parts);
 
   // Returns the path that no longer leads to the member's files, or an empty string. Any thread; blocks on the disk.
-  std::string find_detached_path() const;
+  std::string find_detached_path() const { return probe_.find_detached_path(); }
   // The result of the last check. Any thread.
   bool is_detached() const { return failed_checks_ > 0; }
 
@@ -37,7 +38,7 @@ class DirectoryMonitor final : public PeriodicJob {
 
   const Parts parts_;
   const env::Instant began_;
-  bool sees_locks_ = false;
+  datadir::DirectoryProbe probe_;
   std::atomic<uint64_t> failed_checks_ = 0;  // in a row
   bool is_querying_ = false;
   env::Instant next_message_;

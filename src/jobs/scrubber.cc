@@ -113,6 +113,8 @@ void Scrubber::run() {
     suspects_corruption_ = false;
   }
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  if ((corrupt_segment_ || progress_.phase == Phase::wal) && parts_.is_detached())
+    return end_step(failed_precondition("the data directory is no longer the one that this member has opened"));
   // The WAL may have the only other copy of a record, so the database is verified first.
   if (corrupt_segment_ && progress_.phase == Phase::idle && backend->corruption().empty())
     repair_wal(*corrupt_segment_);

@@ -30,6 +30,7 @@ class Scrubber : public PeriodicJob {
     // Runs a function on the executor that owns the WAL.
     std::function<void(std::function<void(wal::Wal&)>)> with_wal;
     cluster::Environment environment;
+    std::function<bool()> is_detached;  // the directories are no longer this member's; may block on the disk
   };
   // `config` must outlive this object.
   Scrubber(Parts parts, const cluster::MemberConfig& config);

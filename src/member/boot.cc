@@ -214,14 +214,13 @@ void Boot::check_takeover() {
   });
 }
 
-cluster::OpenEngine Boot::engine_opener(backend::Sync sync) const {
+cluster::OpenEngine Boot::engine_opener(backend::Sync sync) {
   return [this, sync](const std::string& path) {
     backend::LmdbOptions options = parts_.database;
     options.path = path;
     options.sync = sync;
     options.page_repairs = &cluster::repairs_counter(parts_.environment.metrics, "page");
-    return backend::open_lmdb_engine(options, parts_.environment.files, parts_.environment.process,
-                                     parts_.environment.log);
+    return backend::open_lmdb_engine(options, member_files_, parts_.environment.process, parts_.environment.log);
   };
 }
 
@@ -237,8 +236,9 @@ void Boot::open_member() {
   parts_.member_executors.apply.post([this] {
     cluster::MemberConfig config = config_;
     config.keeps_torn_tail = repair_ == nullptr && !has_etcd_database_ && !origin_;
-    auto opened = Member::open(config, parts_.environment, parts_.member_executors, engine_opener(database_sync()),
-                               parts_.network, origin_);
+    const auto& [clock, random, secrets, files, process, metrics, log] = parts_.environment;
+    auto opened = Member::open(config, {clock, random, secrets, member_files_, process, metrics, log},
+                               parts_.member_executors, engine_opener(database_sync()), parts_.network, origin_);
     const absl::Status status = opened.status();
     if (status.ok()) member_ = *std::move(opened);
     parts_.executor.post([this, status] { status.ok() ? verify() : on_open_failed(status); });
@@ -277,6 +277,7 @@ void Boot::repair(absl::Status corruption) {
 }
 
 void Boot::verify() {
+  member_files_.enable();
   const auto request_scrub = [this] {
     if (jobs::Scrubber* const scrubber = member_->scrubber()) scrubber->suspect_corruption();
   };
@@ -289,7 +290,7 @@ void Boot::verify() {
                                                    backup->options);
   if (!enter(State::verifying)) return;
   // This release doesn't depend on these files, so a disk that is too full for them stops nothing.
-  env::FileSystem& files = parts_.environment.files;
+  env::FileSystem& files = member_files_;
   for (const absl::Status& status :
        {datadir::store_data_format(files, config_),
         stores_settings_ || origin_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),

@@ -15,6 +15,7 @@
 #include "backend/lmdb_engine.h"
 #include "backup/uploader.h"
 #include "base/mutex.h"
+#include "datadir/attached_files.h"
 #include "member/backup_restore.h"
 #include "member/member.h"
 #include "startup/auto_finder.h"
@@ -56,7 +57,8 @@ class Boot {
     // Gets a line for operators about what startup is doing or waiting for.
     std::function<void(const std::string&)> on_progress;
   };
-  Boot(Parts parts, const cluster::MemberConfig& config) : parts_(std::move(parts)), config_(config) {}
+  Boot(Parts parts, const cluster::MemberConfig& config)
+      : parts_(std::move(parts)), config_(config), member_files_(parts_.environment.files, config) {}
 
   // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
   void open(UniqueFunction<void(absl::Status)> done);
@@ -97,10 +99,11 @@ class Boot {
   void on_member_ready();
   void wait_for_second_voter(uint64_t polls);
   backend::Sync database_sync() const { return config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes; }
-  cluster::OpenEngine engine_opener(backend::Sync sync) const;
+  cluster::OpenEngine engine_opener(backend::Sync sync);
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
+  datadir::AttachedFiles member_files_;
   UniqueFunction<void(absl::Status)> opened_;
   Task ready_;
   bool had_wal_ = false;

@@ -394,7 +394,8 @@ void MemberJobs::add_disk_monitors() {
                                     dependencies_.executors.log.post(
                                         [this, run = std::move(run)] { run(*dependencies_.log.wal); });
                                   },
-                              .environment = environment},
+                              .environment = environment,
+                              .is_detached = [this] { return !directory_.find_detached_path().empty(); }},
         config));
   if (executors.apply_cpu_time)
     add(std::make_unique<jobs::StallMonitor>(

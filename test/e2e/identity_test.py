@@ -7,6 +7,7 @@ import subprocess
 import harness
 from auto_case import AutoCase, voters_of, wipe
 from monitor_case import TIMEOUT, ctl, post, put
+from restore_test import digests
 
 
 def replace_directory(member, by):
@@ -125,6 +126,18 @@ class Identity(AutoCase):
         hidden = replace_directory(member, None)
         member.wait_until_said("the open files may be the last copy")
         self.assertEqual(ctl(member, "snapshot", "save", hidden + ".db").returncode, 0)
+
+    def test_a_member_changes_nothing_in_a_volume_that_is_mounted_over_its_own(self):
+        member, owner = self.single("--snapshot-count=20"), self.single()
+        owner.stop()
+        before = digests(owner.data_dir)
+        replace_directory(member, owner.data_dir)
+        for command in ["scrub", "--repair-timeout=3s"], ["defrag"]:
+            self.assertNotEqual(ctl(member, *command).returncode, 0)
+        self.eventually(lambda: ctl(member, "put", "key", "value", "--command-timeout=2s"), lambda _: not member.running())
+        self.assertIn("no longer the directory", member.log())  # at its next Raft snapshot
+        os.rename(member.data_dir, owner.data_dir)
+        self.assertEqual(digests(owner.data_dir), before)
 
     def test_machines_from_one_image_choose_different_ids(self):
         first, second, _ = self.auto_cluster(3).members
