@@ -19,6 +19,12 @@ bool is_unlocked(env::FileSystem& files, const std::string& path) {
   return lock.ok() && !*lock;
 }
 
+// Any directory that Holdfast has used has both files. LMDB's must not be opened, because closing it would drop its locks.
+bool is_guard_deleted(env::FileSystem& files, const cluster::MemberConfig& config) {
+  return !files.exists(guard_path(config)).value_or(true) &&
+         files.exists(config.backend_path() + "-lock").value_or(true);
+}
+
 bool lacks_wal_locks(env::FileSystem& files, const std::string& directory) {
   const auto names = env::list_if_present(files, directory);
   return names.ok() && std::all_of(names->rbegin(), names->rend(), [&](const std::string& name) {
@@ -48,14 +54,13 @@ std::string DirectoryProbe::find_detached_path() const {
   const bool lacks_guard = is_unlocked(files_, guard_path(config_));
   // In one directory, both locks must be gone, because somebody may have deleted a single file.
   if (config_.wal_dir.empty()) return lacks_guard && lacks_wal() ? config_.data_dir : "";
-  if (lacks_guard) return config_.data_dir;
+  if (lacks_guard && !is_guard_deleted(files_, config_)) return config_.data_dir;
   return lacks_wal() ? config_.wal_dir : "";
 }
 
 absl::Status AttachedFiles::check_attached(const std::string& path) const {
   const std::string detached = probe_.find_detached_path();
-  // A member that stops closes its WAL before its database.
-  if (detached.empty() || (detached == wal_dir_ && !path.starts_with(wal_dir_))) return absl::OkStatus();
+  if (detached.empty()) return absl::OkStatus();
   return absl::UnknownError(fmt::format(
       "not changing {}, because {} is no longer the directory that this member has opened", path, detached));
 }

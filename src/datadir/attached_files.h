@@ -32,8 +32,7 @@ class DirectoryProbe {
 // While a path is detached, operations that could change a file fail with Unknown. Open files keep working.
 class AttachedFiles final : public env::FileSystem {
  public:
-  AttachedFiles(env::FileSystem& files, const cluster::MemberConfig& config)
-      : files_(files), wal_dir_(config.wal_dir), probe_(files, config) {}
+  AttachedFiles(env::FileSystem& files, const cluster::MemberConfig& config) : files_(files), probe_(files, config) {}
   void enable() { probe_.enable(); }
 
   absl::StatusOr<std::unique_ptr<env::File>> open(const std::string& path, env::OpenMode mode) override;
@@ -52,7 +51,6 @@ class AttachedFiles final : public env::FileSystem {
   absl::Status check_attached(const std::string& path) const;
 
   env::FileSystem& files_;
-  const std::string wal_dir_;
   DirectoryProbe probe_;
 };
 

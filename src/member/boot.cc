@@ -327,8 +327,7 @@ void Boot::wait_for_second_voter(uint64_t polls) {
     parts_.executor.post_after(kPollInterval, [this, polls] { wait_for_second_voter(polls + 1); });
     return;
   }
-  const absl::Status removed =
-      datadir::set_marker(parts_.environment.files, config_, datadir::Marker::restored_alone, false);
+  const absl::Status removed = datadir::set_marker(member_files_, config_, datadir::Marker::restored_alone, false);
   if (!removed.ok()) parts_.environment.process.die(message(removed));
   if (!enter(State::serving)) return;
   member_->resume_lease_expiry();

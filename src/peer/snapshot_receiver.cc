@@ -213,6 +213,7 @@ void SnapshotReceiver::Reception::on_end() {
     const bool was_saved = status.ok();
     if (was_saved) series.save_seconds.observe(env::in_seconds(clock.now() - self->began_));
     if (was_saved) status = environment->member.receive_snapshot(std::move(message), download->path);
+    if (was_saved && !status.ok()) download->discard(environment->files);  // a detached member deletes nothing itself
     environment->thread.post([self = std::move(self), status, bytes = download->size] { self->saved(status, bytes); });
   });
 }
