@@ -1,5 +1,5 @@
-// These pure functions decide whether a data directory is a copy, was rolled back, or should be opened again
-// (docs/decisions/0117).
+// These pure functions detect a cloned or rolled-back data directory, and decide whether a member may restart after its
+// directory was replaced (docs/decisions/0117).
 #pragma once
 
 #include <set>

@@ -1,6 +1,6 @@
-// DirectoryProbe tells whether a running member's paths still lead to the files that it has opened. AttachedFiles is a
-// file system that changes nothing if they don't, so that the member can't damage a volume that was mounted over its
-// directory (docs/decisions/0117). Both are thread-safe, and block on the disk.
+// DirectoryProbe detects that a running member's data directory was mounted over, unmounted or replaced. AttachedFiles
+// is a file system wrapper that then refuses all changes, so that the member can't corrupt the other volume
+// (docs/decisions/0117). Both are thread-safe, and block on the disk.
 #pragma once
 
 #include <atomic>

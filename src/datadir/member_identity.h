@@ -45,7 +45,8 @@ bool needs_new_id(const absl::Status& status);
 absl::Status make_needs_new_id(absl::Status status);
 
 // Returns the unused ID under which this member will next join a cluster. It is kept in the file next-member-id, so
-// that it survives restarts. Stores a new random ID first if there is none, if it equals `refused`, or if it was stored under another name or URL, as in a copied disk image.
+// that it survives restarts. Stores a new random ID first if there is none, if it equals `refused`, or if it was stored
+// under another name or URL, as in a copied disk image.
 absl::StatusOr<MemberId> next_id(env::FileSystem& files, env::RandomSource& random, const cluster::MemberConfig& config,
                                  MemberId refused = {});
 // Deletes the file next-member-id, so that the ID is never used for a second WAL. Must be called once the WAL exists,

@@ -1,6 +1,6 @@
-// HistoryCheck keeps a sole voter with automatic membership from leading if its disk was rolled back to before the
-// cluster grew (docs/decisions/0117). It queries the listed members before the first election, and while the member has
-// no other voter. If their leader contradicts this member, the process restarts and rejoins under a new ID.
+// HistoryCheck prevents a split brain after a member's disk is rolled back to when it was the cluster's only voter
+// (docs/decisions/0117). It needs automatic membership. It queries the listed members before the first election, and
+// while the member has no other voter. If their leader has a later history, the member rejoins under a new ID.
 #pragma once
 
 #include <functional>

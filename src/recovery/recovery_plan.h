@@ -93,7 +93,8 @@ struct Plan {
   std::vector<std::string> log_losses;
 };
 
-// Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs contradict each other (a cluster was bootstrapped twice with one ID); DataLoss if no survivor has
+// Errors: InvalidArgument if the survivors' cluster IDs differ or can't be compared, or if two WALs contradict each other
+// (a cluster was bootstrapped twice with one ID); DataLoss if no survivor has
 // usable data.
 absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors);
 
