@@ -49,6 +49,10 @@ bool is_removal(const raft::Entry& entry) {
   return change.ok() && change->type == raft::ConfChangeType::remove_node;
 }
 
+bool is_vote_request(const raft::Message& m) {
+  return m.type == raft::MessageType::vote || m.type == raft::MessageType::pre_vote;
+}
+
 // Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
 // request to the log writer. etcd members also send messages only after saving, unless they lead. With asynchronous
 // storage writes, raft itself would send the requests at once and delay only its own vote. Then a candidate could be
@@ -154,7 +158,7 @@ std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   if (m.term.value > kCounterMax || m.index.value > kCounterMax) return "its term or index is too large";
   if (m.term == Term(0) && m.type != prop && m.type != raft::MessageType::read_index) return "it has no term";
   if (m.type == snap && !is_valid_snapshot(m, raft().tracker())) return "its snapshot is invalid";
-  const bool is_election = m.type == vote || m.type == pre_vote || m.type == timeout_now;
+  const bool is_election = is_vote_request(m) || m.type == timeout_now;
   if ((m.type == heartbeat || m.type == app || m.type == snap || is_election) && is_only_voter() &&
       pending_learners_of_sole_voter())
     return kOtherHistory;
@@ -200,8 +204,23 @@ bool GuardedNode::admit(const raft::Message& message) {
   return false;
 }
 
+// The member with the longest log may not know that a removal is committed, and then waits for too many votes.
+void GuardedNode::learn_commit_from(const raft::Message& request) {
+  const auto& log = raft().log();
+  if (has_leader() || request.commit <= committed() || request.commit > request.index) return;
+  if (!request.log_term || log.term_or_zero(request.index) != request.log_term) return;
+  const auto entries = log.entries(committed() + 1, UINT64_MAX);
+  const auto is_committed_removal = [&](const raft::Entry& entry) {
+    return entry.index <= request.commit && is_removal(entry);
+  };
+  if (!entries.ok() || std::none_of(entries->begin(), entries->end(), is_committed_removal)) return;
+  commit_to(request.commit);
+  step_down();  // a campaign must begin with the new voters
+}
+
 void GuardedNode::step_from_peer(raft::Message message) {
   if (!admit(message)) return;
+  if (is_vote_request(message)) learn_commit_from(message);
   // Raft delays early read-index requests itself, except if there is only one voter. Its learners repeat them when they
   // have applied the first entry of its term.
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
@@ -256,6 +275,8 @@ bool GuardedNode::read_index(SharedBytes context) {
 
 raft::Ready GuardedNode::ready() {
   raft::Ready ready = RawNode::ready();
+  for (raft::Message& message : ready.messages)
+    if (is_vote_request(message)) message.commit = committed();
   if (!mutant("server.asks_for_votes_before_saved")) request_votes_when_saved(ready.messages);
   drop_superseded_commits(ready.messages);
   for (raft::Message& message : ready.messages)

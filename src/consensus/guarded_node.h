@@ -8,6 +8,7 @@
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
 //  - Nor does a removed leader that leaves one voter behind. Raft would mistake itself for that voter.
 //  - A candidate requests votes only when its own vote is on disk.
+//  - A vote request carries the commit index, which etcd ignores. So voters agree on a removal even without a leader.
 //  - A forwarded conf change waits until the previous one is applied.
 //  - A learner forgets a leader that has been silent for an election timeout.
 //  - A new commit index is piggybacked on the next append if that is ready too, and gets no response of its own.
@@ -85,6 +86,7 @@ class GuardedNode : private raft::RawNode {
   bool is_only_voter_another() const;
   std::string_view rejection_reason(const raft::Message& message) const;
   void compare_log_with(const raft::Message& heartbeat);
+  void learn_commit_from(const raft::Message& request);
   bool admit(const raft::Message& message);
   void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);
 

@@ -83,6 +83,8 @@ class RawNode {
 
   // Becomes a follower without a leader, in the same term.
   void step_down() { raft_.become_follower(term(), kNone); }
+  // Raises the commit index. The caller must know that this log's entry at `index` is committed.
+  void commit_to(Index index) { raft_.log().commit_to(index); }
 
   // Sets the current election timeout in ticks, until the next change of role. For tests that count ticks.
   void set_randomized_election_timeout(int ticks) { raft_.set_randomized_election_timeout(ticks); }
