@@ -38,9 +38,12 @@ BootstrapDecision join(const cluster::MemberStatus& self, const cluster::MemberS
                                other.cluster_version, other.is_downgrading ? " and which is being downgraded" : ""));
   cluster::ClusterOrigin origin{.self = self.id, .cluster = other.cluster, .members = other.members};
   std::ranges::sort(origin.members, {}, &MemberRecord::id);
-  // Before the first election, its records are those of the bootstrap entries. With these entries, this member can be
-  // elected if the member that bootstrapped first is lost.
-  if (other.term == Term(1) && membership::bootstrap_cluster_id(other.members) == other.cluster)
+  // Until it applies a later entry, its records are those of the bootstrap entries. With these entries, this member can
+  // be elected if the member that bootstrapped first is lost. Without pre-vote, the term rises even without a quorum.
+  const bool is_new = other.term == Term(1) || (!other.leader && other.applied == Index(other.members.size()));
+  const auto is_published = [](const MemberRecord& member) { return !member.client_urls.empty(); };
+  if (is_new && std::ranges::none_of(other.members, is_published) &&
+      membership::bootstrap_cluster_id(other.members) == other.cluster)
     return {.origin = std::move(origin)};
   origin.kind = cluster::ClusterOrigin::Kind::joined;
   origin.remotes = other.members;

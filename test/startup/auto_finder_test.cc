@@ -137,7 +137,8 @@ TEST_F(AutoFinderTest, NeverTakesAnIdThatHasRun) {
 TEST_F(AutoFinderTest, ALateInitialMemberHasTheSameFirstEntries) {
   start();
   cluster::MemberStatus& other = make_running(finder->status().id);
-  other.term = Term(1);
+  other.term = Term(3);
+  other.applied = Index(other.members.size());
   other.leader = {};
   other.cluster = membership::bootstrap_cluster_id(other.members);
   run_rounds(1);
