@@ -2,8 +2,8 @@
 
 #include <utility>
 
+#include "api/entry_references.h"
 #include "api/go_protobuf.h"
-#include "api/lease_references.h"
 #include "base/wire.h"
 #include "google/protobuf/arena.h"
 #include "raft_internal.pb.h"
@@ -189,20 +189,28 @@ std::string_view expected_key(std::string_view entry) {
   return {};
 }
 
-std::vector<LeaseReference> lease_references(const ParsedRequest& request) {
-  if (request.command() == Command::lease_grant)
-    return {{LeaseId(request.message().lease_grant().id()), request.message().lease_grant().ttl()}};
-  if (request.command() == Command::lease_revoke) return {{LeaseId(request.message().lease_revoke().id())}};
-  std::vector<LeaseReference> leases;
-  if (request.command() == Command::put && request.put().lease) leases.push_back({request.put().lease});
+std::vector<PutReference> put_references(const ParsedRequest& request) {
+  if (request.command() == Command::put) return {{request.put().key, request.put().value, request.put().lease}};
+  std::vector<PutReference> puts;
   std::vector<const pb::TxnRequest*> txns;
   if (request.command() == Command::txn) txns.push_back(&request.message().txn());
   for (size_t i = 0; i < txns.size(); ++i)
     for (const auto* branch : {&txns[i]->success(), &txns[i]->failure()})
       for (const pb::RequestOp& op : *branch) {
         if (op.has_request_txn()) txns.push_back(&op.request_txn());
-        if (op.request_put().lease() != 0) leases.push_back({LeaseId(op.request_put().lease())});
+        if (op.has_request_put())
+          puts.push_back({op.request_put().key(), op.request_put().value(), LeaseId(op.request_put().lease())});
       }
+  return puts;
+}
+
+std::vector<LeaseReference> lease_references(const ParsedRequest& request) {
+  if (request.command() == Command::lease_grant)
+    return {{LeaseId(request.message().lease_grant().id()), request.message().lease_grant().ttl()}};
+  if (request.command() == Command::lease_revoke) return {{LeaseId(request.message().lease_revoke().id())}};
+  std::vector<LeaseReference> leases;
+  for (const PutReference& put : put_references(request))
+    if (put.lease) leases.push_back({put.lease});
   return leases;
 }
 

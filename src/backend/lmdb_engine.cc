@@ -442,7 +442,8 @@ class ClosedFileRebuild final : public OfflineRebuild {
     auto file = files_.open(source, env::OpenMode::read);
     RETURN_IF_ERROR(file.status());
     file_ = *std::move(file);
-    auto found = lmdb::find_state(*file_, source, lmdb::Needed::summary);
+    const bool is_salvage = source != options_.path;
+    auto found = lmdb::find_state(*file_, source, is_salvage ? lmdb::Needed::any_summary : lmdb::Needed::summary);
     RETURN_IF_ERROR(found.status());
     found_ = *std::move(found);
     if (found_.state.pages.count == 0) return corruption_error("the database is empty");
@@ -452,7 +453,7 @@ class ClosedFileRebuild final : public OfflineRebuild {
     auto target = create_copy(options_, found_.state, files_, log);
     RETURN_IF_ERROR(target.status());
     using enum Rebuild::Mode;
-    const Rebuild::Mode mode = source != options_.path ? salvage : is_refused_ ? repair_values : repair;
+    const Rebuild::Mode mode = is_salvage ? salvage : is_refused_ ? repair_values : repair;
     rebuild_ = std::make_unique<Rebuild>(*std::move(target), found_.state, format, mode);
     return absl::OkStatus();
   }

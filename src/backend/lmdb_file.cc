@@ -42,7 +42,7 @@ absl::Status LmdbFile::open(lmdb::Needed needed) {
   // On a file system without locks, only a file that doesn't change can be read.
   has_lock_ = file_->try_lock_shared(kPinRequestOffset).ok();
   // What looks like corruption may come from a member that commits meanwhile, before it has seen the lock.
-  for (int attempts_left = 2;; --attempts_left) {
+  for (int attempts_left = needed == lmdb::Needed::any_summary ? 0 : 2;; --attempts_left) {
     auto found = lmdb::find_state(*file_, path_, needed);
     if (attempts_left > 0 && (found.ok() ? !found->other_meta.ok() : is_corruption(found.status()))) continue;
     if (!found.ok()) return found.status();
@@ -78,6 +78,33 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& fi
 
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path) {
   return open_file(files, path, lmdb::Needed::summary);
+}
+
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSystem& files, const std::string& path) {
+  return open_file(files, path, lmdb::Needed::any_summary);
+}
+
+bool CorruptValue::is_original(std::string_view candidate) const {
+  return candidate.size() == value.size() && lmdb::record_checksum(lmdb::kKeyTree, key, candidate) == checksum;
+}
+
+std::vector<CorruptValue> find_corrupt_values(env::FileSystem& files, const std::string& path) {
+  constexpr size_t kBytesMax = 256 << 20;
+  const auto file = files.open(path, env::OpenMode::read);
+  const auto found = file.ok() ? lmdb::find_state(**file, path, lmdb::Needed::any_summary) : file.status();
+  if (!found.ok()) return {};
+  std::vector<CorruptValue> values;
+  lmdb::TreeCursor cursor(found->state.pages, found->state.trees[lmdb::kKeyTree]);
+  size_t bytes = 0;
+  for (auto more = cursor.next(); more.value_or(is_corruption(more.status())) && bytes < kBytesMax;
+       more = cursor.next()) {
+    std::string_view value = more.ok() ? cursor.value().value_or("") : "";
+    if (value.size() < lmdb::kChecksumBytes || lmdb::verify_record(lmdb::kKeyTree, cursor.key(), value)) continue;
+    values.push_back(
+        {std::string(cursor.key()), std::string(value), lmdb::load<uint32_t>(value.data() + value.size())});
+    bytes += sizeof(CorruptValue) + value.size();
+  }
+  return values;
 }
 
 void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit) {

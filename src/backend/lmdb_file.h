@@ -4,6 +4,7 @@
 
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -19,6 +20,20 @@ namespace holdfast::backend {
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_lmdb_file(env::FileSystem& files, const std::string& path);
 // Like open_lmdb_file(), but only the file's summary must be intact. Its cursors can continue after an error.
 absl::StatusOr<std::unique_ptr<DatabaseFile>> open_corrupt_lmdb_file(env::FileSystem& files, const std::string& path);
+// Like open_corrupt_lmdb_file(), but if both meta pages are lost, it searches the whole file for the newest summary. No
+// member may be writing the file.
+absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSystem& files, const std::string& path);
+
+// A record of Bucket::key that fails its checksum.
+struct CorruptValue {
+  // True if `candidate` has the stored checksum.
+  bool is_original(std::string_view candidate) const;
+
+  std::string key, value;
+  uint32_t checksum = 0;
+};
+// Returns the corrupt records whose pages are readable, up to 256 MiB. Reads the whole file.
+std::vector<CorruptValue> find_corrupt_values(env::FileSystem& files, const std::string& path);
 
 // Visits the readable records in the gap until `visit` returns false.
 void scan_readable(DatabaseFile& file, const Gap& gap, Visitor visit);

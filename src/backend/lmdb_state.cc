@@ -151,6 +151,52 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
   return failure;
 }
 
+absl::StatusOr<FoundState> follow_meta_pages(env::File& file, const std::string& path, Needed needed) {
+  // A running member may be writing a meta page. So they are read until they are the same twice.
+  absl::StatusOr<MetaPages> metas = read_meta_pages(file);
+  for (MetaPages before; metas.ok() && metas->bytes != before.bytes; metas = read_meta_pages(file)) before = *metas;
+  if (!metas.ok()) return metas.status();
+  if (metas->magic(0) == kBoltMagic)
+    return failed_precondition(fmt::format("backend: {} is a bbolt file, as etcd writes it", path));
+  if (metas->magic(0) != kLmdbMagic && metas->magic(1) != kLmdbMagic)
+    return as_corruption(metas->unreadable.ok()
+                             ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
+                             : metas->unreadable);
+  absl::StatusOr<FoundState> found = choose_state(file, *metas, Needed::small_parts);
+  for (const Needed less : {Needed::meta_bucket, Needed::summary})
+    if (is_corruption(found.status()) && less <= needed) found = choose_state(file, *metas, less);
+  if (absl::IsFailedPrecondition(found.status()))
+    return failed_precondition(fmt::format("backend: {} {}", path, message(found.status())));
+  if (!found.ok()) return in_file(found.status(), path);
+  for (const auto& bytes : metas->bytes)
+    found->newest_transaction = std::max(found->newest_transaction, load<uint64_t>(&bytes[kTransactionOffset]));
+  return found;
+}
+
+// Returns the newest state whose main tree is intact, without using the meta pages. That tree is always a single leaf.
+std::optional<FileState> search_state(const Pages& pages) {
+  std::optional<FileState> newest;
+  std::string buffer;
+  for (uint64_t page = kMetaPages; page < pages.count; ++page) {
+    const std::string_view bytes = pages.read(page, 0, buffer).value_or("");
+    if (bytes.empty() || load<uint64_t>(bytes) != page) continue;
+    const auto try_summary = [&](std::string_view, std::string_view summary) {
+      if (summary.size() != kSummaryBytes) return;
+      const MetaPage meta{.page_bytes = pages.page_bytes,
+                          .free = {.entries = 1},  // reads as corrupt, because the free list is unknown
+                          .main = {.depth = 1, .pages = 1, .entries = kTreeCount + 1, .root = page},
+                          .last_page = pages.count - 1,
+                          .transaction = load<uint64_t>(summary)};
+      const absl::StatusOr<FileState> state = read_state(pages, meta);
+      if (state.ok() && (!newest || meta.transaction > newest->meta.transaction)) newest = *state;
+    };
+    visit_leaf_nodes(pages, bytes, page, [](std::string_view key) { return key == kSummaryKey; }, try_summary);
+    // A client's value could imitate pages.
+    if (const uint64_t run = overflow_pages(bytes); run != 0 && page + run <= pages.count) page += run - 1;
+  }
+  return newest;
+}
+
 }  // namespace
 
 std::string_view tree_name(size_t tree) { return tree == kLongKeysTree ? "~long" : name(static_cast<Bucket>(tree)); }
@@ -358,24 +404,11 @@ absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, 
   const absl::StatusOr<uint64_t> size = file.size();
   if (!size.ok()) return size.status();
   if (*size == 0) return FoundState();
-  // A running member may be writing a meta page. So they are read until they are the same twice.
-  absl::StatusOr<MetaPages> metas = read_meta_pages(file);
-  for (MetaPages before; metas.ok() && metas->bytes != before.bytes; metas = read_meta_pages(file)) before = *metas;
-  if (!metas.ok()) return metas.status();
-  if (metas->magic(0) == kBoltMagic)
-    return failed_precondition(fmt::format("backend: {} is a bbolt file, as etcd writes it", path));
-  if (metas->magic(0) != kLmdbMagic && metas->magic(1) != kLmdbMagic)
-    return as_corruption(metas->unreadable.ok()
-                             ? failed_precondition(fmt::format("backend: {} is not a backend file", path))
-                             : metas->unreadable);
-  absl::StatusOr<FoundState> found = choose_state(file, *metas, Needed::small_parts);
-  for (const Needed less : {Needed::meta_bucket, Needed::summary})
-    if (is_corruption(found.status()) && less <= needed) found = choose_state(file, *metas, less);
-  if (absl::IsFailedPrecondition(found.status()))
-    return failed_precondition(fmt::format("backend: {} {}", path, message(found.status())));
-  if (!found.ok()) return in_file(found.status(), path);
-  for (const auto& bytes : metas->bytes)
-    found->newest_transaction = std::max(found->newest_transaction, load<uint64_t>(&bytes[kTransactionOffset]));
+  absl::StatusOr<FoundState> found = follow_meta_pages(file, path, needed);
+  if (needed != Needed::any_summary || !is_corruption(found.status())) return found;
+  for (uint64_t bytes = kLmdbPageBytesMin; bytes <= kLmdbPageBytesMax; bytes *= 2)
+    if (const auto state = search_state({.file = &file, .page_bytes = bytes, .count = *size / bytes}))
+      return FoundState{*state, found.status(), newest_transaction(file, bytes).value_or(0)};
   return found;
 }
 

@@ -110,9 +110,10 @@ struct FoundState {
   uint64_t newest_transaction = 0;  // as newest_transaction() would have returned it
 };
 // Returns the newest state that passes a check of everything but the leaves of Bucket::key and Bucket::index.
-// If there is none, it lowers its requirement step by step down to `needed`: Bucket::meta, then only the summary.
+// If there is none, it lowers its requirement step by step down to `needed`: Bucket::meta, then only the summary, then
+// any summary in the file. The last step reads the whole file, and its state may be old or incomplete.
 // FailedPrecondition for another program's file.
-enum class Needed : uint8_t { small_parts, meta_bucket, summary };
+enum class Needed : uint8_t { small_parts, meta_bucket, summary, any_summary };
 absl::StatusOr<FoundState> find_state(env::File& file, const std::string& path, Needed needed = Needed::small_parts);
 // Returns the higher of the two transaction numbers in the meta pages.
 absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes);

@@ -5,6 +5,7 @@
 #include <optional>
 #include <utility>
 
+#include "api/entry_references.h"
 #include "auth/auth_store.h"
 #include "backend/backend.h"
 #include "backend/lmdb_engine.h"
@@ -14,6 +15,7 @@
 #include "datadir/data_check.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
+#include "wal/salvaged_log.h"
 
 namespace holdfast::recovery {
 
@@ -23,31 +25,56 @@ using backend::Bucket;
 using backend::DatabaseFile;
 using backend::Gap;
 
-using Donors = std::vector<std::unique_ptr<DatabaseFile>>;
 using Records = std::vector<backend::StoredRecord>;
 
-// A rebuilt file also has the records that were found in corrupt pages. etcd's files come last.
+struct Donors {
+  // Those with checksums come first. Among equals, one that has compacted less may offer too much, so it comes later.
+  std::vector<std::unique_ptr<DatabaseFile>> files;
+  std::map<std::string, std::string> from_wal;
+};
+
+// A rebuilt file also has the records that were found in corrupt pages.
 Donors open_donors(env::FileSystem& files, const std::vector<Replica>& replicas, const Replica& receiver) {
   Donors donors;
+  std::multimap<std::pair<bool, int64_t>, std::unique_ptr<DatabaseFile>, std::greater<>> ranked;
   for (const Replica& replica : replicas) {
+    if (replica.may_donate) donors.from_wal.insert(replica.from_wal.begin(), replica.from_wal.end());
     if (&replica == &receiver || !replica.may_donate) continue;
     const std::string path = replica.rebuilt.value_or(replica.path);
-    auto donor = backend::open_corrupt_lmdb_file(files, path);
+    auto donor = backend::open_donor_lmdb_file(files, path);
     const bool has_checksums = donor.ok();
     if (!has_checksums) donor = backend::open_database_file(files, path);
-    if (donor.ok()) donors.insert(has_checksums ? donors.begin() : donors.end(), *std::move(donor));
+    if (!donor.ok()) continue;
+    const std::pair rank(has_checksums, stored_revision(**donor, backend::kScheduledCompactKey));
+    ranked.emplace(rank, *std::move(donor));
   }
+  for (auto& [rank, file] : ranked) donors.files.push_back(std::move(file));
   return donors;
 }
 
-int64_t main_revision(std::string_view key) {
-  backend::RevisionKey id;
-  return backend::parse_revision_key(key.substr(0, backend::kRevisionKeyBytes), id) ? id.revision.main : 0;
-}
-
-// Returns 0 if the record is unreadable.
-int64_t stored_revision(DatabaseFile& file, std::string_view name) {
-  return main_revision(file.get(Bucket::meta, name).value_or(std::nullopt).value_or(""));
+// An entry doesn't say which revision it has created, nor whether it has succeeded. So a put's value is used only if it
+// gives a corrupt record its stored checksum.
+void restore_from_wals(env::FileSystem& files, const std::vector<Replica>& replicas, Replica& receiver) {
+  const std::vector<backend::CorruptValue> corrupt = backend::find_corrupt_values(files, receiver.path);
+  std::multimap<std::string_view, std::pair<const backend::CorruptValue*, mvcc::KeyValueView>> wanted;
+  for (const backend::CorruptValue& each : corrupt)
+    if (mvcc::KeyValueView pair; mvcc::decode(each.value, pair)) wanted.emplace(pair.key, std::pair(&each, pair));
+  api::ParsedRequest request;
+  const auto try_entry = [&](const raft::Entry& entry) {
+    if (entry.type != raft::EntryType::normal || entry.data.empty() || !request.parse(entry.data.view())) return;
+    for (const api::PutReference& put : api::put_references(request))
+      for (auto [at, end] = wanted.equal_range(put.key); at != end; ++at) {
+        auto& [record, pair] = at->second;
+        if (pair.value.size() != put.value.size()) continue;
+        pair.value = put.value;
+        if (std::string bytes = mvcc::encode(pair); record->is_original(bytes))
+          receiver.from_wal[record->key] = std::move(bytes);
+      }
+  };
+  // An unreadable WAL is reported elsewhere, and so is a record that stays lost.
+  for (const Replica& donor : replicas)
+    if (receiver.from_wal.size() < wanted.size())
+      wal::visit_readable_entries(files, donor.wal_path, try_entry).IgnoreError();
 }
 
 Records read_gaps(DatabaseFile& donor, std::vector<Gap> gaps) {
@@ -68,9 +95,36 @@ Records read_record(DatabaseFile& file, std::string_view key) {
 
 // A revision has the same record on all members.
 std::optional<std::string> borrow(const Donors& donors, std::string_view key) {
-  for (const auto& donor : donors)
+  if (const auto found = donors.from_wal.find(std::string(key)); found != donors.from_wal.end()) return found->second;
+  for (const auto& donor : donors.files)
     if (Records found = read_record(*donor, key); !found.empty()) return std::move(found.front().value);
   return std::nullopt;
+}
+
+// Returns the donor's key-value records in the gaps of `copy`, without those that the copy's compaction has deleted, as
+// far as the two files show that. The rebuild verifies the result against its digest.
+Records read_compacted_gaps(DatabaseFile& donor, DatabaseFile& copy, std::vector<Gap> gaps) {
+  const int64_t compacted = stored_revision(copy, backend::kFinishedCompactKey);
+  if (stored_revision(donor, backend::kFinishedCompactKey) >= compacted) return {};
+  for (Gap& gap : gaps) gap.records_max = gap.bucket == Bucket::key ? UINT64_MAX : 0;
+  Records records = read_gaps(donor, std::move(gaps));
+  backend::RevisionKey id;
+  mvcc::KeyValueView pair;
+  std::map<std::string, backend::RevisionPair, std::less<>> newest;  // of their keys, up to the compaction
+  for (const backend::StoredRecord& record : records)
+    if (mvcc::decode(record.value, pair)) newest.emplace(pair.key, backend::RevisionPair{});
+  for (DatabaseFile* file : {&donor, &copy})
+    backend::scan_readable(*file, {.from = {}}, [&](std::string_view key, std::string_view value) {
+      if (!mvcc::decode_record(key, value, id, pair) || id.revision.main > compacted) return false;
+      if (const auto found = newest.find(pair.key); found != newest.end())
+        found->second = std::max(found->second, id.revision);
+      return true;
+    });
+  std::erase_if(records, [&](const backend::StoredRecord& record) {
+    return mvcc::decode_record(record.key, record.value, id, pair) &&
+           (id.revision < newest[std::string(pair.key)] || (id.tombstone && id.revision.main < compacted));
+  });
+  return records;
 }
 
 // Returns the donors' key-value records that belong into a gap of `copy` even though its digest can't confirm that.
@@ -86,7 +140,7 @@ Records read_partial_gap(DatabaseFile& original, DatabaseFile& copy, const Donor
   }
   const int64_t compacted = stored_revision(copy, backend::kScheduledCompactKey);
   const Index applied = datadir::consistent_index_of(copy).value_or(Index(0));
-  for (const auto& donor : donors) {
+  for (const auto& donor : donors.files) {
     const Index donor_applied = datadir::consistent_index_of(*donor).value_or(Index(0));
     if (gap.to.empty() && (!donor_applied || donor_applied > applied)) continue;  // it may have later revisions
     // A record that the copy has compacted could bring a deleted key back.
@@ -137,12 +191,12 @@ class ReplicaRebuild {
   }
 
   absl::Status fill_gaps(const Donors& donors) {
-    // A donor that has compacted less may offer records that don't belong here, so it is asked last.
-    std::multimap<int64_t, DatabaseFile*, std::greater<>> by_compaction;
-    for (const auto& donor : donors)
-      by_compaction.emplace(stored_revision(*donor, backend::kScheduledCompactKey), donor.get());
-    for (const auto& [compacted, donor] : by_compaction) {
+    for (const auto& donor : donors.files) {
       RETURN_IF_ERROR(advance(read_gaps(*donor, replica_.gaps), replica_.gaps));
+      if (rebuild_ == nullptr) return absl::OkStatus();
+      const auto copy = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
+      RETURN_IF_ERROR(copy.status());
+      RETURN_IF_ERROR(advance(read_compacted_gaps(*donor, **copy, replica_.gaps), replica_.gaps));
       if (rebuild_ == nullptr) return absl::OkStatus();
     }
     for (const Gap& gap : replica_.gaps)
@@ -155,7 +209,7 @@ class ReplicaRebuild {
   }
 
   absl::Status fill_partially(const Donors& donors, const Gap& gap) {
-    const auto original = backend::open_corrupt_lmdb_file(files_, replica_.path);
+    const auto original = backend::open_donor_lmdb_file(files_, replica_.path);
     RETURN_IF_ERROR(original.status());
     const auto copy = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
     RETURN_IF_ERROR(copy.status());
@@ -290,12 +344,23 @@ absl::Status RebuiltDatabase::drop_gaps(const std::vector<Gap>& gaps) {
 
 }  // namespace
 
+int64_t main_revision(std::string_view key) {
+  backend::RevisionKey id;
+  return backend::parse_revision_key(key.substr(0, backend::kRevisionKeyBytes), id) ? id.revision.main : 0;
+}
+
+int64_t stored_revision(DatabaseFile& file, std::string_view name) {
+  return main_revision(file.get(Bucket::meta, name).value_or(std::nullopt).value_or(""));
+}
+
 void rebuild_databases(env::FileSystem& files, std::vector<Replica>& replicas, const std::string& directory) {
   std::vector<std::unique_ptr<ReplicaRebuild>> rebuilds;
-  for (Replica& replica : replicas)
-    if (replica.is_corrupt)
-      rebuilds.push_back(
-          std::make_unique<ReplicaRebuild>(files, replica, fmt::format("{}/rebuilt-{}", directory, rebuilds.size())));
+  for (Replica& replica : replicas) {
+    if (!replica.is_corrupt) continue;
+    restore_from_wals(files, replicas, replica);
+    rebuilds.push_back(
+        std::make_unique<ReplicaRebuild>(files, replica, fmt::format("{}/rebuilt-{}", directory, rebuilds.size())));
+  }
   for (const auto& rebuild : rebuilds) rebuild->complete(replicas);
 }
 

@@ -3,6 +3,7 @@
 // the disk, and leave the original files unchanged.
 #pragma once
 
+#include <map>
 #include <memory>
 #include <set>
 #include <string>
@@ -16,15 +17,21 @@ namespace holdfast::recovery {
 
 // The database of one member, in either format.
 struct Replica {
-  std::string path;
+  std::string path, wal_path;
   bool is_corrupt = false;
   bool may_donate = true;
 
   // Set by rebuild_databases() if `is_corrupt`. The file may still have corrupt values, which open_rebuilt_database()
   // replaces.
   absl::StatusOr<std::string> rebuilt = absl::NotFoundError("not rebuilt");  // its path
-  std::vector<backend::Gap> gaps = {};  // where it lacks records, or may have wrong ones
+  std::vector<backend::Gap> gaps = {};               // where it lacks records, or may have wrong ones
+  std::map<std::string, std::string> from_wal = {};  // its corrupt records that a put in any WAL has restored
 };
+
+// Returns the main revision in a key of Bucket::key or in a bound of a gap, or 0 if it has none.
+int64_t main_revision(std::string_view key);
+// Returns the revision that Bucket::meta stores under `name`, or 0 if the record is unreadable.
+int64_t stored_revision(backend::DatabaseFile& file, std::string_view name);
 
 // Writes the rebuilt files into `directory`, which must exist.
 void rebuild_databases(env::FileSystem& files, std::vector<Replica>& replicas, const std::string& directory);

@@ -150,11 +150,6 @@ struct Copy {
   int weight(std::string_view key) const { return survivor->data.is_etcd || cursor->key() != key ? 2 : 3; }
 };
 
-Revision revision_of(std::string_view key) {
-  backend::RevisionKey parsed;
-  return Revision(backend::parse_revision_key(key, parsed) ? parsed.revision.main : 0);
-}
-
 // Each copy has the record `key`, or lacks it although it has later ones.
 void compare_record(const std::vector<Copy*>& copies, std::string_view key) {
   const auto value_of = [key](const Copy* copy) {
@@ -171,7 +166,7 @@ void compare_record(const std::vector<Copy*>& copies, std::string_view key) {
       if (value_of(other) != value_of(copy)) against = std::max(against, votes_for(other));
     if (against == 0 || against < votes_for(copy)) continue;
     Survivor& survivor = *copy->survivor;
-    if (survivor.outvoted + survivor.disputed == 0) survivor.first_difference = revision_of(key);
+    if (survivor.outvoted + survivor.disputed == 0) survivor.first_difference = Revision(main_revision(key));
     ++(against > votes_for(copy) ? survivor.outvoted : survivor.disputed);
   }
 }
@@ -388,6 +383,7 @@ absl::StatusOr<std::vector<absl::Status>> repair_databases(const wal::WalEnviron
   replicas.reserve(survivors.size());
   for (const Survivor& each : survivors)
     replicas.push_back({.path = each.data.backend_file.empty() ? each.paths.backend_path() : each.data.backend_file,
+                        .wal_path = each.paths.wal_path(),
                         .is_corrupt = backend::is_corruption(each.data.database),
                         .may_donate = !each.has_diverged});
   rebuild_databases(environment.files, replicas, directory);
@@ -450,8 +446,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
     survivor.data.database = file.status();
     if (!file.ok()) continue;
     for (const std::string_view key : {backend::kScheduledCompactKey, backend::kFinishedCompactKey})
-      compacted = std::max(compacted,
-                           revision_of((*file)->get(backend::Bucket::meta, key).value_or(std::nullopt).value_or("")));
+      compacted = std::max(compacted, Revision(stored_revision(**file, key)));
     Copy& copy = copies.emplace_back(Copy{&survivor, *std::move(file)});
     copy.cursor = copy.file->cursor(backend::Bucket::key);
     copy.advance();
@@ -463,7 +458,7 @@ uint64_t compare_copies(env::FileSystem& files, std::vector<Survivor>& survivors
     if (open.empty()) return compared;
     const std::string key(
         std::ranges::min(open, {}, [](const Copy* copy) { return copy->cursor->key(); })->cursor->key());
-    if (revision_of(key) <= compacted)
+    if (Revision(main_revision(key)) <= compacted)
       std::erase_if(open, [&](const Copy* copy) { return copy->cursor->key() != key; });
     compared += open.size() > 1 ? 1 : 0;
     compare_record(open, key);

@@ -4,7 +4,7 @@
 #include <map>
 #include <span>
 
-#include "api/lease_references.h"
+#include "api/entry_references.h"
 #include "base/errors.h"
 #include "datadir/snapshot_import.h"
 #include "lease/lessor.h"

@@ -59,7 +59,7 @@ absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& enviro
   const std::vector<raft::EntryId> targets = cluster::plan_log_recovery(local->summary, {}).targets;
   for (const raft::EntryId target : targets)
     for (const raft::EntryId base : {raft::EntryId{log.snapshot.term, log.snapshot.index}, local->summary.committed})
-      if (!log.fragments.trace(base, target).missing)
+      if ((base.index || local->may_replay_from_start) && !log.fragments.trace(base, target).missing)
         return "repair its WAL by itself, because no needed entry is lost";
   if (local->peer_urls.empty())
     return absl::DataLossError("The readable data names no other member to repair the WAL from. " +
@@ -149,9 +149,14 @@ void DataRepair::give_up(std::string_view reason) {
   finish(local_.peer_urls.empty() ? status : datadir::make_needs_new_id(status));
 }
 
+void DataRepair::close_database() {
+  rebuild_.reset();
+  original_ = absl::UnavailableError("not open");
+}
+
 void DataRepair::finish(absl::Status status) {
   has_recovered_log_ = has_recovered_log_ || is_for_log_;
-  rebuild_.reset();
+  close_database();
   local_.log = {};
   std::exchange(done_, nullptr)(std::move(status));
 }
@@ -207,8 +212,9 @@ void DataRepair::recover_log() {
 void DataRepair::complete_log(size_t target, uint64_t requests) {
   if (target == plan_.targets.size()) return on_log_incomplete();
   const wal::LogFragments& fragments = local_.log.fragments;
-  Index missing;
+  Index missing(1);
   for (const raft::Snapshot& base : bases_) {
+    if (!base.metadata.index && !local_.may_replay_from_start) continue;
     const wal::LogFragments::Trace trace =
         fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
     missing = trace.missing;
@@ -357,7 +363,7 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
 
 void DataRepair::replace_database(const std::string& obstacle) {
   fetch_database(std::max(local_.log.snapshot.index, Index(1)), obstacle, [this](const raft::Snapshot&) {
-    rebuild_.reset();
+    close_database();
     has_replaced_ = true;
     finish(fetcher_.replace_database());
   });
@@ -377,7 +383,7 @@ void DataRepair::respond(std::string_view bytes, UniqueFunction<void(absl::Statu
   });
 }
 
-absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::RepairRequest& request) const {
+absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::RepairRequest& request) {
   if (!done_ || request.kind == Kind::open || request.kind == Kind::piece || mutant("repair.needs_intact_donor"))
     return absl::UnavailableError("this member is starting");
   if (request.cluster != local_.self.cluster_id) return error(EtcdError::cluster_id_mismatch);
@@ -391,9 +397,11 @@ absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::Repair
   coverage_probe<"startup.corrupt_member_donates">();
   if (request.kind == Kind::entries) return cluster::donate_entries(files, config_, request);
   if (local_.has_diverged) return error(EtcdError::corrupt);
-  // The copy also has the records that were found in corrupt pages.
-  const auto file =
-      backend::open_corrupt_lmdb_file(files, rebuild_ != nullptr ? rebuild_->copy_path() : config_.backend_path());
+  // The copy also has the records that were found in corrupt pages. It changes, so it is opened for each request.
+  if (rebuild_ == nullptr && !original_.ok() && !backend::is_corruption(original_.status()))
+    original_ = backend::open_donor_lmdb_file(files, config_.backend_path());
+  const auto copy = rebuild_ != nullptr ? backend::open_corrupt_lmdb_file(files, rebuild_->copy_path()) : nullptr;
+  const auto& file = rebuild_ != nullptr ? copy : original_;
   RETURN_IF_ERROR(file.status());
   return cluster::donate_records(request, config_.thresholds, [&](const backend::Gap& gap, backend::Visitor visit) {
     backend::scan_readable(**file, gap, visit);

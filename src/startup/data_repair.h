@@ -8,6 +8,7 @@
 #include <memory>
 #include <string>
 
+#include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
 #include "startup/database_fetcher.h"
 
@@ -46,9 +47,10 @@ class DataRepair {
   void respond(std::string_view request, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
  private:
-  absl::StatusOr<cluster::RepairResponse> donate(const cluster::RepairRequest& request) const;
+  absl::StatusOr<cluster::RepairResponse> donate(const cluster::RepairRequest& request);
   void begin_round();
   void end_round(const std::string& obstacle);
+  void close_database();
   void finish(absl::Status status);
   void give_up(std::string_view reason);
   bool is_overdue() const;
@@ -81,6 +83,7 @@ class DataRepair {
   size_t downloads_ = 0;
   std::vector<raft::Snapshot> bases_;  // committed states at which a recovered log may begin, ascending
   std::unique_ptr<backend::OfflineRebuild> rebuild_;
+  absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> original_;  // for donate(); opening may read all of it
   std::string first_gap_;
 
   // The current round.

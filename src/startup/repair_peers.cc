@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "api/lease_references.h"
+#include "api/entry_references.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -63,15 +63,19 @@ bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
 
 // A restored cluster's log begins with a snapshot in term 1. If its record were forgotten, a leader would send the log
 // from entry 1 to new members, without the restored data. Returns {} if the snapshot's file doesn't exist.
-wal::SnapshotRecord restored_snapshot(env::FileSystem& files, const std::string& directory) {
+absl::StatusOr<wal::SnapshotRecord> restored_snapshot(env::FileSystem& files, const std::string& directory) {
   constexpr uint64_t kBytesMax = 16 << 20;
-  for (const std::string& name : files.list(directory).value_or(std::vector<std::string>())) {
-    if (!name.starts_with("0000000000000001-") || !name.ends_with(".snap")) continue;
-    const auto snapshot =
-        wal::decode_snapshot_file(env::read_file(files, fmt::format("{}/{}", directory, name), kBytesMax).value_or(""));
-    if (snapshot.ok()) return {snapshot->metadata.index, snapshot->metadata.term, snapshot->metadata.conf_state};
+  constexpr std::string_view kFirstTerm = "0000000000000001-";
+  const auto names = env::list_if_present(files, directory);
+  RETURN_IF_ERROR(names.status());
+  for (const std::string& name : *names) {
+    if (!name.starts_with(kFirstTerm) || name.find(".snap") == std::string::npos) continue;
+    const auto bytes = env::read_file(files, fmt::format("{}/{}", directory, name), kBytesMax);
+    const auto snapshot = bytes.ok() ? wal::decode_snapshot_file(*bytes) : bytes.status();
+    RETURN_IF_ERROR(snapshot.status());
+    return wal::SnapshotRecord{snapshot->metadata.index, snapshot->metadata.term, snapshot->metadata.conf_state};
   }
-  return {};
+  return wal::SnapshotRecord();
 }
 
 // Takes the members from the newest readable state and the entries after it, and further URLs from the flags.
@@ -135,10 +139,14 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                     config.wal_path(), config.data_dir));
   LocalData local{.self = *self, .log = *std::move(salvaged)};
   wal::SalvagedLog& log = local.log;
-  if (!log.snapshot.index && !log.corruption.ok()) log.snapshot = restored_snapshot(files, config.snap_dir());
   const auto applied = describe_database(files, config.backend_path(), self->cluster_id);
   if (absl::IsUnknown(applied.status()) || absl::IsPermissionDenied(applied.status())) return applied.status();
   local.applied = applied.value_or(raft::Snapshot());
+  if (!log.snapshot.index && !log.corruption.ok()) {
+    const auto restored = restored_snapshot(files, config.snap_dir());
+    log.snapshot = restored.value_or(log.snapshot);
+    local.may_replay_from_start = restored.ok();
+  }
 
   raft::Snapshot newest = local.applied;
   if (log.snapshot.index > newest.metadata.index) {

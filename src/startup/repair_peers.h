@@ -22,6 +22,8 @@ struct LocalData {
   std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
   std::vector<std::string> own_urls = {};   // as the cluster stores them
   std::set<MemberId> removed = {};
+  // False if the cluster may have been restored, and the record of that snapshot is lost.
+  bool may_replay_from_start = true;
   bool lacks_entries = false;  // see datadir::Marker
   bool has_diverged = false;   // its database is known to differ from those of the other members
 };

@@ -360,4 +360,17 @@ absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::s
   return std::move(salvager.log.fragments);
 }
 
+absl::Status visit_readable_entries(env::FileSystem& files, const std::string& directory,
+                                    absl::FunctionRef<void(const raft::Entry&)> visit) {
+  NullLogger quiet;
+  const auto names = list_segments(files, quiet, directory);
+  RETURN_IF_ERROR(names.status());
+  Salvager salvager(files, directory);
+  for (const SegmentName& name : *names) {
+    RETURN_IF_ERROR(salvager.read(name, /*is_last=*/false));
+    for (const auto& [id, entry] : std::exchange(salvager.log.fragments.entries, {})) visit(entry);
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace holdfast::wal

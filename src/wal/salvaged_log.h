@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "wal/sync_point.h"
 #include "wal/wal.h"
 
@@ -65,5 +66,9 @@ absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& d
 // omit lower ones, so that the payloads exceed `bytes_max` by at most one index. The WAL may be in use.
 absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::string& directory, Index first,
                                             Index last, size_t bytes_max);
+
+// Visits every readable entry, including uncommitted and overwritten ones.
+absl::Status visit_readable_entries(env::FileSystem& files, const std::string& directory,
+                                    absl::FunctionRef<void(const raft::Entry&)> visit);
 
 }  // namespace holdfast::wal

@@ -75,6 +75,11 @@ def zero_pages(member, kind, unless=None):
     assert numbers
 
 
+def zero_meta_pages(member):
+    with open(database(member), "r+b") as file:
+        file.write(bytes(2 * PAGE_BYTES))
+
+
 def tool(*command):
     done = subprocess.run(command, capture_output=True, text=True, timeout=120)
     return done.returncode, done.stdout or done.stderr
@@ -163,13 +168,23 @@ class Damage(unittest.TestCase):
         member = self.start(3)
         identity = member.id()
         member.kill()
-        with open(database(member), "r+b") as file:
-            file.write(bytes(2 * PAGE_BYTES))
+        zero_meta_pages(member)
         self.assertEqual(tool(harness.UTL, "check", member.data_dir)[0], 1)
         self.wait_for_repair(member.start())
         self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 1)
         self.assertEqual(member.id(), identity)
         self.assertTrue(database(member).with_suffix(".damaged").exists())
+
+    def test_a_database_without_meta_pages_donates_its_records(self):
+        self.start_restored(2)
+        first, second = self.cluster.members
+        first.stop(), second.stop()
+        zero_meta_pages(first)
+        zero_page(second, value_of(77))
+        self.assertIn(f"{KEYS} keys", self.recover(first.data_dir)[1])
+        self.cluster.start()
+        for member in first, second:
+            self.wait_for_repair(member)
 
     def test_a_single_member_names_the_key_and_serves_the_others(self):
         member = self.start(1)
@@ -301,6 +316,34 @@ class Damage(unittest.TestCase):
         self.assertEqual(status, 0, output)
         self.assertTrue(self.reads_all(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready()))
 
+    def test_recover_takes_a_value_from_the_put_that_matches_its_checksum(self):
+        member = self.start_restored(1)
+        with connect(member) as client:
+            client.Put(key=b"new", value=b"first value")
+            client.Txn(success=[{"request_put": {"key": b"new", "value": b"right value"}}],
+                       failure=[{"request_put": {"key": b"new", "value": b"wrong value"}}])
+        member.stop()
+        overwrite(member, b"right value", b"wrong")
+        status, output = self.recover(member.data_dir, "--dry-run=false", "--yes")
+        self.assertEqual(status, 0, output)
+        self.assertEqual(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready().get("new"), "right value")
+
+    def test_recover_merges_corrupt_databases_that_differ_by_a_compaction(self):
+        member = self.start_restored(1)
+        with connect(member) as client:
+            client.DeleteRange(key=b"k00076")
+        member.stop()
+        older = shutil.copytree(member.data_dir, member.data_dir + ".older")
+        with connect(member.start().wait_ready()) as client:
+            client.Compact(revision=client.Put(key=b"k00078", value=value_of(79)).header.revision, physical=True)
+        member.stop()
+        zero_page(member, value_of(77))
+        zero_pages(member, OVERFLOW_PAGE, unless=b"<value")  # the index snapshot
+        zero_around(f"{older}/member/snap/db", b"consistent_index", PAGE_BYTES)
+        status, output = self.recover(member.data_dir, older)
+        self.assertEqual(status, 0, output)
+        self.assertIn(f"{KEYS - 1} keys", output)
+
     def test_recover_doesnt_repair_from_an_earlier_cluster_with_the_same_id(self):
         for has_other_term in False, True:
             member = self.start_restored(1)
@@ -324,7 +367,10 @@ class Damage(unittest.TestCase):
         unrepaired = shutil.copytree(member.data_dir, member.data_dir + ".copy")
         member.start().wait_ready().stop()
         self.assertTrue(member.has_said('repaired the WAL","snapshot-index":1,'), member.log())
-        for directory in unrepaired, member.data_dir:
+        without_snapshot = shutil.copytree(unrepaired, unrepaired + "2")
+        next(pathlib.Path(without_snapshot).glob("member/snap/*.snap")).write_bytes(b"corrupt")
+        member.start(f"--data-dir={without_snapshot}").wait_ready().stop()
+        for directory in unrepaired, without_snapshot, member.data_dir:
             os.remove(f"{directory}/member/snap/db")
             self.assertIn("no directory has data that can be used", self.recover(directory)[1])
 
