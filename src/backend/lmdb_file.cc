@@ -85,7 +85,11 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSyst
 }
 
 bool CorruptValue::is_original(std::string_view candidate) const {
-  return candidate.size() == value.size() && lmdb::record_checksum(lmdb::kKeyTree, key, candidate) == checksum;
+  if (candidate.size() != value.size() || lmdb::record_checksum(lmdb::kKeyTree, key, candidate) != checksum)
+    return false;
+  size_t changed = 0;
+  for (size_t i = 0; i < value.size(); ++i) changed += value[i] != candidate[i] && value[i] != '\0';
+  return changed <= 1;
 }
 
 std::vector<CorruptValue> find_corrupt_values(env::FileSystem& files, const std::string& path) {

@@ -26,7 +26,8 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSyst
 
 // A record of Bucket::key that fails its checksum.
 struct CorruptValue {
-  // True if `candidate` has the stored checksum.
+  // True if `candidate` has the stored checksum, and `value` differs from it only in zeroed bytes and one other. The
+  // checksum alone proves too little: it is the same for all values that end with their own CRC-32C.
   bool is_original(std::string_view candidate) const;
 
   std::string key, value;

@@ -124,6 +124,10 @@ void Rebuild::use_found(std::string_view key, std::string_view stored, LmdbWrite
   if (!lmdb::verify_record(lmdb::kKeyTree, key, stored)) return;
   coverage_probe<"backend.record_scavenged">();
   if (fill_placeholder(std::string(key), stored, writer) || !is_in_key_gap(key)) return;
+  if (!knows_free_pages_) {  // it may have been compacted, so the digest must confirm it
+    offered_[lmdb::kKeyTree].emplace(key, stored);
+    return;
+  }
   writer.put_in_tree(lmdb::kKeyTree, key, stored);
   ++scavenged_records_;
 }
@@ -223,9 +227,10 @@ absl::StatusOr<bool> Rebuild::complete(const lmdb::FileState& state, size_t byte
         if (const auto page = lmdb::load<uint64_t>(&pages[at]); page >= next_page_ && page < end) free.insert(page);
       return true;
     });
+    knows_free_pages_ = listed.ok();
     RETURN_IF_ERROR(write([&](LmdbWriter& writer) {
       while (next_page_ < end)
-        if (const uint64_t page = next_page_++; listed.ok() && !free.contains(page))
+        if (const uint64_t page = next_page_++; !free.contains(page) && (knows_free_pages_ || mode_ == Mode::salvage))
           scavenge(state.pages, page, writer);
     }));
     if (end < state.pages.count) return false;

@@ -53,7 +53,7 @@ class Rebuild final : public PackedCopy {
   const RecordFormat format_;
   const bool drops_index_;
   const Mode mode_;
-  bool has_lost_records_ = false, accepts_gaps_ = false;
+  bool has_lost_records_ = false, accepts_gaps_ = false, knows_free_pages_ = true;
   std::string indexed_to_;  // the key of the last chunk
   std::array<std::vector<Gap>, lmdb::kTreeCount> gaps_;
   std::array<Records, lmdb::kTreeCount> offered_;

@@ -30,15 +30,14 @@ using Records = std::vector<backend::StoredRecord>;
 struct Donors {
   // Those with checksums come first. Among equals, one that has compacted less may offer too much, so it comes later.
   std::vector<std::unique_ptr<DatabaseFile>> files;
-  std::map<std::string, std::string> from_wal;
+  std::shared_ptr<const Replica::Values> from_wal;  // shared with the replicas
 };
 
 // A rebuilt file also has the records that were found in corrupt pages.
 Donors open_donors(env::FileSystem& files, const std::vector<Replica>& replicas, const Replica& receiver) {
-  Donors donors;
+  Donors donors{.files = {}, .from_wal = receiver.from_wal};
   std::multimap<std::pair<bool, int64_t>, std::unique_ptr<DatabaseFile>, std::greater<>> ranked;
   for (const Replica& replica : replicas) {
-    if (replica.may_donate) donors.from_wal.insert(replica.from_wal.begin(), replica.from_wal.end());
     if (&replica == &receiver || !replica.may_donate) continue;
     const std::string path = replica.rebuilt.value_or(replica.path);
     auto donor = backend::open_donor_lmdb_file(files, path);
@@ -53,12 +52,17 @@ Donors open_donors(env::FileSystem& files, const std::vector<Replica>& replicas,
 }
 
 // An entry doesn't say which revision it has created, nor whether it has succeeded. So a put's value is used only if it
-// gives a corrupt record its stored checksum.
-void restore_from_wals(env::FileSystem& files, const std::vector<Replica>& replicas, Replica& receiver) {
-  const std::vector<backend::CorruptValue> corrupt = backend::find_corrupt_values(files, receiver.path);
+// is the only one that fits a corrupt record.
+Replica::Values restore_from_wals(env::FileSystem& files, const std::vector<Replica>& replicas) {
+  std::vector<backend::CorruptValue> corrupt;
+  for (const Replica& each : replicas)
+    if (each.is_corrupt && each.may_donate)
+      std::ranges::move(backend::find_corrupt_values(files, each.path), std::back_inserter(corrupt));
   std::multimap<std::string_view, std::pair<const backend::CorruptValue*, mvcc::KeyValueView>> wanted;
   for (const backend::CorruptValue& each : corrupt)
     if (mvcc::KeyValueView pair; mvcc::decode(each.value, pair)) wanted.emplace(pair.key, std::pair(&each, pair));
+  Replica::Values restored;
+  std::set<std::string> ambiguous;
   api::ParsedRequest request;
   const auto try_entry = [&](const raft::Entry& entry) {
     if (entry.type != raft::EntryType::normal || entry.data.empty() || !request.parse(entry.data.view())) return;
@@ -67,14 +71,16 @@ void restore_from_wals(env::FileSystem& files, const std::vector<Replica>& repli
         auto& [record, pair] = at->second;
         if (pair.value.size() != put.value.size()) continue;
         pair.value = put.value;
-        if (std::string bytes = mvcc::encode(pair); record->is_original(bytes))
-          receiver.from_wal[record->key] = std::move(bytes);
+        const std::string bytes = mvcc::encode(pair);
+        if (record->is_original(bytes) && restored.emplace(record->key, bytes).first->second != bytes)
+          ambiguous.insert(record->key);
       }
   };
   // An unreadable WAL is reported elsewhere, and so is a record that stays lost.
   for (const Replica& donor : replicas)
-    if (receiver.from_wal.size() < wanted.size())
-      wal::visit_readable_entries(files, donor.wal_path, try_entry).IgnoreError();
+    if (!wanted.empty()) wal::visit_readable_entries(files, donor.wal_path, try_entry).IgnoreError();
+  for (const std::string& key : ambiguous) restored.erase(key);
+  return restored;
 }
 
 Records read_gaps(DatabaseFile& donor, std::vector<Gap> gaps) {
@@ -95,10 +101,10 @@ Records read_record(DatabaseFile& file, std::string_view key) {
 
 // A revision has the same record on all members.
 std::optional<std::string> borrow(const Donors& donors, std::string_view key) {
-  if (const auto found = donors.from_wal.find(std::string(key)); found != donors.from_wal.end()) return found->second;
   for (const auto& donor : donors.files)
     if (Records found = read_record(*donor, key); !found.empty()) return std::move(found.front().value);
-  return std::nullopt;
+  const auto logged = donors.from_wal->find(key);
+  return logged != donors.from_wal->end() ? std::optional(logged->second) : std::nullopt;
 }
 
 // Returns the donor's key-value records in the gaps of `copy`, without those that the copy's compaction has deleted, as
@@ -199,8 +205,10 @@ class ReplicaRebuild {
       RETURN_IF_ERROR(advance(read_compacted_gaps(*donor, **copy, replica_.gaps), replica_.gaps));
       if (rebuild_ == nullptr) return absl::OkStatus();
     }
+    const auto original = backend::open_donor_lmdb_file(files_, replica_.path);
+    RETURN_IF_ERROR(original.status());
     for (const Gap& gap : replica_.gaps)
-      if (gap.bucket == Bucket::key) RETURN_IF_ERROR(fill_partially(donors, gap));
+      if (gap.bucket == Bucket::key) RETURN_IF_ERROR(fill_partially(**original, donors, gap));
     RETURN_IF_ERROR(advance({}, replica_.gaps));
     if (rebuild_ == nullptr) return absl::OkStatus();
     rebuild_->accept_gaps();
@@ -208,12 +216,10 @@ class ReplicaRebuild {
     return advance({}, none);
   }
 
-  absl::Status fill_partially(const Donors& donors, const Gap& gap) {
-    const auto original = backend::open_donor_lmdb_file(files_, replica_.path);
-    RETURN_IF_ERROR(original.status());
+  absl::Status fill_partially(DatabaseFile& original, const Donors& donors, const Gap& gap) {
     const auto copy = backend::open_corrupt_lmdb_file(files_, rebuild_->copy_path());
     RETURN_IF_ERROR(copy.status());
-    return rebuild_->add_unverified(read_partial_gap(**original, **copy, donors, gap));
+    return rebuild_->add_unverified(read_partial_gap(original, **copy, donors, gap));
   }
 
   void record(const absl::Status& status) {
@@ -354,10 +360,11 @@ int64_t stored_revision(DatabaseFile& file, std::string_view name) {
 }
 
 void rebuild_databases(env::FileSystem& files, std::vector<Replica>& replicas, const std::string& directory) {
+  const auto from_wal = std::make_shared<const Replica::Values>(restore_from_wals(files, replicas));
   std::vector<std::unique_ptr<ReplicaRebuild>> rebuilds;
   for (Replica& replica : replicas) {
     if (!replica.is_corrupt) continue;
-    restore_from_wals(files, replicas, replica);
+    replica.from_wal = from_wal;
     rebuilds.push_back(
         std::make_unique<ReplicaRebuild>(files, replica, fmt::format("{}/rebuilt-{}", directory, rebuilds.size())));
   }

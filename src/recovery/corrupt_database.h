@@ -24,8 +24,9 @@ struct Replica {
   // Set by rebuild_databases() if `is_corrupt`. The file may still have corrupt values, which open_rebuilt_database()
   // replaces.
   absl::StatusOr<std::string> rebuilt = absl::NotFoundError("not rebuilt");  // its path
-  std::vector<backend::Gap> gaps = {};               // where it lacks records, or may have wrong ones
-  std::map<std::string, std::string> from_wal = {};  // its corrupt records that a put in any WAL has restored
+  std::vector<backend::Gap> gaps = {};  // where it lacks records, or may have wrong ones
+  using Values = std::map<std::string, std::string, std::less<>>;
+  std::shared_ptr<const Values> from_wal = {};  // records that puts in the WALs have restored; shared by all replicas
 };
 
 // Returns the main revision in a key of Bucket::key or in a bound of a gap, or 0 if it has none.

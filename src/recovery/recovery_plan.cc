@@ -421,8 +421,8 @@ absl::Status merge_logs(const wal::WalEnvironment& environment, std::vector<Surv
   const bool was_empty = began_empty(environment, survivors);
   for (Survivor& each : survivors) {
     each.began_empty = was_empty;
-    const bool is_complete =
-        each.data.database.ok() && !each.has_diverged && (!each.corruption || each.corruption->dropped.empty());
+    const bool is_complete = each.data.database.ok() && each.data.applied >= each.data.snapshot && !each.has_diverged &&
+                             (!each.corruption || each.corruption->dropped.empty());
     if (!is_complete || each.corruption || each.corrupt_log)
       for (const Survivor& other : survivors) RETURN_IF_ERROR(check_can_merge(files, survivors, each, other));
     if (is_complete || !each.data.log.ok()) continue;

@@ -145,7 +145,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   if (!log.snapshot.index && !log.corruption.ok()) {
     const auto restored = restored_snapshot(files, config.snap_dir());
     log.snapshot = restored.value_or(log.snapshot);
-    local.may_replay_from_start = restored.ok();
+    local.may_replay_from_start = restored.ok() && !local.applied.metadata.index;  // the file may be lost too
   }
 
   raft::Snapshot newest = local.applied;

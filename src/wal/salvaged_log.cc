@@ -365,11 +365,14 @@ absl::Status visit_readable_entries(env::FileSystem& files, const std::string& d
   NullLogger quiet;
   const auto names = list_segments(files, quiet, directory);
   RETURN_IF_ERROR(names.status());
-  Salvager salvager(files, directory);
-  for (const SegmentName& name : *names) {
-    RETURN_IF_ERROR(salvager.read(name, /*is_last=*/false));
-    for (const auto& [id, entry] : std::exchange(salvager.log.fragments.entries, {})) visit(entry);
-  }
+  const auto read = [&](const SegmentName& name, std::string_view suffix) {
+    Salvager salvager(files, directory);
+    absl::Status status = salvager.read(name, /*is_last=*/false, suffix);
+    for (const auto& [id, entry] : salvager.log.fragments.entries) visit(entry);
+    return status;
+  };
+  for (const SegmentName& name : *names) RETURN_IF_ERROR(read(name, ""));
+  for (const SegmentName& name : list_replaced_segments(files, directory)) RETURN_IF_ERROR(read(name, kReplacedSuffix));
   return absl::OkStatus();
 }
 

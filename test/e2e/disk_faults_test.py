@@ -318,15 +318,16 @@ class Damage(unittest.TestCase):
 
     def test_recover_takes_a_value_from_the_put_that_matches_its_checksum(self):
         member = self.start_restored(1)
+        right = b"the right value"
+        wrong = (int.from_bytes(right, "little") ^ 0x105EC76F1).to_bytes(len(right), "little")  # has the same CRC-32C
         with connect(member) as client:
-            client.Put(key=b"new", value=b"first value")
-            client.Txn(success=[{"request_put": {"key": b"new", "value": b"right value"}}],
-                       failure=[{"request_put": {"key": b"new", "value": b"wrong value"}}])
+            client.Put(key=b"new", value=b"the first value")
+            client.Txn(success=[{"request_put": {"key": b"new", "value": right}}], failure=[{"request_put": {"key": b"new", "value": wrong}}])
         member.stop()
-        overwrite(member, b"right value", b"wrong")
+        overwrite(member, right, b"T")
         status, output = self.recover(member.data_dir, "--dry-run=false", "--yes")
         self.assertEqual(status, 0, output)
-        self.assertEqual(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready().get("new"), "right value")
+        self.assertEqual(member.start(f"--data-dir={self.cluster.folder}/new").wait_ready().get("new"), right.decode())
 
     def test_recover_merges_corrupt_databases_that_differ_by_a_compaction(self):
         member = self.start_restored(1)
@@ -368,7 +369,7 @@ class Damage(unittest.TestCase):
         member.start().wait_ready().stop()
         self.assertTrue(member.has_said('repaired the WAL","snapshot-index":1,'), member.log())
         without_snapshot = shutil.copytree(unrepaired, unrepaired + "2")
-        next(pathlib.Path(without_snapshot).glob("member/snap/*.snap")).write_bytes(b"corrupt")
+        next(pathlib.Path(without_snapshot).glob("member/snap/*.snap")).unlink()
         member.start(f"--data-dir={without_snapshot}").wait_ready().stop()
         for directory in unrepaired, without_snapshot, member.data_dir:
             os.remove(f"{directory}/member/snap/db")
@@ -393,6 +394,8 @@ class Damage(unittest.TestCase):
         member = self.start_restored(1)
         member.stop()
         zero_pages(member, BRANCH_PAGE), zero_pages(member, OVERFLOW_PAGE, unless=b"<value")
+        self.assertIn(f"{KEYS} keys", self.recover(member.data_dir)[1])
+        zero_meta_pages(member)
         self.assertIn(f"{KEYS} keys", self.recover(member.data_dir)[1])
 
     def test_recover_applies_entries_that_name_a_lost_lease(self):
