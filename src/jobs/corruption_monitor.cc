@@ -66,13 +66,32 @@ CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const st
   return verdict;
 }
 
+OrphanedAlarms::OrphanedAlarms(const consensus::MemberInfo& member) : member_(member) {
+  for (const apply::Alarm& alarm : member.alarms()) alarmed_at_start_.insert(alarm.member);
+}
+
+// An operator may raise an alarm for any ID, and 0 stands for the whole cluster.
+MemberId OrphanedAlarms::find(apply::AlarmType type) const {
+  for (const apply::Alarm& alarm : member_.alarms()) {
+    if (alarm.type != type || !alarm.member) continue;
+    const auto cluster = member_.cluster();
+    if (cluster->is_removed(alarm.member) ||
+        (alarmed_at_start_.contains(alarm.member) && cluster->find(alarm.member) == nullptr))
+      return alarm.member;
+  }
+  return {};
+}
+
 CorruptionMonitor::CorruptionMonitor(Parts parts, cluster::CorruptionChecks checks, env::Duration request_timeout)
     : parts_(parts),
       checks_(checks),
       request_timeout_(request_timeout),
+      orphaned_alarms_(parts_.member),
       data_checks_(parts_.executor, checks.interval, PeriodicJob::FirstRun::after_interval, [this] { check_data(); }),
       compaction_checks_(parts_.executor, checks.compactions ? checks.compaction_interval : env::Duration::zero(),
-                         PeriodicJob::FirstRun::after_interval, [this] { check_compactions(); }) {}
+                         PeriodicJob::FirstRun::after_interval, [this] { check_compactions(); }),
+      alarm_checks_(parts_.executor, std::chrono::seconds(2), PeriodicJob::FirstRun::at_start,
+                    [this] { check_orphaned_alarm(); }) {}
 
 void CorruptionMonitor::start() {
   if (checks_.interval > env::Duration::zero())
@@ -80,11 +99,13 @@ void CorruptionMonitor::start() {
                     {{"local-member-id", parts_.member.member_id()}, {"interval", go_duration(checks_.interval)}});
   data_checks_.start();
   compaction_checks_.start();
+  alarm_checks_.start();
 }
 
 void CorruptionMonitor::stop() {
   data_checks_.stop();
   compaction_checks_.stop();
+  alarm_checks_.stop();
 }
 
 void CorruptionMonitor::query_others(Revision revision, WithHashes then) {
@@ -223,6 +244,34 @@ void CorruptionMonitor::compare_data(const mvcc::HashResult& before, const PeerH
     // One alarm is enough to stop writes. The next check finds the other members.
     if (!off.empty()) report(off.front());
     parts_.log.info("finished peer corruption check", {{"number-of-peers-checked", checked}});
+  });
+}
+
+// The alarm may have blamed the wrong member, so all others must be compared.
+void CorruptionMonitor::check_orphaned_alarm() {
+  const MemberId owner = leads() ? orphaned_alarms_.find(apply::AlarmType::corrupt) : MemberId();
+  if (!owner) alarm_pause_ = {};
+  if (!owner || checking_data_ || parts_.executor.now() < next_alarm_check_) return;
+  checking_data_ = true;
+  alarm_pause_ = std::clamp<env::Duration>(2 * alarm_pause_, std::chrono::seconds(1), std::chrono::minutes(5));
+  next_alarm_check_ = parts_.executor.now() + alarm_pause_;
+  own_hash([this, owner](const mvcc::HashResult& own) {
+    query_others(own.hash_revision, [this, owner, own](const PeerHashes& others) {
+      checking_data_ = false;
+      if (stopped()) return;
+      const CompactionVerdict verdict =
+          judge(parts_.member.member_id(), {own.hash, own.compact_revision, own.hash_revision}, others);
+      const std::initializer_list<LogField> about = {{"member-id", owner},
+                                                     {"revision", own.hash_revision},
+                                                     {"number-of-peers-checked", verdict.compared},
+                                                     {"number-of-peers", others.size()}};
+      if (verdict.kind != CompactionVerdict::Kind::equal)
+        return parts_.log.warn("keeping the CORRUPT alarm of a former member until all members report the same hash",
+                               about);
+      parts_.log.warn("clearing the CORRUPT alarm of a former member, because all members report the same hash", about);
+      clear_alarm(parts_.proposer, parts_.executor, owner, etcdserverpb::CORRUPT,
+                  [](const absl::Status&) {});  // the next check retries
+    });
   });
 }
 

@@ -1,16 +1,19 @@
 // Detects corrupted data by comparing this member's hashes with those of the other members (etcd
 // server/etcdserver/corrupt.go; OPS-14). A restarted member checks once before it rejoins the cluster. The leader
 // checks periodically: the current data, and the hashes that all members compute at each compaction. If a member's data
-// differ, the leader raises the CORRUPT alarm for it, which stops writes.
+// differ, the leader raises the CORRUPT alarm for it, which stops writes. It clears a former member's alarm once
+// the hashes of the remaining members agree.
 //
 // Free functions compare the hashes. raise_alarm() and clear_alarm() change a member's alarms, including NOSPACE,
 // through raft.
 #pragma once
 
 #include <functional>
+#include <set>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "apply/alarm_store.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "base/types.h"
@@ -61,6 +64,18 @@ struct CompactionVerdict {
 // revision.
 CompactionVerdict judge(MemberId self, const mvcc::CompactionHash& own, const std::vector<PeerHash>& others);
 
+// Finds the alarms of IDs that are no longer members: removed ones, and those that a restored snapshot has brought along.
+class OrphanedAlarms {
+ public:
+  explicit OrphanedAlarms(const consensus::MemberInfo& member);  // call it at startup
+  // Returns the owner of one such alarm, or 0.
+  MemberId find(apply::AlarmType type) const;
+
+ private:
+  const consensus::MemberInfo& member_;
+  std::set<MemberId> alarmed_at_start_;  // after a restore, these IDs are neither members nor removed
+};
+
 class CorruptionMonitor : public BackgroundJob {
  public:
   struct Parts {
@@ -96,6 +111,7 @@ class CorruptionMonitor : public BackgroundJob {
   absl::Status judge_import(const mvcc::HashResult& own, const PeerHashes& others);
   void check_data();
   void compare_data(const mvcc::HashResult& before, const PeerHashes& others);
+  void check_orphaned_alarm();
   void check_compactions();
   void check_compaction(std::vector<mvcc::CompactionHash> newest_first, size_t next);
   // Returns true if older compactions needn't be checked.
@@ -111,7 +127,10 @@ class CorruptionMonitor : public BackgroundJob {
   bool checking_data_ = false;
   bool checking_compactions_ = false;
   Revision newest_equal_;  // newest compaction whose hashes were equal on all members
-  PeriodicTask data_checks_, compaction_checks_;
+  OrphanedAlarms orphaned_alarms_;
+  env::Instant next_alarm_check_;
+  env::Duration alarm_pause_{0};
+  PeriodicTask data_checks_, compaction_checks_, alarm_checks_;
 };
 
 // Raises `alarm` (NOSPACE or CORRUPT) for `member` through raft (etcd server.go, corrupt.go; GEN-15, OPS-14). `done`

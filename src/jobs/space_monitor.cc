@@ -33,9 +33,7 @@ SpaceMonitor::SpaceMonitor(Parts parts, Options options)
       used_ratio_(parts_.metrics.gauge("holdfast_server_quota_used_ratio",
                                        "Used part of the backend quota: 1 means that writes are rejected.")),
       warning_(parts_.metrics.gauge("holdfast_server_space_warning",
-                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {
-  for (const apply::Alarm& alarm : parts_.member.alarms()) alarmed_at_start_.insert(alarm.member);
-}
+                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {}
 
 void SpaceMonitor::run() {
   const double used = used_part_of_quota();
@@ -49,7 +47,7 @@ void SpaceMonitor::run() {
   const bool alarm = has_alarm();
   if (!disk_full) {
     gave_up_leadership_ = has_missed_responses_ = false;
-    const MemberId owner = alarm ? parts_.member.member_id() : former_member_with_alarm();
+    const MemberId owner = alarm ? parts_.member.member_id() : orphaned_alarms_.find(apply::AlarmType::nospace);
     if (owner && has_space_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd(owner);
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
@@ -157,18 +155,6 @@ bool SpaceMonitor::has_alarm() const {
   const std::vector<apply::Alarm> alarms = parts_.member.alarms();
   return std::find(alarms.begin(), alarms.end(), apply::Alarm{parts_.member.member_id(), apply::AlarmType::nospace}) !=
          alarms.end();
-}
-
-// An operator may raise an alarm for any ID, such as 0.
-MemberId SpaceMonitor::former_member_with_alarm() const {
-  for (const apply::Alarm& alarm : parts_.member.alarms()) {
-    if (alarm.type != apply::AlarmType::nospace || !alarm.member) continue;
-    const auto cluster = parts_.member.cluster();
-    if (cluster->is_removed(alarm.member) ||
-        (alarmed_at_start_.contains(alarm.member) && cluster->find(alarm.member) == nullptr))
-      return alarm.member;
-  }
-  return {};
 }
 
 void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {

@@ -21,6 +21,7 @@
 #include "env/file_system.h"
 #include "env/metrics.h"
 #include "env/process.h"
+#include "jobs/corruption_monitor.h"
 #include "jobs/periodic_job.h"
 #include "server/leader_transfer.h"
 
@@ -63,7 +64,6 @@ class SpaceMonitor : public PeriodicJob {
   void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
-  MemberId former_member_with_alarm() const;
   void clear_alarm_without_etcd(MemberId owner);
   void clear_alarm(MemberId owner);
 
@@ -72,7 +72,7 @@ class SpaceMonitor : public PeriodicJob {
   const api::Quota quota_;
   env::Gauge& used_ratio_;
   env::Gauge& warning_;
-  std::set<MemberId> alarmed_at_start_;  // after a restore, these IDs are neither members nor removed
+  OrphanedAlarms orphaned_alarms_{parts_.member};
   int warned_percent_ = 0;
   bool disk_was_full_ = false;
   bool stops_puts_ = false;
