@@ -289,8 +289,10 @@ class StartCheck {
     if (!expect_access(data.status(), settings_.data_dir)) return "";
     absl::Status unusable = datadir::check_markers(files_, settings_);
     NullLogger quiet;
-    if (const auto copy = startup::check_for_copy({files_, clock_, quiet, metrics}, settings_);
-        !expect_access(copy.status(), settings_.data_dir))
+    const absl::Status copy = startup::check_for_copy({files_, clock_, quiet, metrics}, settings_).status();
+    if (datadir::needs_new_id(copy))
+      unusable.Update(copy);
+    else if (!expect_access(copy, settings_.data_dir))
       return "";
     const absl::Status& log = data->log.ok() ? data->both : data->log;
     const bool tries_log_repair =

@@ -46,16 +46,10 @@ void DirectoryProbe::enable() {
 
 std::string DirectoryProbe::find_detached_path() const {
   if (!sees_locks_) return "";
+  if (is_unlocked(files_, guard_path(config_)) && !is_guard_deleted(files_, config_)) return config_.data_dir;
+  if (!lacks_wal_locks(files_, config_.wal_path())) return "";
   // The second look covers a new segment that took over during the first.
-  const auto lacks_wal = [this] {
-    if (!lacks_wal_locks(files_, config_.wal_path())) return false;
-    return lacks_wal_locks(files_, config_.wal_path());
-  };
-  const bool lacks_guard = is_unlocked(files_, guard_path(config_));
-  // In one directory, both locks must be gone, because somebody may have deleted a single file.
-  if (config_.wal_dir.empty()) return lacks_guard && lacks_wal() ? config_.data_dir : "";
-  if (lacks_guard && !is_guard_deleted(files_, config_)) return config_.data_dir;
-  return lacks_wal() ? config_.wal_dir : "";
+  return lacks_wal_locks(files_, config_.wal_path()) ? config_.wal_path() : "";
 }
 
 absl::Status AttachedFiles::check_attached(const std::string& path) const {

@@ -106,7 +106,8 @@ void Boot::wait_for_lock(uint64_t polls) {
     return;
   }
   if (!enter(State::inspecting)) return;
-  if (absl::Status status = inspect(); !status.ok()) return fail(std::move(status));
+  if (absl::Status status = inspect(); !status.ok())
+    return absl::IsFailedPrecondition(status) ? wait_for_cluster(std::move(status)) : fail(std::move(status));
   if (had_wal_) return has_etcd_database_ ? check_takeover() : open_member();
   if (!config_.is_auto()) return find_cluster();
   wait_for_cluster(datadir::prepare_data_directory(files, config_).status());

@@ -9,7 +9,8 @@
 
 namespace holdfast::startup {
 
-// FailedPrecondition, with the remedies, for such a copy. Otherwise returns whether store_start_settings() should be
+// FailedPrecondition, with the remedies, for such a copy. With automatic membership, another member's directory
+// gives an error for which datadir::needs_new_id() is true. Otherwise returns whether store_start_settings() should be
 // called once the member is open: a new address counts only when the cluster has stored it. Changes nothing.
 absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 absl::Status store_start_settings(env::FileSystem& files, const cluster::MemberConfig& config);
