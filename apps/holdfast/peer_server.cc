@@ -58,7 +58,8 @@ void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataR
 
 absl::Status PeerServer::serve(member::Member& member) {
   const consensus::MemberInfo& info = member.info();
-  transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls}, member);
+  transport_.start({info.member_id(), info.cluster_id(), member_config_.advertise_peer_urls, member.incarnation()},
+                   member);
   peer::add_lease_endpoints(endpoints_, member.leases());
   endpoints_.add(peer::kPromotePath,
                  peer::promote_endpoint(

@@ -66,7 +66,7 @@ std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& o
     const absl::StatusOr<MemberStatus>& status = found->second;
     if (runs_etcd(status) ? !self.connected.contains(each.id)
                           : !status.ok() || !status->is_running() || status->id != each.id || !status->leader ||
-                                status->lacks_entries || status->is_stopping)
+                                !status->can_vote() || status->is_stopping)
       continue;
     ++running;
     if (!status.ok() || !(status->is_detached || status->has_corruption)) ++intact;

@@ -54,13 +54,14 @@ std::string to_json(const MemberStatus& s) {
       R"({{"state":"{}","id":{},"name":{},"auto":{},"token":{},"wanted":{},"waitsFor":{},"cluster":{},"term":{},)"
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
-      R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{}}})",
+      R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
+      R"("otherHistory":{},"duplicates":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
-      s.has_corruption, s.is_stopping, s.is_detached);
+      s.has_corruption, s.is_stopping, s.is_detached, s.has_other_history, json_ids(s.duplicates));
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -90,6 +91,8 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "fullDisk") return value.boolean(s.has_full_disk);
     if (name == "corruption") return value.boolean(s.has_corruption);
     if (name == "stopping") return value.boolean(s.is_stopping);
+    if (name == "otherHistory") return value.boolean(s.has_other_history);
+    if (name == "duplicates") return read_ids(value, s.duplicates);
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);
     if (name == "restores") return value.string(s.restores);

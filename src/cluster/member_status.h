@@ -36,6 +36,7 @@ struct MemberStatus {
   bool is_waiting() const { return state == State::empty || state == State::unusable; }
   bool is_running() const { return state == State::running; }
   bool leads() const { return is_running() && leader == id; }
+  bool can_vote() const { return !lacks_entries && !has_other_history; }
   bool operator==(const MemberStatus&) const = default;
 
   State state = State::running;
@@ -56,17 +57,19 @@ struct MemberStatus {
   Index applied = {};
   std::vector<membership::MemberRecord> members = {};
   std::set<MemberId> removed = {};
-  std::set<MemberId> connected = {};  // the peers to which it has an active connection
-  std::string server_version = {};    // of the etcd API, regardless of --max-cluster-version
-  std::string cluster_version = {};   // empty: not decided
+  std::set<MemberId> connected = {};   // the peers to which it has an active connection
+  std::set<MemberId> duplicates = {};  // IDs under which a second process runs; its own if a peer has refused this one
+  std::string server_version = {};     // of the etcd API, regardless of --max-cluster-version
+  std::string cluster_version = {};    // empty: not decided
   bool is_downgrading = false;
   // --leader-priority; higher values are preferred as leader. Reported as 0 while --members-file doesn't list the
-  // member, or any of the six conditions below is true.
+  // member, or any of the conditions below is true.
   uint64_t leader_priority = kDefaultLeaderPriority;
-  bool lacks_entries = false;   // its log has lost acknowledged entries, so it doesn't vote
-  bool has_slow_disk = false;   // jobs::StallMonitor has recently found its disk slow
-  bool has_full_disk = false;   // or nearly full; see jobs::SpaceMonitor
-  bool has_corruption = false;  // in its database, not repaired yet
+  bool lacks_entries = false;      // its log has lost acknowledged entries, so it doesn't vote
+  bool has_other_history = false;  // see consensus::Fence
+  bool has_slow_disk = false;      // jobs::StallMonitor has recently found its disk slow
+  bool has_full_disk = false;      // or nearly full; see jobs::SpaceMonitor
+  bool has_corruption = false;     // in its database, not repaired yet
   bool is_stopping = false;
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};

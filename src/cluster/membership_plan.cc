@@ -76,7 +76,7 @@ class Planner {
     // A member that has moved follows its leader over the connections that it opens itself.
     if (!self_.connected.contains(each.member) && !moved_.contains(each.member)) return false;
     if (runs_etcd(each.status)) return true;
-    return runs_as_member(each) && each.status->leader == self_.leader && !each.status->lacks_entries;
+    return runs_as_member(each) && each.status->leader == self_.leader && each.status->can_vote();
   }
   std::nullopt_t blocked(const Participant& each, std::string_view why) {
     obstacles_.push_back(fmt::format("{} {}", each.name, why));
@@ -90,6 +90,8 @@ class Planner {
     const MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
     if (status.name != each.name) return fmt::format("has the URL of {}", status.name);
+    if (status.is_running() && record(status.id) != nullptr)
+      return fmt::format("runs under the ID of {}", unwanted(*record(status.id)).name);
     if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
     if (status.token != self_.token) return "has another --initial-cluster-token";
     if (status.wanted.empty()) return fmt::format("isn't ready ({})", status.waits_for);
@@ -154,7 +156,9 @@ class Planner {
       return blocked(each, "has no data, but its former self is still connected");
     if (votes(each) && !keeps_quorum_without(each))
       return blocked(each, "has no data, and the other voters have no quorum");
-    return MembershipStep{Action::remove, *record(each.member), fmt::format("{} has lost its data", each.name)};
+    return MembershipStep{Action::remove, *record(each.member),
+                          fmt::format("{} has lost its data: the process at its URL waits to join as {:x}", each.name,
+                                      each.status->id.value)};
   }
 
   Step addition(const Participant& each) {

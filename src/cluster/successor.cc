@@ -14,7 +14,7 @@ Health health_of(const SuccessorCandidate& candidate) {
   if (runs_etcd(candidate.status)) return Health::healthy;
   if (!candidate.status.ok()) return Health::no_response;
   const MemberStatus& status = *candidate.status;
-  if (!status.is_running() || status.id != candidate.id || status.is_stopping || status.lacks_entries)
+  if (!status.is_running() || status.id != candidate.id || status.is_stopping || !status.can_vote())
     return Health::cannot_lead;
   if (status.has_slow_disk) return Health::slow_disk;
   if (status.has_full_disk) return Health::full_disk;

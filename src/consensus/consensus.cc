@@ -97,6 +97,13 @@ absl::Status Consensus::open_raft() {
   options.store_lacks_entries = [this](bool lacks) {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };
+  if (config.is_auto())
+    options.on_needs_replacement = [this] {
+      writer_->after_appends([this] {
+        datadir::give_up_id(dependencies_.environment, dependencies_.config, datadir::Marker::retired,
+                            "it lacks entries that it has acknowledged, and the leader has a quorum without it");
+      });
+    };
   options.free_log_space_if_low = [this] { return writer_->free_space_if_low(); };
   raft = std::make_unique<RaftOwner>(RaftOwner::Parts{.executor = executors.raft,
                                                       .log_executor = executors.log,
@@ -120,9 +127,6 @@ void Consensus::store_lacks_entries(bool lacks) {
   if (!status.ok())
     environment.log.error("failed to store whether this member lacks entries",
                           {{"lacks-entries", lacks}, {"error", message(status)}});
-  else if (lacks && config.is_auto())
-    environment.process.restart(
-        fmt::format("{}, because it lacks entries that it has acknowledged", datadir::kNeedsNewId));
 }
 
 void Consensus::open_apply() {

@@ -19,16 +19,6 @@ constexpr uint64_t kCounterMax = uint64_t{1} << 62;
 // In election timeouts. A leader tries to transfer leadership after two (jobs::StallMonitor).
 constexpr int kUnsavedTimeoutsMax = 3;
 constexpr int kTicksBetweenErrors = 50;
-constexpr std::string_view kEntriesLost =
-    "this member lacks entries that it has acknowledged. If its data directory was deleted or replaced by an older "
-    "copy, remove the member from the cluster and add it again with an empty one";
-
-constexpr std::string_view kOtherHistory =
-    "this member is the only voter by its own log, so the sender has a different history under the same cluster ID";
-// A sole voter stops leading after this many heartbeats of another leader, so that one stray message costs nothing.
-constexpr int kForeignHeartbeatsMin = 3;
-// It leads again after this many election timeouts without any, unless they had continued for as long.
-constexpr int kFenceTimeouts = 3;
 
 bool is_valid_snapshot(const raft::Message& message, const raft::ProgressTracker& tracker) {
   if (!message.snapshot) return false;
@@ -49,8 +39,9 @@ bool is_removal(const raft::Entry& entry) {
   return change.ok() && change->type == raft::ConfChangeType::remove_node;
 }
 
-bool is_vote_request(const raft::Message& m) {
-  return m.type == raft::MessageType::vote || m.type == raft::MessageType::pre_vote;
+bool is_from_leader_or_candidate(const raft::Message& m) {
+  using enum raft::MessageType;
+  return m.type == heartbeat || m.type == app || m.type == snap || m.type == timeout_now || is_vote_request(m);
 }
 
 // Delays vote requests until the candidate's own vote is on disk (Raft paper 5.2, 5.6): they become responses of the
@@ -86,7 +77,7 @@ GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries)
       logger_(*config.logger),
       unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
       silent_ticks_max_(config.election_tick),
-      log_state_(lacks_entries ? LogState::recovering : LogState::unknown),
+      rollback_(raft(), config, lacks_entries),
       conf_state_(config.storage->initial_state().conf_state) {}
 
 void GuardedNode::tick() {
@@ -94,35 +85,36 @@ void GuardedNode::tick() {
   const raft::Unstable& unsaved = raft().log().unstable();
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
   unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
-  const int64_t fence_ticks = kFenceTimeouts * silent_ticks_max_;
-  ++foreign_.silent_ticks;
-  if (foreign_.silent_ticks > fence_ticks && foreign_.active_ticks < fence_ticks) foreign_ = {};
-  if (!lacks_entries() && !is_fenced()) RawNode::tick();
+  rollback_.tick();
+  idle_ticks_ = may_campaign() ? 0 : idle_ticks_ + 1;
+  if (idle_ticks_ == 0) RawNode::tick();
   // A voter notices the loss of its leader by campaigning. Clients that require a leader must leave a learner too.
-  if (raft().election_elapsed() > silent_ticks_max_ && is_learner() && has_leader()) (void)forget_leader();
+  const int64_t silent_ticks = idle_ticks_ + (is_learner() ? raft().election_elapsed() : 0);
+  if (silent_ticks > silent_ticks_max_ && has_leader()) (void)forget_leader();
 }
 
 void GuardedNode::campaign() {
-  if (!is_fenced()) (void)RawNode::campaign();
+  if (may_campaign()) (void)RawNode::campaign();
 }
 
 bool GuardedNode::is_only_voter() const {
   return conf_state_.voters.size() == 1 && conf_state_.voters.front() == id() && conf_state_.voters_outgoing.empty();
 }
 
-bool GuardedNode::is_fenced() const {
-  return is_only_voter() && (is_forbidden_alone_ || foreign_.heartbeats >= kForeignHeartbeatsMin);
+Fence GuardedNode::fence() const {
+  return sole_voter_check_ == SoleVoterCheck::contradicted && is_only_voter() ? Fence::other_history
+                                                                              : rollback_.fence();
 }
 
-void GuardedNode::forbid_leading_alone(bool is_forbidden) {
-  is_forbidden_alone_ = is_forbidden;
-  if (is_fenced() && state() != raft::StateType::follower) step_down();
+void GuardedNode::set_sole_voter_check(SoleVoterCheck result) {
+  sole_voter_check_ = result;
+  if (!may_campaign() && state() != raft::StateType::follower) step_down();
 }
 
 std::optional<std::set<MemberId>> GuardedNode::pending_learners_of_sole_voter() const {
   const auto& log = raft().log();
   // A member that catches up passes through configurations that are long gone, such as that of the first entry.
-  if (!is_only_voter() || lacks_entries() || log.last_id().term <= Term(1)) return std::nullopt;
+  if (!is_only_voter() || rollback_.lacks_entries() || log.last_id().term <= Term(1)) return std::nullopt;
   const auto pending = log.entries(applied() + 1, UINT64_MAX);
   if (!pending.ok()) return std::nullopt;  // a snapshot is being installed
   std::set<MemberId> learners;
@@ -136,20 +128,6 @@ std::optional<std::set<MemberId>> GuardedNode::pending_learners_of_sole_voter() 
   return learners;
 }
 
-void GuardedNode::on_foreign_heartbeat(const raft::Message& heartbeat) {
-  if (foreign_.heartbeats > 0) foreign_.active_ticks += foreign_.silent_ticks;
-  foreign_.silent_ticks = 0;
-  ++foreign_.heartbeats;
-  if (foreign_.heartbeats != kForeignHeartbeatsMin) return;
-  logger_.error(
-      "{:x} stops serving, because {:x} leads this cluster in term {}, although it isn't a voter here. If this "
-      "member's "
-      "disk was rolled back, replace the member. If you have restored it on purpose, stop the former members, and "
-      "restart this one",
-      id().value, heartbeat.from.value, heartbeat.term.value);
-  step_down();
-}
-
 // Returns why raft must not process the message, or an empty string.
 std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   using enum raft::MessageType;
@@ -158,45 +136,27 @@ std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   if (m.term.value > kCounterMax || m.index.value > kCounterMax) return "its term or index is too large";
   if (m.term == Term(0) && m.type != prop && m.type != raft::MessageType::read_index) return "it has no term";
   if (m.type == snap && !is_valid_snapshot(m, raft().tracker())) return "its snapshot is invalid";
-  const bool is_election = is_vote_request(m) || m.type == timeout_now;
-  if ((m.type == heartbeat || m.type == app || m.type == snap || is_election) && is_only_voter() &&
-      pending_learners_of_sole_voter())
-    return kOtherHistory;
   const Index last = raft().log().last_index();
   if (m.type == app_resp && !m.reject && state() == raft::StateType::leader && m.term == term() && m.index > last)
     return "it acknowledges entries that don't exist";
-  if (unsaved_ticks_ > unsaved_ticks_max_) return "this member's disk hangs";
-  if (log_state_ == LogState::recovering && is_election)
-    return "this member doesn't vote until a leader has sent its lost entries again. If no leader can be elected "
-           "without it, see `holdfastutl recover`";
-  if (m.type == heartbeat && m.term >= term()) return m.commit > last ? kEntriesLost : "";
-  return log_state_ == LogState::incomplete ? kEntriesLost : "";
-}
-
-void GuardedNode::compare_log_with(const raft::Message& heartbeat) {
-  if (heartbeat.commit > raft().log().last_index()) {
-    coverage_probe<"consensus.acknowledged_entries_lost">();
-    missed_entries_ = true;
-    // Entries can only be lost across a restart. Later, it is the heartbeat that is wrong.
-    if (log_state_ != LogState::confirmed) log_state_ = LogState::incomplete;
-  } else if (log_state_ == LogState::unknown || raft().log().term_or_zero(heartbeat.commit) == heartbeat.term) {
-    // A log with an entry of the leader's term has all that was committed in earlier terms (Raft paper 5.4).
-    log_state_ = LogState::confirmed;
-  } else if (log_state_ == LogState::incomplete) {
-    log_state_ = LogState::recovering;
-  }
+  return unsaved_ticks_ > unsaved_ticks_max_ ? "this member's disk hangs" : "";
 }
 
 bool GuardedNode::admit(const raft::Message& message) {
-  const std::string_view objection = rejection_reason(message);
-  if (state() == raft::StateType::leader) log_state_ = LogState::confirmed;
-  const bool is_heartbeat = message.type == raft::MessageType::heartbeat && message.term >= term();
-  if (is_heartbeat && (objection.empty() || objection == kEntriesLost)) compare_log_with(message);
+  std::string_view objection = rejection_reason(message);
+  if (objection.empty() && is_only_voter() && is_from_leader_or_candidate(message) &&
+      pending_learners_of_sole_voter()) {
+    if (message.from == last_removed_) return false;
+    objection = rollback_.reject_as_sole_voter(message);
+  }
+  if (objection.empty()) objection = rollback_.check(message);
   if (objection.empty()) return true;
-  if (objection == kOtherHistory && message.from == last_removed_) return false;
-  if (objection == kOtherHistory && message.type == raft::MessageType::heartbeat) on_foreign_heartbeat(message);
+  if (fence() != Fence::none && (has_leader() || state() != raft::StateType::follower)) step_down();
   if (quiet_ticks_ == 0) {
     quiet_ticks_ = kTicksBetweenErrors;
+    if (fence() == Fence::lost_entries && raft().tracker().progress.find(message.from) != nullptr &&
+        message.from != id())
+      notified_peer_ = message.from;
     logger_.error("{:x} [lastindex: {}] dropped {} from {:x} [term: {}, index: {}, commit: {}]: {}", id().value,
                   raft().log().last_index().value, raft::name(message.type), message.from.value, message.term.value,
                   message.index.value, message.commit.value, objection);
@@ -208,6 +168,8 @@ bool GuardedNode::admit(const raft::Message& message) {
 void GuardedNode::learn_commit_from(const raft::Message& request) {
   const auto& log = raft().log();
   if (has_leader() || request.commit <= committed() || request.commit > request.index) return;
+  // A leader of this member's term may not have what a later term has committed.
+  if (request.term > term() + (request.type == raft::MessageType::pre_vote ? 1 : 0)) return;
   if (!request.log_term || log.term_or_zero(request.index) != request.log_term) return;
   const auto entries = log.entries(committed() + 1, UINT64_MAX);
   const auto is_committed_removal = [&](const raft::Entry& entry) {
@@ -220,7 +182,11 @@ void GuardedNode::learn_commit_from(const raft::Message& request) {
 
 void GuardedNode::step_from_peer(raft::Message message) {
   if (!admit(message)) return;
-  if (is_vote_request(message)) learn_commit_from(message);
+  if (message.from == lead()) idle_ticks_ = 0;
+  if (is_vote_request(message)) {
+    (void)step(message);
+    return learn_commit_from(message);
+  }
   // Raft delays early read-index requests itself, except if there is only one voter. Its learners repeat them when they
   // have applied the first entry of its term.
   const bool only_voter = conf_state_.voters.size() <= 1 && conf_state_.voters_outgoing.empty();
@@ -275,8 +241,12 @@ bool GuardedNode::read_index(SharedBytes context) {
 
 raft::Ready GuardedNode::ready() {
   raft::Ready ready = RawNode::ready();
-  for (raft::Message& message : ready.messages)
+  for (raft::Message& message : ready.messages) {
     if (is_vote_request(message)) message.commit = committed();
+    rollback_.annotate(message);
+    for (raft::Message& response : message.responses) rollback_.annotate(response);
+  }
+  if (notified_peer_) ready.messages.push_back(rollback_.loss_notice(std::exchange(notified_peer_, {})));
   if (!mutant("server.asks_for_votes_before_saved")) request_votes_when_saved(ready.messages);
   drop_superseded_commits(ready.messages);
   for (raft::Message& message : ready.messages)

@@ -1,9 +1,7 @@
 // GuardedNode wraps raft::RawNode and adds the safety checks and optimizations that a server needs beyond etcd's raft
 // library:
 //  - It drops messages that no correct member sends. Raft would abort the process on them.
-//  - If the first heartbeat shows that this member has lost entries, it takes no part in elections until a new leader
-//    has sent them again (docs/decisions/0081).
-//  - A sole voter neither follows nor elects another leader, and stops leading if one keeps sending heartbeats (docs/decisions/0117).
+//  - After a rollback of disks, it takes no part in elections, and follows no other history (RollbackGuard).
 //  - While its disk hangs, it drops all messages, so that clients and the other members see that it has failed.
 //  - A leader confirms no read index before it has committed an entry of its term, even if it is the only voter.
 //  - Nor does a removed leader that leaves one voter behind. Raft would mistake itself for that voter.
@@ -22,6 +20,7 @@
 #include <string_view>
 #include <vector>
 
+#include "consensus/rollback_guard.h"
 #include "raft/raw_node.h"
 #include "raft/storage.h"
 
@@ -29,12 +28,13 @@ namespace holdfast::consensus {
 
 class GuardedNode : private raft::RawNode {
  public:
-  // `config.async_storage_writes` must be set. `lacks_entries` is the value that lacks_entries() had before the
-  // restart.
+  // `config.async_storage_writes` must be set. For `lacks_entries`, see RollbackGuard.
   explicit GuardedNode(const raft::Config& config, bool lacks_entries = false);
+  GuardedNode(const GuardedNode&) = delete;
+  GuardedNode& operator=(const GuardedNode&) = delete;
 
   using RawNode::applied, RawNode::committed, RawNode::has_leader, RawNode::id, RawNode::state, RawNode::term;
-  using RawNode::has_ready, RawNode::propose;
+  using RawNode::propose;
   using RawNode::report_snapshot, RawNode::report_unreachable, RawNode::transfer_leader;
   const RawNode& raw() const { return *this; }
 
@@ -46,6 +46,7 @@ class GuardedNode : private raft::RawNode {
   // Requests a read index. Returns false and does nothing if this member leads but can't confirm reads: it has been
   // removed and leaves one voter, or hasn't committed an entry of its term yet. Retry after the first commit of a term.
   bool read_index(SharedBytes context);
+  bool has_ready() const { return notified_peer_ || RawNode::has_ready(); }
   raft::Ready ready();
 
   // False while a conf change isn't applied. Raft would drop another one, and its client would wait in vain.
@@ -66,26 +67,20 @@ class GuardedNode : private raft::RawNode {
   // If this member is the only voter, and no entry that it hasn't applied adds another one, returns the learners that
   // those entries add.
   std::optional<std::set<MemberId>> pending_learners_of_sole_voter() const;
-  // While this is set, the member doesn't lead if it is the only voter.
-  void forbid_leading_alone(bool is_forbidden);
+  // Sets what jobs::HistoryCheck has found. It applies while this member is the only voter.
+  enum class SoleVoterCheck : uint8_t { unchecked, may_lead, contradicted };
+  void set_sole_voter_check(SoleVoterCheck result);
   bool is_learner() const;
-  // True if, since this process started, a heartbeat has carried a commit index beyond the end of the log. That means
-  // that this member has lost entries that it had acknowledged. Stays true after it has received them again.
-  bool has_missed_entries() const { return missed_entries_; }
-  // True while this member neither votes nor campaigns, because it has lost acknowledged entries and hasn't received
-  // them again. The caller must persist this value and pass it to the constructor after a restart.
-  bool lacks_entries() const { return log_state_ == LogState::incomplete || log_state_ == LogState::recovering; }
+  const RollbackGuard& rollback_guard() const { return rollback_; }
+  Fence fence() const;
 
  private:
-  // Whether the log has all entries that the leader expects.
-  enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
-
   bool is_only_voter() const;
-  bool is_fenced() const;
-  void on_foreign_heartbeat(const raft::Message& heartbeat);
+  bool may_campaign() const {
+    return !rollback_.abstains() && !(is_only_voter() && sole_voter_check_ != SoleVoterCheck::may_lead);
+  }
   bool is_only_voter_another() const;
   std::string_view rejection_reason(const raft::Message& message) const;
-  void compare_log_with(const raft::Message& heartbeat);
   void learn_commit_from(const raft::Message& request);
   bool admit(const raft::Message& message);
   void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);
@@ -95,15 +90,12 @@ class GuardedNode : private raft::RawNode {
   const int64_t silent_ticks_max_;
   int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
   Index first_unsaved_;
-  bool missed_entries_ = false;
-  LogState log_state_;
-  bool is_forbidden_alone_ = false;
-  struct {
-    int64_t heartbeats = 0;
-    int64_t active_ticks = 0, silent_ticks = 0;  // from the first heartbeat to the last, and since then
-  } foreign_;                                    // another leader, although this member is the sole voter
-  MemberId last_removed_;                        // its last heartbeats may still be queued
-  int quiet_ticks_ = 0;                          // until a dropped message is logged again
+  RollbackGuard rollback_;
+  SoleVoterCheck sole_voter_check_ = SoleVoterCheck::may_lead;
+  int64_t idle_ticks_ = 0;  // that raft has missed since the leader's last message
+  MemberId notified_peer_;  // gets RollbackGuard::loss_notice() with the next Ready
+  MemberId last_removed_;   // its last heartbeats may still be queued
+  int quiet_ticks_ = 0;     // until a dropped message is logged again
   raft::ConfState conf_state_;
   std::deque<raft::Message> delayed_changes_;
   std::pair<Term, Index> acknowledged_;  // the last acknowledgement sent to a leader

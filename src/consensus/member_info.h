@@ -31,6 +31,13 @@ namespace holdfast::consensus {
 
 class SnapshotPieces;  // consensus/snapshot.h
 
+// Why a member serves no keys, not even to serializable reads (docs/decisions/0117).
+enum class Fence : uint8_t {
+  none,
+  lost_entries,   // its log lacks entries that it has acknowledged
+  other_history,  // other members have a different history under the same cluster ID
+};
+
 // Thread-safe; every call returns at once. Each value was correct at some recent moment, but two values may be from
 // different moments. The methods up to store() are called for each request and cost one or two atomic loads. The others
 // may take a lock and copy.
@@ -48,6 +55,7 @@ class MemberInfo {
   virtual bool is_learner() const = 0;
   // True for a learner without --learner-serves-clients, which refuses most requests (GEN-08).
   virtual bool is_restricted_learner() const { return is_learner(); }
+  virtual Fence fence() const { return Fence::none; }
   virtual int64_t db_size() const = 0;     // bytes allocated, BKT-15
   virtual int64_t quota_size() const = 0;  // bytes that count towards the quota
   // The store to read from; never null. Installing a snapshot replaces the store. Reads in progress share the old one

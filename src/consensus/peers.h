@@ -99,6 +99,9 @@ class PeerListener {
   virtual void report_snapshot(MemberId id, raft::SnapshotStatus status) = 0;
   // Reports that the member has no disk space for a snapshot. Call it before report_snapshot().
   virtual void report_snapshot_refused(MemberId id) {}
+  // Reports that two processes run as the member `id`: the one at `address` was refused. If `id` is this member's own,
+  // the peer at `address` has refused this process. May be called repeatedly.
+  virtual void report_duplicate(MemberId id, std::string_view address) {}
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.
   virtual void removed_by_peers() = 0;

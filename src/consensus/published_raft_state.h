@@ -11,6 +11,7 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "base/types.h"
+#include "consensus/member_info.h"
 #include "consensus/request_path.h"
 #include "env/clock.h"
 #include "raft/ready.h"
@@ -31,6 +32,7 @@ class PublishedRaftState {
   void set_alone_since(Index committed) { alone_since_.store(committed.value, std::memory_order_release); }
   void set_is_learner(bool learner) { is_learner_.store(learner, std::memory_order_relaxed); }
   void set_lacks_entries(bool lacks) { lacks_entries_.store(lacks, std::memory_order_relaxed); }
+  void set_fence(Fence fence) { fence_.store(fence, std::memory_order_relaxed); }
   void set_ticked(env::Instant at) { ticked_.store(at.nanoseconds, std::memory_order_relaxed); }
   // Called by ApplyOwner, after everything up to `index` has become readable.
   void set_applied(Index index) { applied_.store(index.value, std::memory_order_release); }
@@ -51,8 +53,9 @@ class PublishedRaftState {
   bool is_leader() const { return state() == raft::StateType::leader; }
   Index committed() const { return Index(committed_.load(std::memory_order_acquire)); }
   Index applied() const { return Index(applied_.load(std::memory_order_acquire)); }
-  // True while this member doesn't vote, because its log has lost entries that it had acknowledged (GuardedNode).
+  // True while this member doesn't vote, because its log has lost entries that it had acknowledged (RollbackGuard).
   bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }
+  Fence fence() const { return fence_.load(std::memory_order_relaxed); }
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
 
  private:
@@ -63,6 +66,7 @@ class PublishedRaftState {
   std::atomic<uint64_t> alone_since_{0};
   std::atomic<bool> is_learner_{false};
   std::atomic<bool> lacks_entries_{false};
+  std::atomic<Fence> fence_{Fence::none};
   std::atomic<int64_t> ticked_{0};
   // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the
   // stack.

@@ -43,7 +43,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
   raft_state_.set_term(node_.term());
   raft_state_.set_committed(node_.committed());
   raft_state_.set_is_learner(node_.is_learner());
-  raft_state_.set_lacks_entries(node_.lacks_entries());
+  raft_state_.set_lacks_entries(options_.lacks_entries);
 }
 
 RaftOwner::~RaftOwner() { executor_.cancel(tick_timer_); }
@@ -160,12 +160,17 @@ void RaftOwner::step_from_peer(raft::Message message) {
     return step_committed_entries(std::move(message));
   if (message.type != raft::MessageType::app_resp || snapshots_->on_append_response(message))
     node_.step_from_peer(std::move(message));
-  if (node_.lacks_entries() != raft_state_.lacks_entries()) publish_lacks_entries();
 }
 
-void RaftOwner::publish_lacks_entries() {
-  raft_state_.set_lacks_entries(node_.lacks_entries());
-  if (options_.store_lacks_entries) options_.store_lacks_entries(node_.lacks_entries());
+void RaftOwner::publish_rollback() {
+  raft_state_.set_fence(node_.fence());
+  if (const bool lacks = rollback_guard().lacks_entries(); lacks != raft_state_.lacks_entries()) {
+    raft_state_.set_lacks_entries(lacks);
+    if (options_.store_lacks_entries) options_.store_lacks_entries(lacks);
+  }
+  if (!rollback_guard().needs_replacement() || has_requested_replacement_) return;
+  has_requested_replacement_ = true;
+  if (options_.on_needs_replacement) options_.on_needs_replacement();
 }
 
 // Entries stay in memory until they are applied. A member that catches up may get them much faster than that, so it
@@ -273,8 +278,8 @@ void RaftOwner::campaign() {
   schedule_ready();
 }
 
-void RaftOwner::forbid_leading_alone(bool is_forbidden) {
-  node_.forbid_leading_alone(is_forbidden);
+void RaftOwner::set_sole_voter_check(GuardedNode::SoleVoterCheck result) {
+  node_.set_sole_voter_check(result);
   schedule_ready();
 }
 
@@ -427,6 +432,7 @@ void RaftOwner::run_ready() {
     if (!ready.read_states.empty()) reads_->on_read_states(ready.read_states);
     submit_proposals();
   }
+  publish_rollback();
   is_idle_follower_.store(!raft_state_.is_leader() && !node().raft().log().has_unstable(), std::memory_order_relaxed);
 }
 

@@ -36,10 +36,12 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     // committed on arrival wait to be applied, it drops further such appends. The leader sends them again.
     size_t backlog_bytes_max = SIZE_MAX;
     // True if an earlier run found that the log has lost acknowledged entries. The member then doesn't vote until it
-    // has received them again (GuardedNode).
+    // has received them again (RollbackGuard).
     bool lacks_entries = false;
     // Called to persist each change of `lacks_entries`. Must not block.
     std::function<void(bool)> store_lacks_entries = {};
+    // Called once, when RollbackGuard::needs_replacement() becomes true. Must not block.
+    std::function<void()> on_needs_replacement = {};
     // Returns the bytes left for the WAL, or nullopt if space isn't low. A leader refuses writes that don't fit.
     std::function<std::optional<uint64_t>()> free_log_space_if_low =
         {};  // wal::Wal::free_space_if_low(); runs on log_executor
@@ -103,16 +105,14 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   // Sets the filter that enforces per-prefix quotas on proposals. Null turns them off.
   void set_gate(std::unique_ptr<PrefixGate> gate);
   void campaign();
-  void forbid_leading_alone(bool is_forbidden);  // see GuardedNode
+  void set_sole_voter_check(GuardedNode::SoleVoterCheck result);
   void request_read_index(uint64_t request_id) override;
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
 
   const raft::RawNode& node() const { return node_.raw(); }
   const GuardedNode& guarded_node() const { return node_; }
-  // True if a heartbeat since startup has shown that the log had lost acknowledged entries.
-  bool has_missed_entries() const { return node_.has_missed_entries(); }
-  bool lacks_entries() const { return node_.lacks_entries(); }
+  const RollbackGuard& rollback_guard() const { return node_.rollback_guard(); }
   env::Executor& executor() { return executor_; }
   // When this member last became leader. RequestTimeouts uses it to choose the timeout error (PUT-10).
   env::Instant leader_elected_at() const { return leader_elected_at_; }
@@ -126,7 +126,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   static raft::Config with_parts(raft::Config config, Parts& parts);
   void tick();
   void step_from_peer(raft::Message message);
-  void publish_lacks_entries();
+  void publish_rollback();
   void step_committed_entries(raft::Message message);
   void arm_tick();
   void restart_ticks();
@@ -173,6 +173,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
   std::optional<uint64_t> log_space_;           // see Options::free_log_space_if_low
   bool were_waiting_ = false;                   // proposals_ had to wait for a leader
+  bool has_requested_replacement_ = false;
   bool ready_scheduled_ = false;
   bool started_ = false;
   bool stopped_ = false;

@@ -36,6 +36,8 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
   if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
   if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));
+  if (parts_.member.fence() == Fence::other_history)
+    return on_response(absl::UnavailableError("this member has a different history"));
   // This member may lag. Those that it doesn't know yet share one request and one snapshot.
   if (cluster->find(request->member) == nullptr) request->member = {};
   if (!begin_request(request->member))
@@ -80,7 +82,7 @@ cluster::LogSummary RepairSource::summarize_log() const {
   return {.member = parts_.member.member_id(),
           .term = raft.term(),
           .last = raft.log().last_id(),
-          .end = parts_.raft.lacks_entries() ? wal::LogEnd::corrupt : wal::LogEnd::intact,
+          .end = parts_.raft.rollback_guard().abstains() ? wal::LogEnd::corrupt : wal::LogEnd::intact,
           .committed = {raft.log().term_or_zero(committed), committed},
           .applied = applied,
           .voters = {voters.begin(), voters.end()}};

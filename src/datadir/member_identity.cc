@@ -91,9 +91,20 @@ absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& con
   return files.sync_directory(config.member_dir());
 }
 
+void give_up_id(const cluster::Environment& environment, const cluster::MemberConfig& config, Marker marker,
+                std::string_view evidence) {
+  if (const absl::Status status = set_marker(environment.files, config, marker, true); !status.ok())
+    environment.process.die(
+        fmt::format("{}, because {}, but can't store that: {}", kNeedsNewId, evidence, message(status)));
+  environment.process.restart(fmt::format("{}, because {}", kNeedsNewId, evidence));
+}
+
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config) {
-  for (const auto& [marker, text] : {std::pair(Marker::retired, "the cluster has removed this member"),
-                                     {Marker::lacks_entries, "the log lacks entries that this member has acknowledged"},
+  const absl::StatusOr<bool> lacks_entries = has_marker(files, config, Marker::lacks_entries);
+  RETURN_IF_ERROR(lacks_entries.status());
+  const char* const retired = *lacks_entries ? "the log lacks entries that this member has acknowledged"
+                                             : "the cluster has removed this member";
+  for (const auto& [marker, text] : {std::pair(Marker::retired, retired),
                                      {Marker::contradicted,
                                       "the cluster has a different history, as after a rollback of this disk; "
                                       "--force-new-cluster overrules that"}}) {

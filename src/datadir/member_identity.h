@@ -20,7 +20,7 @@ namespace holdfast::datadir {
 enum class Marker : uint8_t {
   lacks_entries,  // the WAL has lost entries that the member has acknowledged
   // The others exist only with --initial-cluster-state=auto.
-  retired,          // the cluster has removed the member
+  retired,          // the cluster has removed the member, or is about to replace it
   wrongly_removed,  // a peer reported the member as removed, but a later linearizable read showed that it isn't
   restoring,        // the database and the WAL are being made from a backup, and may be incomplete
   restored_alone,   // the member was restored from a backup, and no second voter has the data yet
@@ -33,7 +33,10 @@ absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& con
 // The text with which a member restarts after it has set a marker, in order to join under a new ID.
 inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";
 
-// Fails if Marker::retired, Marker::lacks_entries or Marker::contradicted is set. needs_new_id() is true for the error.
+// Sets Marker::retired or Marker::contradicted, logs `evidence`, and restarts the process.
+void give_up_id(const cluster::Environment& environment, const cluster::MemberConfig& config, Marker marker,
+                std::string_view evidence);
+// Fails if Marker::retired or Marker::contradicted is set. needs_new_id() is true for the error.
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config);
 // Fails, with an error for which needs_new_id() is true, if the directory was copied from another member. `stored` is
 // the database's record for the WAL's member ID, or null. The directory counts as a copy if that record shares neither

@@ -97,7 +97,7 @@ const cluster::MemberStatus& view_of(const MemberReport& m) {
   CHECK(m.view.has_value());
   return *m.view;
 }
-bool lacks_entries(const MemberReport& m) { return tells(m) && view_of(m).lacks_entries; }
+bool abstains(const MemberReport& m) { return tells(m) && !view_of(m).can_vote(); }
 
 // Returns nothing if the member doesn't say.
 std::optional<uint64_t> leader_of(const MemberReport& m) {
@@ -125,7 +125,7 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
 // metrics may lack the login's Raft entry.
 bool takes_part(const ClusterReport& cluster, const MemberReport& m) {
   if (!m.responds() && m.has_own_metrics()) return false;
-  return runs(cluster, m) && !lacks_entries(m) && leader_of(m) != 0 && m.stall.empty();
+  return runs(cluster, m) && !abstains(m) && leader_of(m) != 0 && m.stall.empty();
 }
 
 class MemberChecks {
@@ -141,7 +141,7 @@ class MemberChecks {
     for (const MemberReport& member : cluster_.members) {
       if (member.member.islearner()) continue;
       ++voters_;
-      voters_up_ += (has_leader_ ? takes_part(cluster_, member) : runs(member) && !lacks_entries(member)) ? 1 : 0;
+      voters_up_ += (has_leader_ ? takes_part(cluster_, member) : runs(member) && !abstains(member)) ? 1 : 0;
     }
     check_non_members();
     for (const MemberReport& member : cluster_.members) check_member(member);
@@ -149,6 +149,7 @@ class MemberChecks {
     check_links();
     check_wanted();
     check_directories();
+    check_duplicates();
     return std::move(findings_);
   }
 
@@ -270,7 +271,13 @@ class MemberChecks {
     const std::string at = member.endpoint.empty() ? "" : " at " + member.endpoint;
     const bool can_replace = has_leader_ && voters_up_ >= majority();
     const bool has_successor = member.view && member.view->is_running() && !tells(member);
-    if (lacks_entries(member))
+    if (abstains(member) && view_of(member).has_other_history)
+      return add(
+          Severity::critical, "other-history",
+          fmt::format("{} has a different history from other members, and doesn't serve.", member.name()),
+          "Disks were rolled back or restored. Each side may have writes that the other lacks.",
+          "Copy its data directory before you replace it. Its server log has the evidence; see docs/volumes.md.");
+    if (abstains(member))
       return add(severity, "lost-entries",
                  fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
@@ -341,7 +348,7 @@ class MemberChecks {
   }
 
   void check_majority() {
-    const Reports leaderless = having([](const MemberReport& m) { return leader_of(m) == 0 && !lacks_entries(m); });
+    const Reports leaderless = having([](const MemberReport& m) { return leader_of(m) == 0 && !abstains(m); });
     if (!has_leader_ && voters_up_ < majority())
       add(Severity::critical, "no-majority",
           fmt::format("Only {} of {} voting members are known to run, and none knows a leader.", voters_up_, voters_),
@@ -388,6 +395,19 @@ class MemberChecks {
         is_cut ? "If one of them leads, the other is cut off, and the loss of another member may stop the cluster."
                : "Snapshots and requests about leases may not get through.",
         "Check firewalls, routes and peer certificates between these two machines.");
+  }
+
+  void check_duplicates() {
+    for (const MemberReport& member : cluster_.members) {
+      const Reports witnesses = having([&](const MemberReport& m) {
+        return tells(m) && view_of(m).duplicates.contains(MemberId(member.member.id()));
+      });
+      if (!witnesses.empty())
+        add(Severity::critical, "duplicate-member", fmt::format("Two processes run as the member {}.", member.name()),
+            "Its machine or data directory was cloned. The clone is refused, but could take over if all members "
+            "restart.",
+            fmt::format("Stop the clone. The server log of {} has its address.", witnesses.front()->name()));
+    }
   }
 
   void check_directories() {

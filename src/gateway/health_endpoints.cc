@@ -109,7 +109,7 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
     return finish_health(
         reply, alarm.type == AlarmType::none ? std::string("ALARM UNKNOWN") : fmt::format("ALARM {}", alarm_name));
   }
-  if (!serializable && !v3_.member().leader()) {
+  if (!serializable && (!v3_.member().leader() || v3_.member().fence() != consensus::Fence::none)) {
     log_.warn("serving /health false; no leader");
     return finish_health(reply, "RAFT NO LEADER");
   }
@@ -195,6 +195,8 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
     case Check::serializable_read:
       return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::local, std::move(done));
     case Check::linearizable_read:
+      if (v3_.member().fence() != consensus::Fence::none)
+        return done(absl::UnavailableError("the other members contradict this member's log; see the server log"));
       return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::linearizable, std::move(done));
     case Check::non_learner:
       return done(v3_.member().is_restricted_learner() ? absl::UnknownError("not supported for learner")

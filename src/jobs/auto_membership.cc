@@ -87,7 +87,7 @@ void AutoMembership::describe(cluster::MemberStatus& status) const {
 }
 
 void AutoMembership::on_removed_by_peers() {
-  parts_.executor.post([this] { retire_unless_needed(); });
+  parts_.executor.post([this] { retire_unless_needed("a peer rejects it as removed"); });
 }
 
 void AutoMembership::reload() {
@@ -161,21 +161,25 @@ void AutoMembership::query(bool is_current_leader) {
                });
 }
 
+// Returns the evidence that this member no longer belongs to the cluster, or an empty string.
 // An initial member's cluster never gets a leader if the others have bootstrapped another one, because a disk was
 // replaced meanwhile. One that was restored from a snapshot looks the same, but has revisions.
-bool AutoMembership::is_obsolete(const cluster::PlanInput& input) const {
+std::string AutoMembership::find_removal(const cluster::PlanInput& input) const {
   const cluster::MemberStatus& self = input.self;
   const bool is_unborn =
       !self.leader && parts_.member.store()->current_revision() == Revision(1) &&
       self.applied.value == self.members.size() && parts_.member.committed() == self.applied &&
       membership::bootstrap_cluster_id(self.members) == self.cluster &&
       std::ranges::all_of(self.members, [](const auto& member) { return member.client_urls.empty(); });
-  return std::ranges::any_of(input.participants, [&](const cluster::Participant& each) {
-    if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) return false;
-    if (each.status->cluster == self.cluster) return each.status->removed.contains(self.id);
-    return is_unborn && each.status->leads() && each.status->token == self.token &&
-           cluster::lists_any(each.status->wanted, parts_.config.advertise_peer_urls);
-  });
+  for (const cluster::Participant& each : input.participants) {
+    if (!each.status.ok() || !each.status->is_running() || each.status->id == self.id) continue;
+    const bool is_same_cluster = each.status->cluster == self.cluster;
+    if (is_same_cluster && each.status->removed.contains(self.id)) return each.name + " lists it as removed";
+    if (!is_same_cluster && is_unborn && each.status->leads() && each.status->token == self.token &&
+        cluster::lists_any(each.status->wanted, parts_.config.advertise_peer_urls))
+      return fmt::format("its cluster has never had a leader, while {} leads one that lists it", each.name);
+  }
+  return "";
 }
 
 // A learner that was removed before it got any entry knows no members. If its list has only itself, nobody can tell it.
@@ -188,7 +192,8 @@ bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
 
 void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
-  if (is_obsolete(input) || is_forgotten(input)) return retire_unless_needed();
+  if (const std::string evidence = find_removal(input); !evidence.empty()) return retire_unless_needed(evidence);
+  if (is_forgotten(input)) return retire_unless_needed("it has no entries and knows no other member");
   // The responses say nothing about members that were added since, or about another term.
   const cluster::MemberStatus now = parts_.own_status();
   if (now.term != input.self.term || now.leader != input.self.leader || now.members != input.self.members ||
@@ -283,16 +288,16 @@ void AutoMembership::publish(std::string reason) {
 
 // A member that was started with --force-new-cluster says that all others are removed. If they have had a quorum since,
 // they may have writes that it lacks. A read shows that: after it, a member has applied its removal if there is one.
-void AutoMembership::retire_unless_needed() {
+void AutoMembership::retire_unless_needed(const std::string& evidence) {
   constexpr int kGraceTimeouts = 3;
   const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
-  if (is_removed()) return retire();
+  if (is_removed()) return retire("the cluster has removed it");
   if (is_wrongly_removed_) return warn_of_forced_member();
   if (stopped() || is_in_doubt_) return;
   is_in_doubt_ = true;
   const uint64_t doubt = ++doubts_;
-  parts_.executor.post_after(kGraceTimeouts * parts_.config.election_timeout(), [this, doubt] {
-    if (is_in_doubt_ && doubts_ == doubt) retire();
+  parts_.executor.post_after(kGraceTimeouts * parts_.config.election_timeout(), [this, doubt, evidence] {
+    if (is_in_doubt_ && doubts_ == doubt) retire(evidence + ", and it reaches no quorum");
   });
   parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, is_removed](const absl::Status& status) {
     if (!status.ok() && !is(status, EtcdError::leader_changed)) return;
@@ -319,15 +324,12 @@ void AutoMembership::warn_of_forced_member() {
       "was started with --force-new-cluster, stop it, and run `holdfastctl doctor`");
 }
 
-void AutoMembership::retire() {
+void AutoMembership::retire(const std::string& evidence) {
   if (stopped() || is_retiring_) return;
   is_retiring_ = true;
   coverage_probe<"jobs.member_retires">();
-  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment] {
-    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::retired, true);
-    if (!status.ok())
-      environment.process.die(fmt::format("the member has been removed, and can't store that: {}", message(status)));
-    environment.process.restart(fmt::format("{}, because the cluster has removed it", datadir::kNeedsNewId));
+  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, evidence] {
+    datadir::give_up_id(environment, config, datadir::Marker::retired, evidence);
   });
 }
 

@@ -66,16 +66,16 @@ class AutoMembership final : public PeriodicJob {
   void follow_probe(const cluster::MemberStatus& self);
   void query(bool is_current_leader);
   void conclude(cluster::PlanInput input, bool is_current_leader);
-  bool is_obsolete(const cluster::PlanInput& input) const;
+  std::string find_removal(const cluster::PlanInput& input) const;
   bool is_forgotten(const cluster::PlanInput& input);
   void measure_learners(cluster::PlanInput& input);
   void take_over_if_needed(cluster::PlanInput input);
   void take(const cluster::MembershipStep& step);
   void publish(std::string reason);
-  void retire_unless_needed();
+  void retire_unless_needed(const std::string& evidence);
   void set_wrongly_removed(bool value);
   void warn_of_forced_member();
-  void retire();
+  void retire(const std::string& evidence);
 
   const Parts parts_;
   cluster::DesiredMembers wanted_;

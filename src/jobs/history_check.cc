@@ -20,7 +20,7 @@ HistoryCheck::HistoryCheck(Parts parts)
     : PeriodicJob(parts.raft.executor(), kHistoryInterval, FirstRun::at_start),
       parts_(std::move(parts)),
       began_(parts_.raft.executor().now()) {
-  parts_.raft.executor().post([&raft = parts_.raft] { raft.forbid_leading_alone(true); });
+  parts_.raft.executor().post([&raft = parts_.raft] { raft.set_sole_voter_check(State::unchecked); });
 }
 
 bool HistoryCheck::is_overdue() const {
@@ -76,13 +76,13 @@ void HistoryCheck::conclude(const cluster::StatusSurvey::Responses& responses) {
 void HistoryCheck::allow_leading() {
   if (state_ == State::may_lead) return;
   state_ = State::may_lead;
-  parts_.raft.forbid_leading_alone(false);
+  parts_.raft.set_sole_voter_check(state_);
   if (parts_.raft.guarded_node().pending_learners_of_sole_voter()) parts_.raft.campaign();
 }
 
 void HistoryCheck::fence(const cluster::MemberStatus& self, const cluster::MemberStatus& other,
                          const std::string& evidence) {
-  parts_.raft.forbid_leading_alone(true);
+  parts_.raft.set_sole_voter_check(State::contradicted);
   if (const env::Instant now = parts_.raft.executor().now(); state_ != State::contradicted || now >= next_message_) {
     next_message_ = now + std::chrono::minutes(1);
     parts_.environment.log.error(
@@ -98,10 +98,7 @@ void HistoryCheck::fence(const cluster::MemberStatus& self, const cluster::Membe
     return;
   finish();
   parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, evidence] {
-    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::contradicted, true);
-    if (!status.ok())
-      environment.process.die(fmt::format("{}, and it can't store that: {}", evidence, message(status)));
-    environment.process.restart(fmt::format("{}, because the leader {}", datadir::kNeedsNewId, evidence));
+    datadir::give_up_id(environment, config, datadir::Marker::contradicted, "the leader " + evidence);
   });
 }
 

@@ -27,7 +27,7 @@ class HistoryCheck final : public PeriodicJob {
   explicit HistoryCheck(Parts parts);
 
  private:
-  enum class State : uint8_t { unchecked, may_lead, contradicted };
+  using State = consensus::GuardedNode::SoleVoterCheck;
   void run() override;
   void conclude(const cluster::StatusSurvey::Responses& responses);
   bool is_overdue() const;

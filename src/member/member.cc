@@ -23,12 +23,14 @@ namespace holdfast::member {
 struct Member::Parts {
   Parts(const cluster::MemberConfig& c, const cluster::Environment& w, const Executors& e, Network n,
         datadir::StoredLog started)
-      : network(n),
+      : incarnation{w.random.next() | 1},
+        network(n),
         dependencies{c, w, e, n.peers, std::move(started)},
         shared(dependencies),
         state(dependencies, shared),
         consensus(dependencies, shared, state) {}
 
+  const cluster::Incarnation incarnation;
   const Network network;
   consensus::MemberDependencies dependencies;
   consensus::MemberShared shared;
@@ -135,6 +137,7 @@ server::LongReads& Member::readers() { return parts_->services->readers; }
 server::LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
+cluster::Incarnation Member::incarnation() const { return parts_->incarnation; }
 cluster::MemberStatus Member::status() const { return parts_->jobs->status(); }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
 const std::shared_ptr<watch::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
@@ -196,6 +199,8 @@ bool Member::may_need_snapshot() const {
 
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }
 
+void Member::report_duplicate(MemberId id, std::string_view address) { parts_->jobs->duplicates.add(id, address); }
+
 void Member::removed_by_peers() {
   parts_->consensus.apply->removed_by_peers();
   parts_->jobs->on_removed_by_peers();
@@ -226,6 +231,6 @@ void Member::report_snapshot(MemberId id, raft::SnapshotStatus status) {
 void Member::report_snapshot_refused(MemberId id) { parts_->consensus.snapshot_sender->on_refused(id); }
 
 const raft::RawNode& Member::node() const { return parts_->consensus.raft->node(); }
-bool Member::has_missed_entries() const { return parts_->consensus.raft->has_missed_entries(); }
+bool Member::has_missed_entries() const { return parts_->consensus.raft->rollback_guard().has_missed_entries(); }
 
 }  // namespace holdfast::member

@@ -13,6 +13,7 @@
 
 #include "absl/status/statusor.h"
 #include "api/services.h"
+#include "cluster/incarnations.h"
 #include "cluster/member_config.h"
 #include "cluster/remote_cluster.h"
 #include "consensus/executors.h"
@@ -99,6 +100,7 @@ class Member final : public consensus::PeerListener {
   const auth::Permissions& permissions() const;
   server::ClusterServices cluster_services();
   const consensus::MemberInfo& info() const;
+  cluster::Incarnation incarnation() const;            // identifies this process to its peers
   cluster::MemberStatus status() const;                // thread-safe
   void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
   const jobs::PrefixQuotas& prefix_quotas() const;
@@ -126,6 +128,7 @@ class Member final : public consensus::PeerListener {
   std::string rules_version() const override;
   void report_snapshot(MemberId id, raft::SnapshotStatus status) override;
   void report_snapshot_refused(MemberId id) override;
+  void report_duplicate(MemberId id, std::string_view address) override;
   void removed_by_peers() override;
   // For tests and simulations: the raft node. Read it on the raft executor only.
   const raft::RawNode& node() const;

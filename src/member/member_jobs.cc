@@ -139,7 +139,8 @@ C& MemberJobs::add(std::unique_ptr<C> job) {
 MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDependencies& dependencies,
                        consensus::MemberShared& shared, consensus::ReplicatedState& state,
                        consensus::Consensus& consensus, MemberServices& services)
-    : remote_(network.remote),
+    : duplicates(dependencies.log.member, dependencies.environment.clock, dependencies.environment.log),
+      remote_(network.remote),
       dependencies_(dependencies),
       shared_(shared),
       state_(state),
@@ -202,18 +203,21 @@ server::StepDown MemberJobs::step_down_on(env::Executor& executor) const {
 
 cluster::MemberStatus MemberJobs::status() const {
   const consensus::MemberView& view = shared_.view;
-  cluster::MemberStatus status{.id = view.member_id(),
-                               .name = dependencies_.config.name,
-                               .cluster = view.cluster_id(),
-                               .leader = view.leader(),
-                               .applied = view.applied(),
-                               .server_version = std::string(membership::kEtcdVersion),
-                               .lacks_entries = shared_.raft_state.lacks_entries(),
-                               .has_slow_disk = view.has_slow_disk(),
-                               .has_full_disk = view.has_low_disk(),
-                               .has_corruption = !view.backend()->corruption().empty(),
-                               .is_stopping = is_stopping_,
-                               .is_detached = directory_.is_detached()};
+  cluster::MemberStatus status{
+      .id = view.member_id(),
+      .name = dependencies_.config.name,
+      .cluster = view.cluster_id(),
+      .leader = view.leader(),
+      .applied = view.applied(),
+      .duplicates = duplicates.list(),
+      .server_version = std::string(membership::kEtcdVersion),
+      .lacks_entries = shared_.raft_state.lacks_entries() || view.fence() == consensus::Fence::lost_entries,
+      .has_other_history = view.fence() == consensus::Fence::other_history,
+      .has_slow_disk = view.has_slow_disk(),
+      .has_full_disk = view.has_low_disk(),
+      .has_corruption = !view.backend()->corruption().empty(),
+      .is_stopping = is_stopping_,
+      .is_detached = directory_.is_detached()};
   const auto cluster = view.cluster();
   status.term = view.term();  // after the members: with term 1, they must be the initial members
   for (const auto& [id, member] : cluster->members()) {
@@ -223,7 +227,7 @@ cluster::MemberStatus MemberJobs::status() const {
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
-  const bool is_unfit = status.is_stopping || status.lacks_entries || status.has_slow_disk || status.has_full_disk ||
+  const bool is_unfit = status.is_stopping || !status.can_vote() || status.has_slow_disk || status.has_full_disk ||
                         status.has_corruption || status.is_detached;
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);

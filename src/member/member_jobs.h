@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "cluster/incarnations.h"
 #include "cluster/remote_cluster.h"
 #include "consensus/consensus.h"
 #include "consensus/member_dependencies.h"
@@ -51,6 +52,7 @@ class MemberJobs {
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
 
+  cluster::DuplicateReports duplicates;
   std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
   jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
   std::atomic<jobs::Scrubber*> scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database

@@ -23,11 +23,20 @@ bool older(const Version& a, const Version& b) { return a.major != b.major ? a.m
 
 }  // namespace
 
+std::pair<std::string, std::string> incarnation_field(const Identity& self) {
+  return {std::string(kIncarnationField), hex_id(static_cast<uint64_t>(self.incarnation))};
+}
+
+cluster::Incarnation parse_incarnation(std::optional<std::string_view> field) {
+  return cluster::Incarnation{parse_hex_id(field.value_or("")).value_or(0)};
+}
+
 http::HttpFields introduction(const Identity& self) {
   http::HttpFields fields = {{"X-Server-From", hex_id(self.member.value)},
                              {"X-Server-Version", std::string(membership::kEtcdVersion)},
                              {"X-Min-Cluster-Version", std::string(membership::kOldestPeerVersion)},
-                             {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)}};
+                             {"X-Etcd-Cluster-Id", hex_id(self.cluster.value)},
+                             incarnation_field(self)};
   if (!self.peer_urls.empty()) {
     std::string urls;
     for (const std::string& url : self.peer_urls) {

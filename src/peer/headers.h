@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "base/types.h"
+#include "cluster/incarnations.h"
 #include "http/http.h"
 
 namespace holdfast::peer {
@@ -36,15 +37,27 @@ inline constexpr std::string_view kRulesField = "X-Holdfast-Rules";
 // with kInsufficientStorage instead of etcd's 500.
 inline constexpr std::string_view kSnapshotBytesField = "X-Holdfast-Snapshot-Bytes";
 inline constexpr int kInsufficientStorage = 507;
+// Sent with Raft requests, and in the response that opens a stream or has the status kConflict: the process's
+// cluster::Incarnation, in hexadecimal.
+inline constexpr std::string_view kIncarnationField = "X-Holdfast-Incarnation";
+// The response to a process that cluster::IncarnationGate refuses.
+inline constexpr int kConflict = 409;
+inline constexpr std::string_view kDuplicateMember = "another process runs as this member";
+inline constexpr std::string_view kUnconfirmedMember = "this process hasn't responded at the member's stored peer URL";
 
 // This member, as its headers describe it.
 struct Identity {
   MemberId member;
   ClusterId cluster;
   std::vector<std::string> peer_urls;
+  cluster::Incarnation incarnation = cluster::Incarnation::unknown;
 };
 
-// Returns X-Server-From, X-Server-Version, X-Min-Cluster-Version, X-Etcd-Cluster-Id and, if there are peer URLs,
+// These two write and parse kIncarnationField.
+std::pair<std::string, std::string> incarnation_field(const Identity& self);
+cluster::Incarnation parse_incarnation(std::optional<std::string_view> field);
+
+// Returns X-Server-From, X-Server-Version, X-Min-Cluster-Version, X-Etcd-Cluster-Id, kIncarnationField and, if there are peer URLs,
 // X-Peerurls.
 http::HttpFields introduction(const Identity& self);
 

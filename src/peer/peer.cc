@@ -112,6 +112,8 @@ absl::Status check_post_response(const TransportEnvironment& environment, Member
   switch (response.status) {
     case 204:
       return absl::OkStatus();
+    case kConflict:
+      return failed(without_newline(response.body));
     case 412: {
       const std::string_view body = without_newline(response.body);
       if (body == kIncompatibleVersion) {
@@ -139,15 +141,16 @@ Peer::Peer(const TransportEnvironment& environment, MemberId id, const std::vect
       series_(series),
       status_(status),
       picker_(urls),
+      gate_(environment.settings.read_timeout),
       inbox_(environment, id, series),
-      msgapp_writer_(environment, id, StreamType::msgapp, status, series),
-      message_writer_(environment, id, StreamType::message, status, series),
+      msgapp_writer_(environment, id, StreamType::msgapp, status, series, gate_),
+      message_writer_(environment, id, StreamType::message, status, series, gate_),
       pipeline_(environment, id, picker_, status, series),
       snapshots_(environment, id, picker_, status, series),
       msgapp_reader_(environment, id, StreamType::msgapp,
-                     {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_}),
+                     {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_, .gate = gate_}),
       message_reader_(environment, id, StreamType::message,
-                      {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_}) {
+                      {.picker = picker_, .status = status_, .series = series_, .inbox = inbox_, .gate = gate_}) {
   probe_from(urls);
   environment_.log.info("started remote peer", {{"remote-peer-id", id_}});
 }
@@ -161,8 +164,20 @@ void Peer::probe_from(const std::vector<std::string>& urls) {
 }
 
 void Peer::update(const std::vector<std::string>& urls) {
+  gate_.on_urls_changed();
   picker_.update(urls);
   probe_from(urls);
+}
+
+bool Peer::admit(http::HttpExchange& exchange) {
+  using enum cluster::IncarnationGate::Verdict;
+  const auto verdict =
+      gate_.on_request(parse_incarnation(exchange.request().field(kIncarnationField)), environment_.thread.now());
+  if (verdict == admitted) return true;
+  if (verdict == duplicate) environment_.member.report_duplicate(id_, host_of(exchange.peer().address));
+  reply_error(exchange, environment_.self, kConflict, verdict == duplicate ? kDuplicateMember : kUnconfirmedMember,
+              {incarnation_field(environment_.self)});
+  return false;
 }
 
 void Peer::attach(StreamType type, http::HttpExchangeRef exchange) {

@@ -70,6 +70,8 @@ class Peer {
   void send_snapshot(consensus::OutgoingSnapshot snapshot) { snapshots_.send(std::move(snapshot)); }
   // Replaces the member's peer URLs.
   void update(const std::vector<std::string>& urls);
+  // Returns false, and responds with kConflict, unless the request comes from the process that holds this ID.
+  bool admit(http::HttpExchange& exchange);
   // The peer has opened a stream of this type; messages are now written to it.
   void attach(StreamType type, http::HttpExchangeRef exchange);
 
@@ -81,6 +83,7 @@ class Peer {
   PeerSeries& series_;
   PeerStatus& status_;
   UrlPicker picker_;
+  cluster::IncarnationGate gate_;
   Inbox inbox_;
   StreamWriter msgapp_writer_;
   StreamWriter message_writer_;

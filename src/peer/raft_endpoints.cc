@@ -96,7 +96,9 @@ bool RaftEndpoints::admit(http::HttpExchange& exchange) {
     return false;
   }
   if (const auto sender = introduced(exchange.request())) transport_.add_remote_now(sender->from, sender->peer_urls);
-  return true;
+  Peer* const peer =
+      transport_.find(MemberId(parse_hex_id(exchange.request().field("X-Server-From").value_or("")).value_or(0)));
+  return peer == nullptr || peer->admit(exchange);
 }
 
 void RaftEndpoints::serve_message(const http::HttpExchangeRef& exchange, std::string_view body) {
@@ -160,6 +162,7 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
                                                                     {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 412, "to field mismatch", version);
   }
+  if (!peer->admit(*exchange)) return;
   peer->attach(path_prefix == stream_path(StreamType::msgapp) ? StreamType::msgapp : StreamType::message,
                std::move(exchange));
 }

@@ -116,8 +116,8 @@ std::string_view stream_path(StreamType type) {
 }
 
 StreamWriter::StreamWriter(const TransportEnvironment& environment, MemberId remote, StreamType type,
-                           PeerStatus& status, PeerSeries& series)
-    : environment_(environment), remote_(remote), type_(type), status_(status), series_(series) {
+                           PeerStatus& status, PeerSeries& series, cluster::IncarnationGate& gate)
+    : environment_(environment), remote_(remote), type_(type), status_(status), series_(series), gate_(gate) {
   environment_.log.info("started stream writer with remote peer",
                         {{"local-member-id", environment_.self.member}, {"remote-peer-id", remote_}});
 }
@@ -146,6 +146,7 @@ void StreamWriter::attach(http::HttpExchangeRef exchange) {
   });
   exchange->start(200, {{"X-Server-Version", std::string(membership::kEtcdVersion)},
                         {std::string(kRulesField), environment_.member.rules_version()},
+                        incarnation_field(environment_.self),
                         {"X-Etcd-Cluster-Id", hex_id(environment_.self.cluster.value)}});
   status_.activate();
   environment_.log.info("established TCP streaming connection with remote peer",
@@ -172,6 +173,7 @@ void StreamWriter::detach() {
 }
 
 void StreamWriter::on_lost() {
+  gate_.on_closed(parse_incarnation(connection_->exchange->request().field(kIncarnationField)));
   status_.deactivate(stream_name(type_), "write", "the connection is closed");
   series_.sent_failures.increment();
   detach();
@@ -229,6 +231,7 @@ struct StreamReader::Dial {
   StreamReader* reader;  // null once the reader has given up this attempt
   DialAddress address;
   std::unique_ptr<http::HttpClient> client;
+  cluster::Incarnation sender = cluster::Incarnation::unknown;
 };
 
 class StreamReader::Sink final : public http::HttpClient::Sink {
@@ -284,10 +287,21 @@ void StreamReader::dial() {
                       });
 }
 
+// Closes the connection unless it leads to the process that holds the peer's ID.
+bool StreamReader::admit_sender() {
+  using enum cluster::IncarnationGate::Verdict;
+  heard_at_ = environment_.thread.now();
+  const auto verdict = parts_.gate.on_response(dial_->sender, heard_at_);
+  if (verdict == duplicate) environment_.member.report_duplicate(remote_, dial_->address.url);
+  if (verdict != admitted) lost("dial", kDuplicateMember);
+  return verdict == admitted;
+}
+
 void StreamReader::on_head(const http::HttpResponse& head) {
+  dial_->sender = parse_incarnation(head.field(kIncarnationField));
+  if (!admit_sender()) return;
   environment_.member.report_version(remote_, head.field("X-Server-Version").value_or(""),
                                      head.field(kRulesField).value_or(""));
-  heard_at_ = environment_.thread.now();
   established_ = true;
   parts_.status.activate();
   environment_.log.info("established TCP streaming connection with remote peer",
@@ -297,7 +311,7 @@ void StreamReader::on_head(const http::HttpResponse& head) {
 }
 
 void StreamReader::on_piece(std::string_view bytes) {
-  heard_at_ = environment_.thread.now();
+  if (!admit_sender()) return;
   parts_.status.on_heard();  // a request to the peer's former process may have failed after this stream began
   parts_.series.received_bytes.add(static_cast<double>(bytes.size()));
   std::vector<raft::Message> messages;
@@ -324,6 +338,11 @@ void StreamReader::on_done(const absl::Status& status, const http::HttpResponse&
   if (!established_ && net::is_refused(status)) environment_.member.report_gone(remote_);
   if (!status.ok()) return lost(established_ ? "read" : "dial", message(status));
   if (response.status == 200) return lost("read", "EOF");
+  // Two members that start together refuse each other's first requests, and learn the incarnations from that.
+  if (response.status == kConflict) {
+    dial_->sender = parse_incarnation(response.field(kIncarnationField));
+    if (!admit_sender()) return;
+  }
   lost("dial", refused(response));
 }
 
@@ -340,6 +359,10 @@ std::string StreamReader::refused(const http::HttpResponse& response) {
     return "the member has been permanently removed from the cluster";
   }
   switch (response.status) {
+    case kConflict:
+      if (without_newline(response.body) == kDuplicateMember)
+        environment_.member.report_duplicate(environment_.self.member, dial_->address.url);
+      return std::string(without_newline(response.body));
     case 404:
       return fmt::format("peer {} failed to find local node {}", hex_id(remote_.value),
                          hex_id(environment_.self.member.value));
@@ -380,6 +403,10 @@ void StreamReader::lost(std::string_view action, std::string_view reason) {
   } else if (dial_) {
     parts_.picker.unreachable(dial_->address);
   }
+  if (dial_ && dial_->sender != cluster::Incarnation::unknown)
+    parts_.gate.on_closed(dial_->sender);
+  else
+    parts_.gate.on_dial_failed();
   drop_dial();
   // EOF is an orderly end, so the peer may still be alive: the next attempt will show it.
   if (why != "EOF") parts_.status.deactivate(stream_name(type_), action, why);

@@ -59,7 +59,7 @@ std::string_view stream_path(StreamType type);  // "/raft/stream/message", "/raf
 class StreamWriter {
  public:
   StreamWriter(const TransportEnvironment& environment, MemberId remote, StreamType type, PeerStatus& status,
-               PeerSeries& series);
+               PeerSeries& series, cluster::IncarnationGate& gate);
   ~StreamWriter();
 
   // Responds to `exchange` with 200 and starts a body that doesn't end.
@@ -88,6 +88,7 @@ class StreamWriter {
   const StreamType type_;
   PeerStatus& status_;
   PeerSeries& series_;
+  cluster::IncarnationGate& gate_;
 
   std::shared_ptr<Connection> connection_;  // shared with the callbacks of its exchange
   MsgAppEncoder encoder_;
@@ -107,6 +108,7 @@ class StreamReader {
     PeerStatus& status;
     PeerSeries& series;
     Inbox& inbox;
+    cluster::IncarnationGate& gate;
   };
   StreamReader(const TransportEnvironment& environment, MemberId remote, StreamType type, Parts parts);
   ~StreamReader();
@@ -117,6 +119,7 @@ class StreamReader {
 
   void dial();
   void on_head(const http::HttpResponse& head);
+  bool admit_sender();
   void on_piece(std::string_view bytes);
   void on_done(const absl::Status& status, const http::HttpResponse& response);
   // True if the peer responded that this member was removed from the cluster.

@@ -196,6 +196,50 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
   EXPECT_TRUE(considers_a_candidate());
 }
 
+TEST_F(GuardedNodeTest, ARunningMemberBelievesOnlyLastingEvidenceOfLostEntries) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto receive_heartbeats = [&](int ticks, Index commit) {
+    for (int i = 0; i < ticks; ++i) {
+      node.tick();
+      for (int repeated = 0; repeated < 50; ++repeated)
+        node.step_from_peer({.type = raft::MessageType::heartbeat,
+                             .to = MemberId(1),
+                             .from = MemberId(2),
+                             .term = Term(9),
+                             .commit = commit});
+    }
+  };
+  receive_heartbeats(1, kFirstIndex);
+  receive_heartbeats(5, kFirstIndex + 1);
+  EXPECT_EQ(node.fence(), Fence::none);
+  receive_heartbeats(15, kFirstIndex + 1);
+  EXPECT_EQ(node.fence(), Fence::lost_entries);
+  EXPECT_FALSE(node.has_leader() || node.rollback_guard().needs_replacement());
+  receive_heartbeats(10, kFirstIndex + 1);
+  EXPECT_TRUE(node.rollback_guard().needs_replacement());
+}
+
+TEST_F(GuardedNodeTest, FollowsNoLeaderThatLacksCommittedEntries) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto follows = [&](Term leader, Term entry) {
+    node.step_from_peer({.type = raft::MessageType::app,
+                         .to = MemberId(1),
+                         .from = MemberId(2),
+                         .term = leader,
+                         .log_term = Term(1),
+                         .index = kFirstIndex,
+                         .commit = kFirstIndex + 1,
+                         .entries = {raft::Entry{.term = entry, .index = kFirstIndex + 1}}});
+    node.step_from_peer({.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(2), .term = leader});
+    EXPECT_EQ(node.fence(), node.has_leader() ? Fence::none : Fence::other_history);
+    return node.has_leader();
+  };
+  EXPECT_TRUE(follows(Term(2), Term(2)));
+  EXPECT_FALSE(follows(Term(3), Term(3)));
+  EXPECT_FALSE(follows(Term(4), Term(3)));
+  EXPECT_TRUE(follows(Term(5), Term(2)));
+}
+
 TEST_F(GuardedNodeTest, LearnsFromACandidateThatARemovalIsCommitted) {
   using enum raft::MessageType;
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3), MemberId(4)});

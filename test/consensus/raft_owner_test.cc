@@ -134,9 +134,9 @@ TEST_F(RaftOwnerTest, ASoleVoterStopsLeadingWhileAnotherLeaderExists) {
   };
   owner_->apply_conf_change({.type = raft::ConfChangeType::add_learner_node, .node_id = MemberId(2)},
                             kBootstrapIndex + 1);
-  owner_->forbid_leading_alone(true);
+  owner_->set_sole_voter_check(GuardedNode::SoleVoterCheck::unchecked);
   EXPECT_FALSE(leads_after(0, 100));
-  owner_->forbid_leading_alone(false);
+  owner_->set_sole_voter_check(GuardedNode::SoleVoterCheck::may_lead);
   EXPECT_TRUE(leads_after(0, 100));
   EXPECT_TRUE(leads_after(1, 0));
   EXPECT_FALSE(leads_after(2, 25));

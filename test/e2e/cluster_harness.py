@@ -62,6 +62,30 @@ class Member:
         assert self.process.returncode == 1, self.log()
         return self.log()
 
+    def start_clone(self):
+        """Starts a copy of this running member with the same settings, as on a cloned machine, and returns it."""
+        clone = Member(self.cluster, self.name + "-clone", self.binary)
+        clone.host, clone.prefix, clone.bootstrap = self.host, self.prefix, self.bootstrap
+        self.copy_data(clone.data_dir)
+        return clone.start(f"--name={self.name}", f"--initial-advertise-peer-urls={self.peer_url}")
+
+    def copy_data(self, path):
+        """Takes a snapshot of the running member's data directory."""
+        shutil.rmtree(path, ignore_errors=True)
+        self.pause()
+        os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WNOWAIT)
+        subprocess.run(["cp", "-a", "--sparse=always", self.data_dir, path], check=True)
+        self.resume()
+        return path
+
+    def roll_back(self, snapshot):
+        """Kills the member if it runs, and replaces its data directory."""
+        if self.running():
+            self.kill()
+        shutil.rmtree(self.data_dir)
+        shutil.move(snapshot, self.data_dir)
+        return self
+
     def running(self):
         return self.process is not None and self.process.poll() is None
 

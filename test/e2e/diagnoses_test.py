@@ -126,6 +126,31 @@ class Diagnoses(MonitorCase):
         os.rename(member.data_dir, member.data_dir + ".hidden")
         self.expect(member, {"directory-replaced": member.name})
 
+    def test_a_clone(self):
+        first, second = self.new_cluster(2).start().members
+        clone = second.start_clone()
+        self.addCleanup(clone.kill)
+        self.expect(first, {"duplicate-member": second.name})
+
+    def test_a_majority_that_was_rolled_back(self):
+        cluster = self.new_cluster(3).start()
+        survivor, *others = cluster.members
+        snapshots = [member.copy_data(member.data_dir + ".snapshot") for member in others]
+        for _ in range(5):
+            put(survivor, "key")
+        survivor.stop()
+        for member, snapshot in zip(others, snapshots):
+            member.roll_back(snapshot)
+        for _ in range(3):  # beyond the survivor's term
+            for member in others:
+                member.start()
+            others[0].wait_ready()
+            for member in others:
+                member.kill()
+        for member in cluster.members:
+            member.start()
+        self.expect(others[0], {"other-history": survivor.name}, SHORT)
+
     def test_a_proxy_is_no_separate_cluster(self):
         proxy = Proxy(self.single().url)
         self.addCleanup(proxy.stop)

@@ -46,6 +46,30 @@ class Identity(AutoCase):
         os.remove(clone.data_dir + "/member/last-start")
         self.assertEqual(clone.start().wait_ready().get("key"), "value")
 
+    def test_an_exact_clone_is_refused_even_while_the_original_is_down(self):
+        original, *others = self.auto_cluster(3).start().members
+        put(original, "key", "value")
+        before = self.voters(original)
+        clone = original.start_clone()
+        self.addCleanup(clone.kill)
+        clone.wait_until_said("a peer refuses this process")
+        for other in others:
+            other.wait_until_said("refusing a second process")
+        original.kill()
+        self.assertNotEqual(ctl(clone, "del", "key", "--command-timeout=4s").returncode, 0)
+        self.assertEqual(original.start().wait_ready().get("key"), "value")
+        self.assertEqual(self.voters(original), before)
+
+    def test_both_sides_report_a_rolled_back_follower(self):
+        cluster = self.auto_cluster(3).start()
+        leader, follower = cluster.leader(), cluster.followers()[0]
+        before, snapshot = self.voters(leader), follower.copy_data(follower.data_dir + ".snapshot")
+        for _ in range(5):
+            put(follower, "key", "value")
+        self.wait_for_new_id(follower.roll_back(snapshot).start(), leader, before)
+        follower.wait_until_said("the leader has a quorum without it")
+        leader.wait_until_said("its sender lacks entries")
+
     def test_a_member_whose_new_url_is_stored_starts_with_any_list(self):
         member = self.new_cluster(2).start().members[0]
         member.peer_port, = harness.free_ports(1)
@@ -91,7 +115,7 @@ class Identity(AutoCase):
         first, *_ = self.roll_back_to_a_single_member()
         first.bootstrap = None
         first.start("--initial-cluster-state=new").wait_until_said("stops serving")
-        self.assertEqual(ctl(first, "get", "key", "--command-timeout=3s").stdout, "")
+        self.assertEqual(ctl(first, "get", "key", "--consistency=s", "--command-timeout=3s").stdout, "")
 
     def test_two_volumes_arrive_after_their_members_have_rejoined(self):
         cluster = self.auto_cluster(3).start()
@@ -127,6 +151,11 @@ class Identity(AutoCase):
         member.wait_until_said("the open files may be the last copy")
         self.assertEqual(ctl(member, "snapshot", "save", hidden + ".db").returncode, 0)
 
+    def test_a_mount_over_the_wal_alone_is_noticed(self):
+        member = self.single()
+        os.rename(member.data_dir + "/member/wal", member.data_dir + ".wal")
+        member.wait_until_said("member/wal is no longer the directory")
+
     def test_a_member_changes_nothing_in_a_volume_that_is_mounted_over_its_own(self):
         member, owner = self.single("--snapshot-count=20"), self.single()
         owner.stop()
@@ -148,11 +177,11 @@ class Identity(AutoCase):
         with open(first.data_dir + "/next-member-id") as one, open(second.data_dir + "/next-member-id") as other:
             self.assertNotEqual(one.read(16), other.read(16))
 
-    def test_a_nospace_alarm_goes_with_its_member(self):
+    def test_alarms_go_with_their_member(self):
         member = self.single()
         learner = member.json("member", "add", "new", "--learner", "--peer-urls=http://127.0.0.1:1")["member"]["ID"]
-        for owner in learner, 12345:
-            post(member, "maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=str(owner))
+        for owner, alarm in (learner, "NOSPACE"), (12345, "NOSPACE"), (learner, "CORRUPT"):
+            post(member, "maintenance/alarm", action="ACTIVATE", alarm=alarm, memberID=str(owner))
         member.etcdctl("member", "remove", f"{learner:x}")
         self.eventually(lambda: ctl(member, "alarm", "list").stdout.split(), lambda words: words == ["memberID:12345", "alarm:NOSPACE"])
         member.stop()  # an unknown ID at startup is what a restore leaves

@@ -1,0 +1,90 @@
+// RollbackGuard detects from Raft messages that this member's disk, or the rest of its cluster, was rolled back
+// (docs/decisions/0081, and rules 2, 8 and 9 of 0117). GuardedNode then drops the messages, and keeps the member out of
+// elections. Pure, and not thread-safe.
+//
+// It adds these fields to messages, which etcd ignores:
+//   heartbeat, vote request and response   reject_hint: the committed index that the receiver has acknowledged
+//   heartbeat                              vote, index: the same for any one member
+//   vote request                           vote = to: the candidate is part of every quorum
+//   pre-vote response                      vote = from: the sender has lost entries, and its log ends at `index`
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <string_view>
+
+#include "consensus/member_info.h"
+#include "raft/raft.h"
+
+namespace holdfast::consensus {
+
+inline bool is_vote_request(const raft::Message& message) {
+  return message.type == raft::MessageType::vote || message.type == raft::MessageType::pre_vote;
+}
+
+class RollbackGuard {
+ public:
+  // `raft` must outlive this object. `lacks_entries` is the value that lacks_entries() had before the restart.
+  RollbackGuard(const raft::Raft& raft, const raft::Config& config, bool lacks_entries);
+
+  void tick();
+  // Examines a well-formed message. Returns why raft must not process it, or an empty string.
+  std::string_view check(const raft::Message& message);
+  // Takes the place of check() if a sole voter hears from another leader or a candidate. Never returns an empty string.
+  std::string_view reject_as_sole_voter(const raft::Message& message);
+  // Adds the fields above to an outgoing message.
+  void annotate(raft::Message& message) const;
+  // Returns a message that tells `peer` of Fence::lost_entries, so that it reports that too.
+  raft::Message loss_notice(MemberId peer) const;
+
+  Fence fence() const;
+  // True while the member must not campaign.
+  bool abstains() const { return lacks_entries() || is_short_of_claim() || fence() != Fence::none; }
+  // True from a heartbeat that commits entries beyond the log's end until a later leader has sent them again. The caller
+  // must persist it.
+  bool lacks_entries() const { return log_state_ == LogState::incomplete || log_state_ == LogState::recovering; }
+  // True if such a heartbeat has arrived since the process started.
+  bool has_missed_entries() const { return has_missed_entries_; }
+  // True if the leader, which can't send the lost entries again, has shown that it has a quorum without this member.
+  bool needs_replacement() const;
+
+ private:
+  // Whether the log has all entries that the leader expects.
+  enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
+
+  bool is_short_of_claim() const { return claim_.ticks_left > 0 && claim_.index > raft_.log().last_index(); }
+  bool is_in_every_quorum() const;
+  bool contradicts_log(raft::EntryId entry) const;
+  std::string_view check_history(const raft::Message& message);
+  std::string_view check_heartbeat(const raft::Message& heartbeat);
+  void remember(MemberId member, Index acknowledged);
+  Index acknowledged_by(MemberId member) const;
+
+  const raft::Raft& raft_;
+  raft::TextLogger& logger_;
+  const int64_t election_ticks_;
+  uint64_t ticks_ = 0;
+  LogState log_state_;
+  bool has_missed_entries_ = false;
+  std::map<MemberId, Index> acknowledged_;  // committed, and known to have been on that member's disk
+  Term contradicting_term_;                 // of the last leader that lacked a committed entry; 0: none
+
+  // Heartbeats in a row whose commit index is beyond the log's end.
+  struct {
+    Term term;
+    uint64_t last_tick = 0;
+    int64_t ticks = 0;  // in which one has arrived
+  } impossible_;
+  // What a peer says that this member has acknowledged.
+  struct {
+    Index index;
+    int64_t ticks_left = 0;
+  } claim_;
+  // Another leader or candidate, although this member is the sole voter.
+  struct {
+    int64_t messages = 0;
+    int64_t leader_ticks = 0, silent_ticks = 0;  // for which it has led, and since its last message
+  } foreign_;
+};
+
+}  // namespace holdfast::consensus
