@@ -99,23 +99,60 @@ bool AutoOperator::has_majority_without(const Machine* lost) const {
   if (most_advanced() == nullptr) return false;
   const std::vector<MemberId> voters = current_voters();
   const auto left = std::ranges::count_if(machines_, [&](const auto& machine) {
-    return machine.get() != lost && std::ranges::count(voters, machine->id()) != 0;
+    return machine.get() != lost && !machine->is_detached() && std::ranges::count(voters, machine->id()) != 0;
   });
   return 2 * static_cast<size_t>(left) > voters.size();
 }
 
+bool AutoOperator::may_lose_data(const Machine& machine) const {
+  if (!cluster_ || !machine.has_had_data()) return true;
+  const auto is_anchor = [&](const Machine* other) { return other != &machine && other->has_had_data(); };
+  return (is_reckless_ || has_majority_without(&machine)) &&
+         std::ranges::all_of(lists_in_use(), [&](const List& list) { return std::ranges::any_of(list, is_anchor); });
+}
+
+void AutoOperator::mount(Machine& machine, Machine::Volume volume, FaultKind kind) {
+  const bool is_opening =
+      !machine.down() && !machine.running() && machine.boot_state() != member::Boot::State::waiting_for_cluster;
+  if (is_over_ || is_opening || machine.is_detached() || !may_lose_data(machine)) return;
+  log_.warn("a volume is mounted", {{"machine", machine.name()}, {"member", machine.id()}, {"volume", volume.id}});
+  injected_.insert(kind);
+  machine.mount(std::move(volume));
+}
+
+// A member that the quorum needs doesn't restart by itself, but it must report its state.
+void AutoOperator::finish() {
+  is_over_ = true;
+  scheduler_.after(seconds(30), [this] {
+    for (const auto& machine : machines_) {
+      if (!machine->is_detached()) continue;
+      if (machine->serving() && !machine->member().status().is_detached)
+        violation_(fmt::format("{} hasn't noticed that its directory was replaced", machine->name()));
+      machine->crash(Machine::Loss::process);
+      machine->start();
+    }
+  });
+}
+
 void AutoOperator::wipe() {
   Machine& machine = *machines_[random_.below(machines_.size())];
-  if (cluster_ && machine.has_had_data()) {
-    if (!is_reckless_ && !has_majority_without(&machine)) return;
-    const auto is_anchor = [&](const Machine* other) { return other != &machine && other->has_had_data(); };
-    for (const List& list : lists_in_use())
-      if (std::ranges::none_of(list, is_anchor)) return;
-  }
+  const Machine& other = *machines_[random_.below(machines_.size())];
+  constexpr FaultKind kKinds[] = {FaultKind::wiped_disk, FaultKind::late_mount, FaultKind::late_mount,
+                                  FaultKind::unmount, FaultKind::wrong_volume};
+  const FaultKind kind = kKinds[cluster_ ? random_.below(std::size(kKinds)) : 0];
+  if (kind == FaultKind::unmount) return mount(machine, {}, kind);
+  if (!may_lose_data(machine)) return;
   log_.warn("a disk is replaced", {{"machine", machine.name()}, {"member", machine.id()}});
   ++wipes_;
   machine.crash(Machine::Loss::power);
+  if (kind == FaultKind::late_mount)
+    scheduler_.after(
+        env::Duration(random_.between(0, 30'000'000'000) >> random_.below(5)),
+        [this, &machine, kind, volume = machine.copy_volume()]() mutable { mount(machine, std::move(volume), kind); });
   machine.wipe();
+  if (kind == FaultKind::wrong_volume && !other.expects_corruption && !other.is_detached() &&
+      (other.serving() || !other.has_had_data()))
+    mount(machine, {.disk = other.copy_volume().disk}, kind);
   scheduler_.after(env::Duration(random_.between(0, 3'000'000'000) >> random_.below(8)), [&machine] {
     if (machine.down()) machine.start();
   });
@@ -149,7 +186,7 @@ bool AutoOperator::settled() const {
   const List& wanted = lists_.back().list;
   return std::ranges::all_of(machines_, [&](const auto& machine) {
     if (!machine->is_wanted) return true;
-    if (!machine->serving()) return false;
+    if (!machine->serving() || machine->is_detached()) return false;
     const auto cluster = machine->member().info().cluster();
     const std::vector<MemberId> voters = cluster->voters();
     return cluster->members().size() == wanted.size() && std::ranges::all_of(wanted, [&](const Machine* each) {

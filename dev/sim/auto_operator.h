@@ -1,4 +1,4 @@
-// AutoOperator simulates the operator of a cluster with --initial-cluster-state=auto. It wipes disks and edits the list
+// AutoOperator simulates the operator of a cluster with --initial-cluster-state=auto. It wipes disks, mounts the wrong ones or mounts them late, and edits the list
 // of desired members (--members-file); each machine sees an edit after a different delay. It checks for split brain: no
 // second cluster may ever elect a leader.
 //
@@ -14,6 +14,7 @@
 
 #include "sim/knobs.h"
 #include "sim/machine.h"
+#include "sim/swarm.h"
 
 namespace holdfast::sim {
 
@@ -24,7 +25,7 @@ class AutoOperator {
 
   void start();
   // Makes no more changes. Lists that are in flight still arrive.
-  void finish() { is_over_ = true; }
+  void finish();
   // Must be called after each change of a member's raft state.
   void on_step(const raft::Raft& raft);
 
@@ -33,12 +34,15 @@ class AutoOperator {
   // True if injected faults have destroyed the data of so many voters that the others can't elect a leader.
   bool has_lost_majority() const;
   uint64_t wipes() const { return wipes_; }
+  const std::set<FaultKind>& injected() const { return injected_; }
 
  private:
   using List = std::set<const Machine*>;
 
   void act_later();
+  bool may_lose_data(const Machine& machine) const;
   void wipe();
+  void mount(Machine& machine, Machine::Volume volume, FaultKind kind);
   void change_list();
   std::vector<List> lists_in_use() const;
   std::vector<MemberId> current_voters() const;
@@ -61,6 +65,7 @@ class AutoOperator {
   ClusterId cluster_;                  // the first that had a leader
   std::vector<MemberId> last_voters_;  // according to the last leader
   uint64_t wipes_ = 0;
+  std::set<FaultKind> injected_;
   bool is_over_ = false;
 };
 

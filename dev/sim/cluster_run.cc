@@ -137,6 +137,8 @@ void ClusterRun::report_coverage() {
   features.set(Feature::production, options_.production);
   report_.fault_kinds = nemesis_->injected();
   report_.fault_kinds.set(FaultKind::wiped_disk, report_.left > 0);
+  if (auto_operator_)
+    for (const FaultKind kind : auto_operator_->injected()) report_.fault_kinds.set(kind);
 }
 
 std::vector<size_t> ClusterRun::part_of_cluster() const {

@@ -55,6 +55,10 @@ class Machine::Link : public consensus::Peers {
   void send(std::vector<raft::Message> messages) override {
     for (raft::Message& m : messages) {
       if (!known_.contains(m.to)) continue;
+      if (machine_.is_clone_) {
+        send_as_clone(m);
+        continue;
+      }
       if (m.type == raft::MessageType::vote_resp && !m.reject)
         machine_.given_votes_.push_back({m.term, m.to, process_.effect_time()});
       if (m.type == raft::MessageType::read_index_resp) check_read_index(m);
@@ -69,7 +73,7 @@ class Machine::Link : public consensus::Peers {
     ++machine_.snapshots_sent_;
     const MemberId to = snapshot.message.to;
     Machine* target = known_.contains(to) ? machine_.world_.find(to) : nullptr;
-    if (target == nullptr || wrong_machine_for(to) != nullptr) {
+    if (target == nullptr || machine_.is_clone_ || wrong_machine_for(to) != nullptr) {
       machine_.member_->report_unreachable(to);
       return machine_.member_->report_snapshot(to, raft::SnapshotStatus::failed);
     }
@@ -111,6 +115,40 @@ class Machine::Link : public consensus::Peers {
   }
 
  private:
+  void send_as_clone(const raft::Message& message) {
+    if (machine_.must_stay_silent_)
+      machine_.world_.violation("a copy with other settings contacts the original cluster");
+    Machine* const to = machine_.world_.find(message.to);
+    if (to == nullptr) return;
+    machine_.world_.network.carry(
+        machine_.address_, to->address_, 64, process_.effect_time(),
+        [to, from = message.from, incarnation = machine_.member_->incarnation()] {
+          if (to->serving()) to->link_->expect_refusal(from, incarnation);
+        },
+        [] {});
+  }
+  // The simulated network has no connections, so the gate learns their state only now.
+  void expect_refusal(MemberId id, cluster::Incarnation clone) {
+    using enum cluster::IncarnationGate::Verdict;
+    Gate& peer = gates_[id];
+    const env::Instant now = machine_.clock_.now();
+    peer.gate.on_closed(peer.original);
+    if (active_since(id) != env::Instant{}) {
+      peer.original = machine_.world_.find(id)->member_->incarnation();
+      if (peer.gate.on_response(peer.original, now) != admitted)
+        machine_.world_.violation("a clone keeps the original out");
+    } else if (peer.has_reported) {
+      peer.gate.on_dial_failed();
+    } else {
+      return;  // this can't be told from a move (docs/guarantees.md)
+    }
+    const auto verdict = peer.gate.on_request(clone, now);
+    if (verdict == admitted)
+      machine_.world_.violation(fmt::format("{} admits a clone of {:x}", machine_.name(), id.value));
+    if (verdict != duplicate) return;
+    peer.has_reported = true;
+    machine_.member_->report_duplicate(id, "a clone");
+  }
   // Raft dissertation 6.4: a leader knows the commit index only after it has committed an entry of its own term.
   void check_read_index(const raft::Message& response) const {
     const auto term = machine_.member_->node().raft().log().term(response.index);
@@ -141,6 +179,12 @@ class Machine::Link : public consensus::Peers {
         [] {});
   }
 
+  struct Gate {
+    cluster::IncarnationGate gate{std::chrono::seconds(5)};
+    cluster::Incarnation original = cluster::Incarnation::unknown;
+    bool has_reported = false;
+  };
+  std::map<MemberId, Gate> gates_;
   Machine& machine_;
   SimProcess& process_;
   std::map<MemberId, Machine*> known_;                    // with the machine at the member's URL, or null
@@ -151,6 +195,7 @@ Machine::Machine(World world, Address address, Role role, cluster::MemberConfig 
                  size_t snapshot_piece_bytes, SimProcess::Options process_options)
     : world_(std::move(world)),
       address_(address),
+      is_clone_(role == Role::clone),
       config_(std::move(config)),
       wiring_(wiring),
       snapshot_piece_bytes_(snapshot_piece_bytes),
@@ -158,7 +203,7 @@ Machine::Machine(World world, Address address, Role role, cluster::MemberConfig 
       clock_(world_.scheduler),
       disk_(world_.scheduler.random().next()),
       id_(role == Role::initial_member && !config_.is_auto() ? initial_member_id(config_) : MemberId{}),
-      in_cluster_(role == Role::initial_member || config_.is_auto()) {
+      in_cluster_(role != Role::spare || config_.is_auto()) {
   if (config_.is_auto()) {
     members_file = membership::to_string(config_.initial_cluster);
     is_wanted = role == Role::initial_member;
@@ -218,8 +263,50 @@ void Machine::restore(const Backup& backup) {
     CHECK(disk_.create_directories(path.substr(0, path.rfind('/'))).ok());
     CHECK((*disk_.open(path, env::OpenMode::create))->write_at(0, bytes).ok());
   }
+  may_lose_id = true;
   invariants_ = {};
   given_votes_.clear();
+}
+
+Machine::Volume Machine::copy_volume() const {
+  return {disk_.clone(0), mounted_id_.value_or(id_), has_had_data_, expects_corruption, has_lost_fsyncs};
+}
+
+void Machine::mount(Volume volume) {
+  disk_.mount(std::move(volume.disk));
+  mounted_id_ = volume.id;
+  has_had_data_ = volume.has_had_data;
+  expects_corruption |= volume.expects_corruption;
+  has_lost_fsyncs |= volume.has_lost_fsyncs;
+  if (down()) use_mounted_id();
+}
+
+void Machine::use_mounted_id() {
+  if (!mounted_id_) return;
+  id_ = *mounted_id_;
+  mounted_id_.reset();
+  may_lose_id = true;
+  invariants_ = {};
+  given_votes_.clear();
+}
+
+std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) const {
+  World world = world_;
+  world.ended = [](Machine&, const std::string&) {};
+  world.refuses = nullptr;
+  cluster::MemberConfig config = config_;
+  if (is_staging) {
+    config.advertise_peer_urls = {"http://10.1.0.1:2380"};
+    config.initial_cluster = {{name(), config.advertise_peer_urls}};
+    config.initial_cluster_token = "staging";
+  }
+  auto clone = std::make_unique<Machine>(std::move(world), address, Role::clone, std::move(config), wiring_,
+                                         snapshot_piece_bytes_, process_options_);
+  clone->database_options = database_options;
+  clone->mount(copy_volume());
+  clone->must_stay_silent_ = is_staging && !expects_corruption &&
+                             disk_.peek(config_.member_dir() + "/last-start", 0, SIZE_MAX).ends_with('\n');
+  return clone;
 }
 
 void Machine::start() {
@@ -295,7 +382,11 @@ void Machine::on_transition(member::Boot::State to) {
   // A lagging member may still list this address under an earlier ID, whose disk was wiped. An ID must not be reused.
   if (const auto& origin = boot_->origin(); to == opening && is_joining_ && origin && origin->self != id_)
     process_->die(fmt::format("does not start: {:x} is listed", origin->self.value));
-  if (to == opening && boot_->origin()) expects_corruption = may_lose_id = has_lost_fsyncs = false;
+  if (to == opening && boot_->origin()) {
+    expects_corruption = has_lost_fsyncs = false;
+    may_lose_id = may_lose_id && id_;
+    mounted_id_.reset();
+  }
   if (to == waiting_for_cluster && id_ && !may_lose_id) abandoned_ids.insert(id_);
   if (to == waiting_for_cluster) id_ = {};
   if (to == verifying) on_opened();
@@ -303,12 +394,15 @@ void Machine::on_transition(member::Boot::State to) {
 
 void Machine::on_opened() {
   member_ = boot_->member();
+  if (is_clone_) return;
   is_joining_ = false;
   const std::string marker = datadir::marker_path(config_, datadir::Marker::lacks_entries);
   if (std::ranges::count(disk_.files_under(config_.member_dir()), marker) != 0 && !member_->status().lacks_entries)
     world_.violation(fmt::format("{} has forgotten that it lost acknowledged entries", name()));
   has_had_data_ = true;
   cluster_ = member_->info().cluster_id();
+  if (const Machine* other = world_.find(member_->info().member_id()); other != nullptr && other != this)
+    world_.violation(fmt::format("{} starts under the ID of {}", name(), other->name()));
   if (config_.is_auto() && !id_) begin_life(member_->info().member_id());
   index_at_open_ = stored_index(*member_);
   world_.configurations.restarted(id_, index_at_open_);
@@ -319,9 +413,10 @@ void Machine::on_opened() {
 
 void Machine::take_part() {
   started_ = true;
-  world_.network.attach(
-      id_, address_,
-      {[this](raft::Message m) { receive(std::move(m)); }, [this](MemberId to) { member_->report_unreachable(to); }});
+  if (!is_clone_)
+    world_.network.attach(
+        id_, address_,
+        {[this](raft::Message m) { receive(std::move(m)); }, [this](MemberId to) { member_->report_unreachable(to); }});
   boot_->start({.ready = [] {}, .removed = [this] { told_of_removal(); }});
 }
 
@@ -362,7 +457,7 @@ void Machine::inspect(const SimExecutor& executor) {
   database_reads_ = reads;
   if (has_read && &executor == timers_ && timers_ != raft_)
     world_.violation(fmt::format("a task on the timers executor of {} has read the database", name()));
-  if (member_ == nullptr) return;
+  if (member_ == nullptr || is_clone_) return;
   if (&executor == timers_ && !expects_corruption && !stopping_ && !member_->backend()->corruption().empty())
     world_.violation(fmt::format("{} finds damage: {}", name(), message(member_->backend()->corruption().structure())));
   if (world_.ends_after_loss && member_->has_missed_entries() && !lacks_entries_) {
@@ -382,6 +477,8 @@ void Machine::inspect(const SimExecutor& executor) {
         last != nullptr && raft.term() <= last->term && raft.vote() != last->candidate &&
         !(may_lose_id && raft.term() == last->term && raft.vote() == id_))  // how a member with a lost vote abstains
       status.Update(absl::DataLossError(fmt::format("it has forgotten its vote in term {}", last->term.value)));
+    if (member_->info().fence() != consensus::Fence::none && !may_lose_id)
+      status.Update(absl::DataLossError("it is fenced, although no disk was rolled back"));
     if (!status.ok()) world_.violation(fmt::format("raft of {}: {}", name(), message(status)));
     if (world_.stepped) world_.stepped(raft);
   }
@@ -455,7 +552,7 @@ void Machine::end(Loss loss) {
   disk_.halt();
   const env::Instant at = process_->ended_at();
   link_->give_up();
-  world_.network.detach(id_, at);
+  if (!is_clone_) world_.network.detach(id_, at);
   deepest_queue_ = deepest_queue();
   disk_.set_hook(nullptr);
   watch_hub_.reset();
@@ -474,6 +571,8 @@ void Machine::end(Loss loss) {
     if (world_.refuses) world_.refuses(*this);
   }
   (void)disk_.take_busy_time();
+  has_ended_detached_ = is_detached();
+  use_mounted_id();
   for (const std::string& path : disk_.files_under(config_.data_dir))
     if (datadir::classify_file(path.substr(path.rfind('/') + 1)) == datadir::FileKind::foreign &&
         !path.starts_with(config_.restore_dir()))

@@ -101,7 +101,7 @@ class Machine {
   // data whose fsync returned OK but was lost (DiskFaults::lost_sync_ppm).
   enum class Loss : uint8_t { power, process, cache };
 
-  enum class Role : uint8_t { initial_member, spare };
+  enum class Role : uint8_t { initial_member, spare, clone };
 
   Machine(World world, Address address, Role role, cluster::MemberConfig config, Wiring wiring,
           size_t snapshot_piece_bytes, SimProcess::Options process_options = {});
@@ -130,6 +130,21 @@ class Machine {
   };
   Backup back_up();
   void restore(const Backup& backup);
+
+  // A disk's contents, with what the checkers know about them.
+  struct Volume {
+    std::unique_ptr<SimDisk> disk = std::make_unique<SimDisk>(0);
+    MemberId id = {};
+    bool has_had_data = false, expects_corruption = false, has_lost_fsyncs = false;
+  };
+  Volume copy_volume() const;
+  // A running process keeps its open files and its ID, and is_detached() until it exits.
+  void mount(Volume volume);
+  bool is_detached() const { return mounted_id_.has_value(); }
+  bool has_ended_detached() const { return has_ended_detached_; }  // about the last process
+  // Returns another machine with a copy of this one's disk. It reaches the members, but no URL leads to it. It is a
+  // violation if a member admits it. With `is_staging`, it has other settings, and must send nothing at all.
+  std::unique_ptr<Machine> make_clone(Address address, bool is_staging) const;
 
   // Starts the process. The machine must be down and belong to the cluster.
   void start();
@@ -219,6 +234,7 @@ class Machine {
   void on_opened();
   void begin_life(MemberId id);
   void receive(raft::Message message);
+  void use_mounted_id();
   void take_part();
   void told_of_removal();
   void inspect(const SimExecutor& executor);
@@ -227,6 +243,10 @@ class Machine {
 
   const World world_;
   const Address address_;
+  const bool is_clone_;
+  bool must_stay_silent_ = false;
+  std::optional<MemberId> mounted_id_;
+  bool has_ended_detached_ = false;
   cluster::MemberConfig config_;
   const Wiring wiring_;
   const size_t snapshot_piece_bytes_;

@@ -132,10 +132,14 @@ void Nemesis::start() {
   choose(kDisk, 2);
   if (machines_.size() > 2 && random_.chance(1, 3)) chosen_.push_back(&Nemesis::leave_behind);
   if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::convert_to_etcd);
+  if (random_.chance(1, 6)) chosen_.push_back(&Nemesis::start_clones);
   if (knobs_.busy_io_threads) chosen_.push_back(&Nemesis::busy_io_thread);
   if (!chosen_.empty()) later(a_while(knobs_.between_faults), [this] { inject_fault(); });
   victim_ = machines_[disk_random_.below(static_cast<uint64_t>(knobs_.members))].get();
-  if (disk_random_.chance(1, 4)) lose_fsyncs_later();
+  if (disk_random_.chance(1, 4))
+    lose_fsyncs_later();
+  else if (disk_random_.chance(1, 3))
+    take_disk_snapshot_later();
   if (disk_random_.chance(1, 2)) return;
   for (const auto kind : {&Nemesis::corrupt_database, &Nemesis::corrupt_value, &Nemesis::corrupt_wal,
                           &Nemesis::corrupt_other_file, &Nemesis::corrupt_snap_file})
@@ -208,7 +212,8 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
   const bool repairs = machine.expects_corruption && (message.starts_with("the database is damaged") ||
                                                       message.starts_with("the data is corrupt again") ||
                                                       message.starts_with("failed to install the snapshot"));
-  const bool retires = knobs_.config.is_auto() && message.starts_with(datadir::kNeedsNewId);
+  const bool retires =
+      knobs_.config.is_auto() && (message.starts_with(datadir::kNeedsNewId) || machine.has_ended_detached());
   const bool is_last_copy =
       machine.expects_corruption && message.starts_with("does not start: ") && !find_lost_data(machines_).empty();
   if (!is_last_copy && !repairs && !retires && !fault_state(machine).excused && !machine.died_joining()) return false;

@@ -176,6 +176,10 @@ class Nemesis {
   };
   // Cuts the power of such a machine as soon as no other member needs its unsaved data. Polls for that condition.
   void forget(Machine& machine, LostSyncFault lie);
+  void take_disk_snapshot_later();
+  // Rolls the victim back as soon as no other member needs what it forgets. Polls for that condition.
+  void roll_back_later(env::Duration delay);
+  void start_clones();
   bool noticed_loss(Machine& machine, std::string_view message);
   void replace(Machine& machine);
 
@@ -194,6 +198,9 @@ class Nemesis {
   env::Duration election_fault_time_{0};
   Machine* victim_ = nullptr;                             // the only one whose fsyncs are lost
   std::vector<void (Nemesis::*)(Machine&)> corruptions_;  // enabled in this run
+  Machine::Volume disk_snapshot_;                         // of the victim
+  std::vector<membership::MemberRecord> members_at_snapshot_;
+  std::vector<std::unique_ptr<Machine>> clones_;
   bool corrupts_all_ = false;
   EnumSet<FaultKind> injected_;
   uint64_t faults_ = 0;

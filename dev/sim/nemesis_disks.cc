@@ -1,4 +1,4 @@
-// The disk faults of the nemesis: errors and delays, flipped bits, and disks that lose synced data.
+// The disk faults of the nemesis: errors and delays, flipped bits, disks that lose synced data, rollbacks and clones.
 #include <algorithm>
 #include <optional>
 #include <vector>
@@ -136,7 +136,7 @@ bool Nemesis::is_expendable(const Machine& machine) {
 // Restarts a member with its database in etcd's format, as after a rollback to etcd and a second migration.
 void Nemesis::convert_to_etcd() {
   Machine& machine = any_machine();
-  if (&machine == victim_ || machine.expects_corruption || !machine.serving() ||
+  if (&machine == victim_ || machine.expects_corruption || machine.is_detached() || !machine.serving() ||
       machine.boot_state() != member::Boot::State::serving)
     return;
   machine.crash(Machine::Loss::process);
@@ -431,6 +431,50 @@ void Nemesis::forget(Machine& machine, LostSyncFault lie) {
     machine.expects_corruption = true;
     restart_later(machine, seconds(3));
   });
+}
+
+void Nemesis::take_disk_snapshot_later() {
+  later(env::Duration(disk_random_.between(0, 10'000'000'000)), [this] {
+    if (!settled_term(*victim_) || victim_->is_detached()) return take_disk_snapshot_later();
+    disk_snapshot_ = victim_->copy_volume();
+    members_at_snapshot_ = victim_->member().status().members;
+    roll_back_later(a_while(seconds(40)));
+  });
+}
+
+// The peers forget what the member has acknowledged when they restart, so other rollbacks could lose writes
+// (docs/guarantees.md). test/sim/mistakes_test.cc has those that are detected.
+void Nemesis::roll_back_later(env::Duration delay) {
+  later(delay, [this] {
+    Machine& machine = *victim_;
+    if (!others_have_all_of(machine, machines_) || !is_expendable(machine)) return roll_back_later(kLook);
+    if (machine.id() == disk_snapshot_.id && machine.member().status().members == members_at_snapshot_) {
+      ++faults_;
+      note(FaultKind::rolled_back_disk, "the disk is rolled back", machine.name());
+      machine.crash(Machine::Loss::power);
+      machine.mount(std::move(disk_snapshot_));
+      machine.has_lost_fsyncs = true;
+      restart_later(machine, seconds(3));
+    }
+    take_disk_snapshot_later();
+  });
+}
+
+// Clones one member or all of them.
+void Nemesis::start_clones() {
+  constexpr size_t kClonesMax = 5;
+  const bool is_staging = random_.chance(1, 3);
+  const Machine* const only = random_.chance(2, 3) ? &any_machine() : nullptr;
+  for (const auto& machine : machines_) {
+    if (!machine->serving() || machine->is_detached() || (only != nullptr && only != machine.get()) ||
+        clones_.size() >= kClonesMax)
+      continue;
+    note(FaultKind::clone, is_staging ? "a staging clone starts" : "a clone starts", machine->name());
+    Machine& clone = *clones_.emplace_back(
+        machine->make_clone({static_cast<uint32_t>(machines_.size() + clones_.size())}, is_staging));
+    clone.start();
+    scheduler_.after(seconds(random_.between(1, 30)), [&clone] { clone.crash(Machine::Loss::process); });
+  }
 }
 
 bool Nemesis::noticed_loss(Machine& machine, std::string_view message) {

@@ -360,6 +360,14 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
   return copy;
 }
 
+void SimDisk::mount(std::unique_ptr<SimDisk> volume) {
+  const MutexLock lock(mutex_), volume_lock(volume->mutex_);
+  root_ = std::move(volume->root_);
+  pending_names_ = std::move(volume->pending_names_);
+  under_way_.reset();
+  lied_about_.clear();
+}
+
 void SimDisk::wipe() {
   MutexLock lock(mutex_);
   drop_handles();

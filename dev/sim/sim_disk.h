@@ -105,6 +105,8 @@ class SimDisk final : public env::FileSystem {
   void end_process();
   // Returns a disk with the same contents, synced and unsynced. Open files and settings aren't copied.
   std::unique_ptr<SimDisk> clone(uint64_t seed) const;
+  // Hides everything below the contents of `volume`. Open files keep working.
+  void mount(std::unique_ptr<SimDisk> volume);
   // Deletes everything, as if the disk was replaced.
   void wipe();
 

@@ -1,6 +1,5 @@
 #include "sim/swarm.h"
 
-#include <algorithm>
 #include <atomic>
 #include <string_view>
 
@@ -13,11 +12,16 @@ namespace {
 constexpr std::string_view kFeatureNames[] = {"auto",  "manual", "backup", "quota", "prefixes", "learners", "priority",
                                               "stall", "space",  "hashes", "auth",  "library",  "prod"};
 constexpr std::string_view kFaultNames[] = {
-    "crash",       "power loss", "shutdown",   "pause",      "partition",        "packet loss", "clock drift",
-    "clock jump",  "I/O error",  "full disk",  "slow disk",  "corrupt database", "corrupt WAL", "corrupt file",
-    "corrupt all", "bad sector", "lost fsync", "wiped disk", "takeover"};
+    "crash",       "power loss",   "shutdown",    "pause",        "partition",  "packet loss",
+    "clock drift", "clock jump",   "I/O error",   "full disk",    "slow disk",  "corrupt database",
+    "corrupt WAL", "corrupt file", "corrupt all", "bad sector",   "lost fsync", "wiped disk",
+    "rollback",    "late mount",   "unmount",     "wrong volume", "clone",      "takeover"};
 static_assert(std::size(kFeatureNames) == static_cast<size_t>(Feature::count));
 static_assert(std::size(kFaultNames) == static_cast<size_t>(FaultKind::count));
+
+bool is_possible(FaultKind fault, Feature feature) {
+  return feature != Feature::manual_membership || fault < FaultKind::late_mount || fault > FaultKind::wrong_volume;
+}
 
 }  // namespace
 
@@ -28,18 +32,19 @@ void PairCounts::add_run(EnumSet<Feature> features, EnumSet<FaultKind> faults) {
 }
 
 std::string PairCounts::describe() const {
-  std::string table = fmt::format("{:16}{:>9}\n", "runs with both", fmt::join(kFeatureNames, "")), missing;
-  for (size_t fault = 0; fault < runs_.size(); ++fault) {
+  std::string table = fmt::format("{:16}{:>9}\n", "runs with both", fmt::join(kFeatureNames, ""));
+  for (size_t fault = 0; fault < runs_.size(); ++fault)
     table += fmt::format("{:16}{:9}\n", kFaultNames[fault], fmt::join(runs_[fault], ""));
-    for (size_t feature = 0; feature < runs_[fault].size(); ++feature)
-      if (runs_[fault][feature] == 0)
-        missing += fmt::format("NEVER TOGETHER: {} and {}\n", kFeatureNames[feature], kFaultNames[fault]);
-  }
-  return table + missing;
+  return table + missing_pairs();
 }
 
-bool PairCounts::is_complete() const {
-  return std::ranges::all_of(runs_, [](const auto& row) { return std::ranges::count(row, 0) == 0; });
+std::string PairCounts::missing_pairs() const {
+  std::string missing;
+  for (size_t fault = 0; fault < runs_.size(); ++fault)
+    for (size_t feature = 0; feature < runs_[fault].size(); ++feature)
+      if (runs_[fault][feature] == 0 && is_possible(static_cast<FaultKind>(fault), static_cast<Feature>(feature)))
+        missing += fmt::format("NEVER TOGETHER: {} and {}\n", kFeatureNames[feature], kFaultNames[fault]);
+  return missing;
 }
 
 }  // namespace holdfast::sim

@@ -45,6 +45,11 @@ enum class FaultKind : uint8_t {
   unreadable_sector,
   lost_fsync,
   wiped_disk,
+  rolled_back_disk,
+  late_mount,  // or the return of a volume after its replacement
+  unmount,
+  wrong_volume,  // a copy of another member's
+  clone,
   takeover,  // the member restarts with a database in etcd's format
   count
 };
@@ -66,10 +71,12 @@ class PairCounts {
   void add_run(EnumSet<Feature> features, EnumSet<FaultKind> faults);
   // Returns a table of the counts, and a line for each pair that never occurred.
   std::string describe() const;
-  // Every pair can occur, so there is no list of exceptions.
-  bool is_complete() const;
+  // The faults from late_mount to wrong_volume need automatic membership. Every other pair can occur.
+  bool is_complete() const { return missing_pairs().empty(); }
 
  private:
+  std::string missing_pairs() const;
+
   std::array<std::array<uint64_t, static_cast<size_t>(Feature::count)>, static_cast<size_t>(FaultKind::count)> runs_{};
 };
 

@@ -1,5 +1,5 @@
 """Runs three real members under faults, and checks what clients saw against a model. The faults are kill -9, pauses,
-frozen and full disks, power cuts, partitions, and swaps with etcd 3.7 (nemesis.py). Needs root.
+frozen and full disks, power cuts, partitions, cloned, rolled-back and late volumes, and swaps with etcd 3.7 (nemesis.py). Needs root.
 
     HOLDFAST_BIN          the server, which may be built with a sanitizer
     HOLDFAST_TOOLS        directory with release builds of holdfast, holdfastutl and holdfast-sim

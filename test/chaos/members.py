@@ -18,7 +18,7 @@ from rpc import REQUESTS, Client, grpc, pb
 # Limit of every wait for something that must happen. The machine may be very busy, and the server built with TSan.
 TIMEOUT_SECONDS = 120
 SANITIZER_REPORT = re.compile(r"\w+Sanitizer|: runtime error: ")
-# The only exit that a fault explains. A member with a full disk leaves on purpose if the others can continue, and when
+# A member with a full disk leaves on purpose if the others can continue, and when
 # it can't write its log.
 NO_SPACE_EXIT = re.compile(r'"level":"fatal".*no space left on device', re.IGNORECASE)
 
@@ -39,6 +39,7 @@ class Member(cluster_harness.Member):
         self.number, self.disk = number, Disk(self.name).create()
         self.should_run = False
         self.had_full_disk = False  # in this round, and since this process started
+        self.is_detached = False  # a volume is mounted over its directory
         self.log_begin = 0  # where this process's server log begins
 
     @property
@@ -90,6 +91,8 @@ class Member(cluster_harness.Member):
 
     def explain_exit(self):
         log = self.log_since(self.log_begin)
+        if self.is_detached and self.process.returncode == 1 and "is no longer the directory" in log:
+            return
         assert self.had_full_disk and self.process.returncode == 1 and NO_SPACE_EXIT.search(log), (
             f"{self.name} exited with status {self.process.returncode}:\n{log[-3000:]}")
         print(f"  {self.name} exited because its disk was full", flush=True)

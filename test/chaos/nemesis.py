@@ -23,7 +23,8 @@ SNAPSHOT_COUNT, CATCH_UP_ENTRIES = 40, 10
 FAULTS = ("kill", "kill_all", "pause", "freeze_disk", "fill_disk", "cut_power", "cut_all_power", "partition", "swap",
           "damage_records", "damage_pages")
 # With automatic membership, a member can lose its volume, but etcd can't take its place.
-PRODUCTION_FAULTS = tuple("wipe" if fault == "swap" else fault for fault in FAULTS)
+VOLUME_FAULTS = ("wipe", "roll_back", "mount_late", "attach_wrong_volume", "clone")
+PRODUCTION_FAULTS = (*(fault for fault in FAULTS if fault != "swap"), *VOLUME_FAULTS)
 ACTIVITIES = ("compaction", "defragment", "backup", "raft_snapshot")
 # How long to wait for something that a round only hopes for.
 HOPE_SECONDS = 10
@@ -149,7 +150,7 @@ class Nemesis:
 
     def raft_snapshot(self, victim, fault):
         """The fault hits the receiver or the sender."""
-        hits_sender = self.random.random() < 0.35 and fault not in ("swap", "wipe")
+        hits_sender = self.random.random() < 0.35 and fault not in ("swap", *VOLUME_FAULTS)
         receiver = self.lagging = self.random.choice(self.cluster.members) if hits_sender else victim
         offset = self.let_fall_behind(receiver)
         step = self.random.choice(('"receiving database snapshot"', '"applying snapshot"'))
@@ -214,6 +215,51 @@ class Nemesis:
         self.endure(victim)
         victim.start()
         return self.cluster.wait_until(f"{victim.name} votes again", victim.serves)
+
+    def roll_back(self, victim):
+        snapshot = victim.copy_data("/run/snapshot")
+        self.go_on()
+        self.load.wait_for_writes(10, self.cluster.members)
+        self.cluster.wait_until_all_serve()
+        victim.roll_back(snapshot).start()
+        if self.random.random() < 0.5:
+            other = self.random.choice(self.cluster.others(victim))
+            other.kill()
+            other.start()
+        return self.cluster.wait_until(f"{victim.name} votes again", victim.serves)
+
+    def mount_late(self, victim):
+        """The volume arrives after the member has rejoined without it. A restart of all members must find the data."""
+        volume = victim.copy_data(victim.data_dir + ".volume")
+        self.wipe(victim)
+        offset = victim.log_size()
+        victim.is_detached = True
+        subprocess.run(["mount", "--bind", volume, victim.data_dir], check=True)
+        self.cluster.wait_until(f"{victim.name} rejoins in the volume", lambda: victim.has_logged(offset, "set the unusable data aside") and victim.serves())
+        victim.is_detached = False
+        victim.kill()
+        subprocess.run(["umount", victim.data_dir], check=True)
+        victim.roll_back(volume).start()
+        return self.kill_all(victim)
+
+    def attach_wrong_volume(self, victim):
+        victim.roll_back(self.random.choice(self.cluster.others(victim)).copy_data("/run/snapshot"))
+        self.endure(victim)
+        victim.start()
+        self.cluster.wait_until(f"{victim.name} votes again", victim.serves)
+        return victim.has_logged(victim.log_begin, "it is a copy of the data of")
+
+    def clone(self, victim):
+        """Once the clone is known, it must not take over even while the original is down."""
+        others = [(member, member.log_size()) for member in self.cluster.others(victim)]
+        self.go_on()
+        self.cluster.wait_until_all_serve()
+        clone = victim.start_clone()
+        self.cluster.wait_until("the clone is reported", lambda: all(member.has_logged(offset, "refusing a second process") for member, offset in others))
+        self.kill(victim)
+        assert not clone.has_said("ready to serve"), "the clone has joined the cluster"
+        clone.kill()
+        return True
 
     def kill_all(self, _):
         for member in self.cluster.members:

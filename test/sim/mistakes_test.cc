@@ -135,6 +135,29 @@ TEST_P(Mistakes, MemberThatLostEntriesIsRepairedByTheNextLeader) {
   }
 }
 
+TEST_P(Mistakes, ALaggingFollowerRemembersWhatTheRolledBackOneHad) {
+  const Machine::Backup old = back_up(*victim);
+  cluster.network.block(leader->address(), third->address());
+  ASSERT_TRUE(serves(*leader));
+  leader->crash(Machine::Loss::process);
+  restart(*victim, old);
+  cluster.run(seconds(30));
+  EXPECT_EQ(cluster.leader(), nullptr);
+  EXPECT_TRUE(victim->member().status().lacks_entries);
+  cluster.network.heal();
+  leader->start();
+  cluster.run(seconds(10));
+  EXPECT_TRUE(serves(*victim));
+}
+
+TEST_P(Mistakes, OneOfTwoVotersIsRolledBack) {
+  change(&server::MembershipChanges::remove, victim->id());
+  const Machine::Backup old = back_up(*third);
+  ASSERT_TRUE(serves(*third));
+  restart(*third, old);
+  cluster.run(seconds(10));
+}
+
 TEST_P(Mistakes, RestoredCopyElectsNoMemberThatLacksAcknowledgedWrites) {
   const Machine::Backup old = back_up(*victim);
   third->crash(Machine::Loss::process);
