@@ -1,0 +1,1 @@
+holdfast_python_test(identity_model_test identity_model_test.py PARTS model BUSY)
