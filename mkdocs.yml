@@ -31,6 +31,7 @@ nav:
       - lost-majority.md
       - corruption.md
       - volumes.md
+      - guarantees.md
       - tuning.md
       - security.md
       - proxy.md
