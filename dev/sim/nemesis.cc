@@ -209,6 +209,12 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     restart_later(machine);
     return true;
   }
+  // It has another member's volume, and a list that names none of that member's peers.
+  if (knobs_.config.is_auto() && !machine.has_had_data() && message.find("looks like a copy") != message.npos) {
+    machine.wipe();
+    restart_later(machine);
+    return true;
+  }
   const bool repairs = machine.expects_corruption && (message.starts_with("the database is damaged") ||
                                                       message.starts_with("the data is corrupt again") ||
                                                       message.starts_with("failed to install the snapshot"));

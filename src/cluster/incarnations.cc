@@ -8,6 +8,7 @@ namespace holdfast::cluster {
 namespace {
 // The last data of a process that has exited may arrive this much later than the first request of its successor.
 constexpr env::Duration kOverlapMax = std::chrono::seconds(2);
+constexpr env::Duration kSuspicionTime = std::chrono::minutes(10);  // longer than a crash loop's backoff
 constexpr size_t kRefusedMax = 16;
 }  // namespace
 
@@ -15,14 +16,22 @@ IncarnationGate::Verdict IncarnationGate::on_request(Incarnation sender, env::In
   if (sender == Incarnation::unknown || mutant("server.admits_second_process")) return Verdict::admitted;
   if (sender == holder_) return admit(sender, is_at_url_, now);
   // A member that has moved, or that can't be dialed, still works through its own connections, as in etcd.
-  return has_dial_failed_ && !is_held(now) && !has_had_duplicate_ ? admit(sender, false, now) : refuse(sender, now);
+  return has_dial_failed_ && !is_held(now) && now >= suspicious_until_ ? admit(sender, false, now)
+                                                                       : refuse(sender, now);
 }
 
 IncarnationGate::Verdict IncarnationGate::on_response(Incarnation sender, env::Instant now) {
   has_dial_failed_ = sender == Incarnation::unknown;  // a proxy may have removed the header
   if (sender == Incarnation::unknown) return Verdict::admitted;
-  // A name may have the addresses of both.
-  return sender != holder_ && is_at_url_ && is_held(now) ? refuse(sender, now) : admit(sender, true, now);
+  if (sender == holder_ || !is_at_url_) return admit(sender, true, now);
+  // A name may have the addresses of both, and the holder may have lost only one of its streams.
+  const bool has_holder = is_held(now) || (is_duplicate(sender) && now - heard_at_ < timeout_);
+  return has_holder ? refuse(sender, now) : admit(sender, true, now);
+}
+
+bool IncarnationGate::is_duplicate(Incarnation sender) const {
+  const auto refused = refused_since_.find(sender);
+  return refused != refused_since_.end() && heard_at_ - refused->second >= kOverlapMax;
 }
 
 void IncarnationGate::on_closed(Incarnation sender) {
@@ -40,10 +49,10 @@ IncarnationGate::Verdict IncarnationGate::admit(Incarnation sender, bool is_at_u
 
 IncarnationGate::Verdict IncarnationGate::refuse(Incarnation sender, env::Instant now) {
   if (refused_since_.size() >= kRefusedMax && !refused_since_.contains(sender)) refused_since_.clear();
-  const env::Instant since = refused_since_.try_emplace(sender, now).first->second;
-  if (holder_ == Incarnation::unknown || heard_at_ - since < kOverlapMax) return Verdict::undecided;
+  refused_since_.try_emplace(sender, now);
+  if (!is_duplicate(sender)) return Verdict::undecided;
   coverage_probe<"cluster.duplicate_refused">();
-  has_had_duplicate_ = true;
+  suspicious_until_ = now + kSuspicionTime;
   return Verdict::duplicate;
 }
 

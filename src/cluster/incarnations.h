@@ -36,10 +36,10 @@ class IncarnationGate {
   void on_closed(Incarnation sender);
   // The peer didn't respond at its stored URL.
   void on_dial_failed() { has_dial_failed_ = true; }
-  void on_urls_changed() { has_had_duplicate_ = false; }
 
  private:
   bool is_held(env::Instant now) const { return is_open_ && now - heard_at_ < timeout_; }
+  bool is_duplicate(Incarnation sender) const;
   Verdict admit(Incarnation sender, bool is_at_url, env::Instant now);
   Verdict refuse(Incarnation sender, env::Instant now);
 
@@ -47,7 +47,8 @@ class IncarnationGate {
   Incarnation holder_ = Incarnation::unknown;
   env::Instant heard_at_;
   bool is_open_ = false, is_at_url_ = false;  // about the holder
-  bool has_dial_failed_ = false, has_had_duplicate_ = false;
+  bool has_dial_failed_ = false;
+  env::Instant suspicious_until_;  // after a duplicate, only a response at the stored URL can take the ID over
   std::map<Incarnation, env::Instant> refused_since_;
 };
 

@@ -242,7 +242,10 @@ bool GuardedNode::read_index(SharedBytes context) {
 raft::Ready GuardedNode::ready() {
   raft::Ready ready = RawNode::ready();
   for (raft::Message& message : ready.messages) {
-    if (is_vote_request(message)) message.commit = committed();
+    // A leader's append may have arrived since the campaign began.
+    if (is_vote_request(message) && state() != raft::StateType::follower &&
+        raft().log().last_id() == raft::EntryId{message.log_term, message.index})
+      message.commit = committed();
     rollback_.annotate(message);
     for (raft::Message& response : message.responses) rollback_.annotate(response);
   }

@@ -23,8 +23,10 @@ constexpr std::string_view kLeaderLacksEntries =
 
 // A sole voter stops leading after this many messages, so that a stray one costs nothing.
 constexpr int kForeignMessagesMin = 3;
-// In election timeouts. In this time, any candidate repeats its request, and a leader without a quorum steps down.
+// In election timeouts. In this time, any candidate repeats its request.
 constexpr int kEvidenceTimeouts = 3;
+// This member may still respond for one election timeout, and a leader without a quorum steps down within two.
+constexpr int kQuorumTimeouts = 6;
 
 bool is_election(const raft::Message& m) {
   using enum raft::MessageType;
@@ -43,19 +45,23 @@ void RollbackGuard::tick() {
   ++ticks_;
   if (claim_.ticks_left > 0) --claim_.ticks_left;
   const int64_t evidence_ticks = kEvidenceTimeouts * election_ticks_;
+  ++contradictor_.silent_ticks;
+  if (contradictor_.silent_ticks > evidence_ticks) contradictor_ = {};
   ++foreign_.silent_ticks;
   if (foreign_.silent_ticks > evidence_ticks && foreign_.leader_ticks < evidence_ticks) foreign_ = {};
   std::erase_if(acknowledged_,
                 [this](const auto& each) { return raft_.tracker().progress.find(each.first) == nullptr; });
   if (raft_.state() != raft::StateType::leader) return;
   for (const auto& [id, progress] : raft_.tracker().progress)
-    remember(id, std::min(progress.match, raft_.log().committed()));  // later entries may be truncated
+    remember(id, std::min(progress.match, raft_.log().committed()), raft_.term());  // later entries may be truncated
 }
 
-void RollbackGuard::remember(MemberId member, Index acknowledged) {
+void RollbackGuard::remember(MemberId member, Index acknowledged, Term term) {
   if (raft_.tracker().progress.find(member) == nullptr) return;
   Index& known = acknowledged_[member];
-  known = std::max(known, acknowledged);
+  // A log with an entry of this term has all that earlier terms have committed, so a higher index was wrong.
+  const raft::EntryId last = raft_.log().last_id();
+  known = last.term == term && known > last.index ? acknowledged : std::max(known, acknowledged);
 }
 
 Index RollbackGuard::acknowledged_by(MemberId member) const {
@@ -64,12 +70,12 @@ Index RollbackGuard::acknowledged_by(MemberId member) const {
 }
 
 Fence RollbackGuard::fence() const {
-  if (contradicting_term_ || foreign_.messages >= kForeignMessagesMin) return Fence::other_history;
+  if (contradictor_.id || foreign_.messages >= kForeignMessagesMin) return Fence::other_history;
   const bool is_lost = log_state_ == LogState::incomplete || (is_short_of_claim() && raft_.lead() == raft::kNone);
   return is_lost ? Fence::lost_entries : Fence::none;
 }
 
-bool RollbackGuard::needs_replacement() const { return impossible_.ticks >= kEvidenceTimeouts * election_ticks_; }
+bool RollbackGuard::needs_replacement() const { return impossible_.ticks >= kQuorumTimeouts * election_ticks_; }
 
 bool RollbackGuard::is_in_every_quorum() const {
   const raft::JointConfig& voters = raft_.tracker().config.voters;
@@ -128,19 +134,20 @@ bool RollbackGuard::contradicts_log(raft::EntryId entry) const {
 std::string_view RollbackGuard::check_history(const raft::Message& m) {
   const auto& log = raft_.log();
   const bool is_append = m.type == raft::MessageType::app, is_snapshot = m.type == raft::MessageType::snap;
-  if ((is_append || is_snapshot) && m.term >= raft_.term() && m.term > contradicting_term_) {
+  if ((is_append || is_snapshot) && m.term >= raft_.term() && m.term > contradictor_.term) {
     raft::EntryId entry{m.log_term, m.index};
     if (is_snapshot) entry = {m.snapshot->metadata.term, m.snapshot->metadata.index};
     for (auto next = m.entries.begin(); next != m.entries.end() && entry.index < log.committed(); ++next)
       entry = {next->term, next->index};
     if (contradicts_log(entry))
-      contradicting_term_ = m.term;
-    else if (contradicting_term_ && entry.index >= log.committed() && log.term_or_zero(entry.index) == entry.term)
-      contradicting_term_ = {};
+      contradictor_ = {m.from, m.term};
+    else if (contradictor_.id && entry.index >= log.committed() && log.term_or_zero(entry.index) == entry.term)
+      contradictor_ = {};
   }
+  if (m.from == contradictor_.id && m.term >= contradictor_.term) contradictor_.silent_ticks = 0;
   // A later leader may probe the log.
-  const bool is_probe = m.term > contradicting_term_ && (is_append || m.type == raft::MessageType::heartbeat);
-  return contradicting_term_ && !is_probe ? kLeaderLacksEntries : "";
+  const bool is_probe = m.term > contradictor_.term && (is_append || m.type == raft::MessageType::heartbeat);
+  return contradictor_.id && !is_probe ? kLeaderLacksEntries : "";
 }
 
 std::string_view RollbackGuard::check_heartbeat(const raft::Message& heartbeat) {
@@ -155,7 +162,7 @@ std::string_view RollbackGuard::check_heartbeat(const raft::Message& heartbeat) 
     return kEntriesLost;
   }
   impossible_ = {};
-  remember(heartbeat.vote, heartbeat.index);
+  remember(heartbeat.vote, heartbeat.index, heartbeat.term);
   // A log with an entry of the leader's term has all that was committed in earlier terms (Raft paper 5.4).
   if (log_state_ == LogState::unknown || raft_.log().term_or_zero(heartbeat.commit) == heartbeat.term)
     log_state_ = LogState::confirmed;
@@ -174,7 +181,8 @@ std::string_view RollbackGuard::check(const raft::Message& m) {
     impossible_ = {};
   } else if ((is_heartbeat || is_election(m)) && m.reject_hint > raft_.log().last_index()) {
     coverage_probe<"consensus.peer_remembers_longer_log">();
-    claim_ = {m.reject_hint, kEvidenceTimeouts * election_ticks_};
+    if (claim_.ticks_left == 0 || m.reject_hint >= claim_.index)
+      claim_ = {m.reject_hint, kEvidenceTimeouts * election_ticks_};
   }
   if (is_heartbeat) return check_heartbeat(m);
   if (is_vote_request(m) && m.vote == m.to && (!is_short_of_claim() || m.index >= claim_.index)) return "";

@@ -4,7 +4,7 @@
 //
 // It adds these fields to messages, which etcd ignores:
 //   heartbeat, vote request and response   reject_hint: the committed index that the receiver has acknowledged
-//   heartbeat                              vote, index: the same for any one member
+//   heartbeat                              vote: each member in turn; index: what that member has acknowledged
 //   vote request                           vote = to: the candidate is part of every quorum
 //   pre-vote response                      vote = from: the sender has lost entries, and its log ends at `index`
 #pragma once
@@ -57,7 +57,7 @@ class RollbackGuard {
   bool contradicts_log(raft::EntryId entry) const;
   std::string_view check_history(const raft::Message& message);
   std::string_view check_heartbeat(const raft::Message& heartbeat);
-  void remember(MemberId member, Index acknowledged);
+  void remember(MemberId member, Index acknowledged, Term term);
   Index acknowledged_by(MemberId member) const;
 
   const raft::Raft& raft_;
@@ -67,8 +67,13 @@ class RollbackGuard {
   LogState log_state_;
   bool has_missed_entries_ = false;
   std::map<MemberId, Index> acknowledged_;  // committed, and known to have been on that member's disk
-  Term contradicting_term_;                 // of the last leader that lacked a committed entry; 0: none
 
+  // The last leader that lacked a committed entry.
+  struct {
+    MemberId id;  // 0: none
+    Term term;
+    int64_t silent_ticks = 0;
+  } contradictor_;
   // Heartbeats in a row whose commit index is beyond the log's end.
   struct {
     Term term;

@@ -135,13 +135,13 @@ absl::Status check_post_response(const TransportEnvironment& environment, Member
 }
 
 Peer::Peer(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls,
-           PeerSeries& series, PeerStatus& status)
+           PeerSeries& series, PeerStatus& status, cluster::IncarnationGate& gate)
     : environment_(environment),
       id_(id),
       series_(series),
       status_(status),
       picker_(urls),
-      gate_(environment.settings.read_timeout),
+      gate_(gate),
       inbox_(environment, id, series),
       msgapp_writer_(environment, id, StreamType::msgapp, status, series, gate_),
       message_writer_(environment, id, StreamType::message, status, series, gate_),
@@ -164,7 +164,6 @@ void Peer::probe_from(const std::vector<std::string>& urls) {
 }
 
 void Peer::update(const std::vector<std::string>& urls) {
-  gate_.on_urls_changed();
   picker_.update(urls);
   probe_from(urls);
 }

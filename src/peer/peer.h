@@ -58,9 +58,9 @@ absl::Status check_post_response(const TransportEnvironment& environment, Member
 // thread only.
 class Peer {
  public:
-  // `status` must outlive the peer.
+  // `status` and `gate` must outlive the peer.
   Peer(const TransportEnvironment& environment, MemberId id, const std::vector<std::string>& urls, PeerSeries& series,
-       PeerStatus& status);
+       PeerStatus& status, cluster::IncarnationGate& gate);
   ~Peer();
 
   // Queues or drops `message`. A dropped message is counted, logged and reported to raft. Call flush() after the last
@@ -83,7 +83,7 @@ class Peer {
   PeerSeries& series_;
   PeerStatus& status_;
   UrlPicker picker_;
-  cluster::IncarnationGate gate_;
+  cluster::IncarnationGate& gate_;
   Inbox inbox_;
   StreamWriter msgapp_writer_;
   StreamWriter message_writer_;

@@ -18,9 +18,11 @@ constexpr size_t kDispatchedBytesMax = 32 << 10;
 struct RaftTransport::PeerStats {
   PeerStats(const TransportEnvironment& environment, MemberId id)
       : series(environment.metrics, environment.self.member, id),
-        status(environment.thread.clock(), environment.log, series, id) {}
+        status(environment.thread.clock(), environment.log, series, id),
+        gate(environment.settings.read_timeout) {}
   PeerSeries series;
   PeerStatus status;
+  cluster::IncarnationGate gate;  // only for the I/O thread
 };
 
 RaftTransport::RaftTransport(Parts parts, TransportSettings settings) : parts_(parts), settings_(std::move(settings)) {
@@ -107,7 +109,7 @@ void RaftTransport::add_now(MemberId id, const std::vector<std::string>& urls) {
     standing = peer_stats_.at(id).get();
   }
   parts_.log.info("starting remote peer", {{"remote-peer-id", id}});
-  peers_[id] = std::make_unique<Peer>(*environment_, id, urls, standing->series, standing->status);
+  peers_[id] = std::make_unique<Peer>(*environment_, id, urls, standing->series, standing->status, standing->gate);
   parts_.log.info("added remote peer",
                   {{"local-member-id", self_.member}, {"remote-peer-id", id}, {"remote-peer-urls", urls}});
 }

@@ -62,12 +62,12 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
   const std::vector<std::string> peers = local.ok() ? local->peer_urls : last.peer_urls;
   if (config.read_members_file && last.peer_urls.empty()) last.peer_urls = peers;  // the file changes without a restart
   const std::string evidence = cluster::find_foreign_setting(last, now, peers);
-  if (evidence.empty()) {
-    // The database may not have the member's name yet.
-    const membership::MemberRecord previous{.peer_urls = last.own_urls, .name = last.name};
-    if (config.is_auto()) RETURN_IF_ERROR(datadir::check_not_copied(config, &previous));
-    return peers.empty();
-  }
+  // It may be the directory of another member of this cluster, whose database doesn't have that member's name yet.
+  const membership::MemberRecord previous{.peer_urls = last.own_urls, .name = last.name};
+  if (config.is_auto() &&
+      (evidence.empty() || cluster::overlap(peers, now.own_urls) || cluster::overlap(last.own_urls, now.peer_urls)))
+    RETURN_IF_ERROR(datadir::check_not_copied(config, &previous));
+  if (evidence.empty()) return peers.empty();
   if (config.read_members_file) RETURN_IF_ERROR(config.read_members_file().status());
   return failed_precondition(fmt::format(
       "{0} looks like a copy of the member {1} at {2}: its peer URL is now {3}, and {4}. It would act as that member "

@@ -132,7 +132,6 @@ TEST_F(GuardedNodeTest, DistrustsTheReadIndexOfAnOnlyVoterBeforeItsFirstCommit) 
   EXPECT_FALSE(is_confirmed_in(Term(2)));
 }
 
-// PUT-02
 TEST_F(GuardedNodeTest, AppliesUnsavedEntriesExceptForConfChanges) {
   GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
   const auto is_applied_at_once = [&](raft::EntryType type) {
@@ -215,7 +214,7 @@ TEST_F(GuardedNodeTest, ARunningMemberBelievesOnlyLastingEvidenceOfLostEntries) 
   receive_heartbeats(15, kFirstIndex + 1);
   EXPECT_EQ(node.fence(), Fence::lost_entries);
   EXPECT_FALSE(node.has_leader() || node.rollback_guard().needs_replacement());
-  receive_heartbeats(10, kFirstIndex + 1);
+  receive_heartbeats(40, kFirstIndex + 1);
   EXPECT_TRUE(node.rollback_guard().needs_replacement());
 }
 
@@ -238,6 +237,31 @@ TEST_F(GuardedNodeTest, FollowsNoLeaderThatLacksCommittedEntries) {
   EXPECT_FALSE(follows(Term(3), Term(3)));
   EXPECT_FALSE(follows(Term(4), Term(3)));
   EXPECT_TRUE(follows(Term(5), Term(2)));
+  EXPECT_FALSE(follows(Term(6), Term(3)));
+  for (int i = 0; i < 40; ++i) node.tick();
+  EXPECT_EQ(node.fence(), Fence::none) << "that leader is gone";
+}
+
+TEST_F(GuardedNodeTest, AVoteRequestHasOnlyTheCommitIndexOfItsOwnLog) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const auto commit_in_request = [&] {
+    for (const raft::Message& order : node.ready().messages)
+      for (const raft::Message& message : order.responses)
+        if (is_vote_request(message)) return message.commit;
+    return Index(UINT64_MAX);
+  };
+  node.campaign();
+  EXPECT_EQ(commit_in_request(), kFirstIndex);
+  node.campaign();
+  node.step_from_peer({.type = raft::MessageType::app,
+                       .to = MemberId(1),
+                       .from = MemberId(2),
+                       .term = Term(5),
+                       .log_term = Term(1),
+                       .index = kFirstIndex,
+                       .commit = kFirstIndex + 1,
+                       .entries = {raft::Entry{.term = Term(5), .index = kFirstIndex + 1}}});
+  EXPECT_EQ(commit_in_request(), Index(0));
 }
 
 TEST_F(GuardedNodeTest, LearnsFromACandidateThatARemovalIsCommitted) {

@@ -199,6 +199,7 @@ TEST_F(RaftOwnerTest, ALeaderDoubtsItsLeadershipAfterAPause) {
   EXPECT_NEAR(ticks, 20, 3);
 }
 
+// PUT-02
 TEST(ApplyLag, IsOverloadOnlyIfItLastsOrIsHuge) {
   ApplyLag lag;
   const auto is_overload = [&](uint64_t committed, uint64_t applied, int milliseconds) {

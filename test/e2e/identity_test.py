@@ -1,11 +1,13 @@
 """Clones, rolls back and replaces the data directories of members (docs/volumes.md)."""
 import glob
 import os
+import re
 import shutil
 import subprocess
 
 import harness
 from auto_case import AutoCase, voters_of, wipe
+from corruption_test import WRITTEN, alter
 from monitor_case import TIMEOUT, ctl, post, put
 from restore_test import digests
 
@@ -176,6 +178,18 @@ class Identity(AutoCase):
         self.expect_waiting(second.start(), "doesn't answer")
         with open(first.data_dir + "/next-member-id") as one, open(second.data_dir + "/next-member-id") as other:
             self.assertNotEqual(one.read(16), other.read(16))
+
+    def test_a_corrupt_alarm_stays_while_the_remaining_members_differ(self):
+        cluster = self.new_cluster(2).start()
+        first, second = cluster.members
+        put(second, "key", WRITTEN.decode())
+        post(first, "maintenance/alarm", action="ACTIVATE", alarm="CORRUPT", memberID="12345")
+        ctl(second, "alarm", "list")  # waits until it is applied
+        first.stop(), second.stop()
+        alter(second)
+        first.start(), second.start()
+        self.eventually(lambda: first.log() + second.log(), lambda log: re.search('keeping the CORRUPT.*peers-checked":1', log))
+        self.assertIn("CORRUPT", ctl(first, "alarm", "list").stdout)
 
     def test_alarms_go_with_their_member(self):
         member = self.single()
