@@ -472,6 +472,7 @@ void Nemesis::start_clones() {
     note(FaultKind::clone, is_staging ? "a staging clone starts" : "a clone starts", machine->name());
     Machine& clone = *clones_.emplace_back(
         machine->make_clone({static_cast<uint32_t>(machines_.size() + clones_.size())}, is_staging));
+    if (random_.chance(1, 2)) network_.block(clone.address(), machine->address());  // so only the peers can tell
     clone.start();
     scheduler_.after(seconds(random_.between(1, 30)), [&clone] { clone.crash(Machine::Loss::process); });
   }

@@ -12,6 +12,12 @@ constexpr env::Duration kSuspicionTime = std::chrono::minutes(10);  // longer th
 constexpr size_t kRefusedMax = 16;
 }  // namespace
 
+Incarnation draw_incarnation(env::SecretRandom& random) {
+  uint64_t number = 0;
+  random.fill(&number, sizeof number);
+  return Incarnation{number | 1};
+}
+
 IncarnationGate::Verdict IncarnationGate::on_request(Incarnation sender, env::Instant now) {
   if (sender == Incarnation::unknown || mutant("server.admits_second_process")) return Verdict::admitted;
   if (sender == holder_) return admit(sender, is_at_url_, now);

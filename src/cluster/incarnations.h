@@ -11,11 +11,13 @@
 #include "base/mutex.h"
 #include "base/types.h"
 #include "env/clock.h"
+#include "env/process.h"
 
 namespace holdfast::cluster {
 
 // A random number that identifies one process of a member. etcd and Holdfast 0.1.0 send none.
 enum class Incarnation : uint64_t { unknown };
+Incarnation draw_incarnation(env::SecretRandom& random);
 
 // The transport has one for each peer. Pure, and not thread-safe.
 class IncarnationGate {
@@ -61,6 +63,7 @@ class DuplicateReports {
   void add(MemberId id, std::string_view address);
   // Returns the IDs that were reported in the last five seconds.
   std::set<MemberId> list() const;
+  bool is_refused() const { return list().contains(self_); }
 
  private:
   struct Report {

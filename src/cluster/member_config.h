@@ -5,6 +5,7 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -57,6 +58,8 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
+  // Returns whether the data directory is on another mount than the root directory, or nullopt if that is unknown. May block.
+  std::function<std::optional<bool>()> is_on_volume = [] { return std::nullopt; };
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup

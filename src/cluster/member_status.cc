@@ -55,18 +55,20 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
-      R"("otherHistory":{},"duplicates":{}}})",
+      R"("otherHistory":{},"duplicates":{},"incarnation":{}{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
-      s.has_corruption, s.is_stopping, s.is_detached, s.has_other_history, json_ids(s.duplicates));
+      s.has_corruption, s.is_stopping, s.is_detached, s.has_other_history, json_ids(s.duplicates),
+      static_cast<uint64_t>(s.incarnation), s.is_on_volume ? fmt::format(R"(,"onVolume":{})", *s.is_on_volume) : "");
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
   MemberStatus s;
   std::string state, wanted;
+  uint64_t incarnation = 0;
   json::JsonReader reader(text);
   const bool is_whole = reader.object([&](std::string_view name, json::JsonReader& value) {
     if (name == "state") return value.string(state);
@@ -93,6 +95,8 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "stopping") return value.boolean(s.is_stopping);
     if (name == "otherHistory") return value.boolean(s.has_other_history);
     if (name == "duplicates") return read_ids(value, s.duplicates);
+    if (name == "incarnation") return value.unsigned_number(incarnation);
+    if (name == "onVolume") return value.boolean(s.is_on_volume.emplace());
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);
     if (name == "restores") return value.string(s.restores);
@@ -106,6 +110,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
   if (!is_whole || !reader.at_end() || known == kStateNames.end() || !list.ok() || !s.id || raft::is_local_target(s.id))
     return std::nullopt;
   s.state = static_cast<MemberStatus::State>(known - kStateNames.begin());
+  s.incarnation = Incarnation{incarnation};
   s.wanted = *std::move(list);
   return s;
 }

@@ -11,6 +11,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/types.h"
+#include "cluster/incarnations.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 
@@ -36,7 +37,7 @@ struct MemberStatus {
   bool is_waiting() const { return state == State::empty || state == State::unusable; }
   bool is_running() const { return state == State::running; }
   bool leads() const { return is_running() && leader == id; }
-  bool can_vote() const { return !lacks_entries && !has_other_history; }
+  bool can_vote() const { return !lacks_entries && !has_other_history && !duplicates.contains(id); }
   bool operator==(const MemberStatus&) const = default;
 
   State state = State::running;
@@ -49,8 +50,10 @@ struct MemberStatus {
   membership::InitialCluster wanted = {};  // the desired members, from --members-file or --initial-cluster
   std::string restores = {};               // --restore-from-backup, while it waits
   std::string waits_for = {};              // why it doesn't run, or why the cluster differs from `wanted`
+  std::optional<bool> is_on_volume = {};   // see MemberConfig
 
   // Only while it runs.
+  Incarnation incarnation = Incarnation::unknown;
   ClusterId cluster = {};
   Term term = {};
   MemberId leader = {};
@@ -58,7 +61,7 @@ struct MemberStatus {
   std::vector<membership::MemberRecord> members = {};
   std::set<MemberId> removed = {};
   std::set<MemberId> connected = {};   // the peers to which it has an active connection
-  std::set<MemberId> duplicates = {};  // IDs under which a second process runs; its own if a peer has refused this one
+  std::set<MemberId> duplicates = {};  // IDs under which a second process runs; its own if this process is the second
   std::string server_version = {};     // of the etcd API, regardless of --max-cluster-version
   std::string cluster_version = {};    // empty: not decided
   bool is_downgrading = false;

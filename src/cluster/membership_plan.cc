@@ -145,6 +145,15 @@ class Planner {
     return MembershipStep{Action::promote, *record(each.member), fmt::format("{} has caught up", each.name)};
   }
 
+  // A member that rejoins in the bare mount point is lost when the volume returns, perhaps at a restart of all machines.
+  bool lacks_its_volume(const MemberStatus& waiting) const {
+    const auto has_volume = [&](const Participant& other) {
+      return !runs_as_member(other) || other.status->is_on_volume == true;
+    };
+    return waiting.state == MemberStatus::State::empty && waiting.is_on_volume == false && self_.is_on_volume == true &&
+           std::ranges::all_of(input_.participants, has_volume);
+  }
+
   // The process at the member's URL has responded under another ID, so the member can never vote again.
   Step replacement(const Participant& each) {
     if (!each.member || each.member == self_.id || !each.status.ok() || each.status->id == each.member)
@@ -154,6 +163,10 @@ class Planner {
       return blocked(each, fmt::format("is at a URL that is still stored for {}", name));  // which is moving
     if (self_.connected.contains(each.member))
       return blocked(each, "has no data, but its former self is still connected");
+    if (lacks_its_volume(*each.status))
+      return blocked(each,
+                     "has no data, and is the only member on its root file system. Mount its volume, or confirm the "
+                     "loss with `member remove`");
     if (votes(each) && !keeps_quorum_without(each))
       return blocked(each, "has no data, and the other voters have no quorum");
     return MembershipStep{Action::remove, *record(each.member),

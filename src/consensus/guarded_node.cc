@@ -101,7 +101,24 @@ bool GuardedNode::is_only_voter() const {
   return conf_state_.voters.size() == 1 && conf_state_.voters.front() == id() && conf_state_.voters_outgoing.empty();
 }
 
+void GuardedNode::step_down_if_fenced() {
+  if (fence() != Fence::none && (has_leader() || state() != raft::StateType::follower)) step_down();
+}
+
+void GuardedNode::impose_fence(Fence fence) {
+  imposed_fence_ = fence;
+  step_down_if_fenced();
+}
+
+void GuardedNode::report_unknown_peer(MemberId id) {
+  const auto pending = pending_learners_of_sole_voter();
+  if (!pending || pending->contains(id) || id == last_removed_ || raft().tracker().progress.find(id) != nullptr) return;
+  rollback_.on_stranger(id, "dials it");
+  step_down_if_fenced();
+}
+
 Fence GuardedNode::fence() const {
+  if (imposed_fence_ != Fence::none) return imposed_fence_;
   return sole_voter_check_ == SoleVoterCheck::contradicted && is_only_voter() ? Fence::other_history
                                                                               : rollback_.fence();
 }
@@ -139,6 +156,7 @@ std::string_view GuardedNode::rejection_reason(const raft::Message& m) const {
   const Index last = raft().log().last_index();
   if (m.type == app_resp && !m.reject && state() == raft::StateType::leader && m.term == term() && m.index > last)
     return "it acknowledges entries that don't exist";
+  if (imposed_fence_ != Fence::none) return describe(imposed_fence_);
   return unsaved_ticks_ > unsaved_ticks_max_ ? "this member's disk hangs" : "";
 }
 
@@ -151,7 +169,7 @@ bool GuardedNode::admit(const raft::Message& message) {
   }
   if (objection.empty()) objection = rollback_.check(message);
   if (objection.empty()) return true;
-  if (fence() != Fence::none && (has_leader() || state() != raft::StateType::follower)) step_down();
+  step_down_if_fenced();
   if (quiet_ticks_ == 0) {
     quiet_ticks_ = kTicksBetweenErrors;
     if (fence() == Fence::lost_entries && raft().tracker().progress.find(message.from) != nullptr &&

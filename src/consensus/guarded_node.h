@@ -73,15 +73,20 @@ class GuardedNode : private raft::RawNode {
   bool is_learner() const;
   const RollbackGuard& rollback_guard() const { return rollback_; }
   Fence fence() const;
+  // Makes the member drop all messages, for a reason that a background job has found. Fence::none ends that.
+  void impose_fence(Fence fence);
+  void report_unknown_peer(MemberId id);  // see PeerListener
 
  private:
   bool is_only_voter() const;
   bool may_campaign() const {
-    return !rollback_.abstains() && !(is_only_voter() && sole_voter_check_ != SoleVoterCheck::may_lead);
+    return imposed_fence_ == Fence::none && !rollback_.abstains() &&
+           !(is_only_voter() && sole_voter_check_ != SoleVoterCheck::may_lead);
   }
   bool is_only_voter_another() const;
   std::string_view rejection_reason(const raft::Message& message) const;
   void learn_commit_from(const raft::Message& request);
+  void step_down_if_fenced();
   bool admit(const raft::Message& message);
   void drop_repeated_acknowledgements(std::vector<raft::Message>& responses);
 
@@ -91,6 +96,7 @@ class GuardedNode : private raft::RawNode {
   int64_t unsaved_ticks_ = 0;  // for which first_unsaved_ has waited for the disk
   Index first_unsaved_;
   RollbackGuard rollback_;
+  Fence imposed_fence_ = Fence::none;
   SoleVoterCheck sole_voter_check_ = SoleVoterCheck::may_lead;
   int64_t idle_ticks_ = 0;  // that raft has missed since the leader's last message
   MemberId notified_peer_;  // gets RollbackGuard::loss_notice() with the next Ready

@@ -36,7 +36,14 @@ enum class Fence : uint8_t {
   none,
   lost_entries,   // its log lacks entries that it has acknowledged
   other_history,  // other members have a different history under the same cluster ID
+  duplicate,      // another process responds at its stored URL
 };
+// Explains a fence other than `none` to operators.
+inline std::string_view describe(Fence fence) {
+  return fence == Fence::lost_entries ? "its log lacks entries that it has acknowledged (docs/volumes.md)"
+         : fence == Fence::duplicate  ? "it is a clone of another process of this member (docs/volumes.md)"
+                                      : "other members have a different history of this cluster (docs/volumes.md)";
+}
 
 // Thread-safe; every call returns at once. Each value was correct at some recent moment, but two values may be from
 // different moments. The methods up to store() are called for each request and cost one or two atomic loads. The others

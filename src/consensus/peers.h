@@ -102,6 +102,8 @@ class PeerListener {
   // Reports that two processes run as the member `id`: the one at `address` was refused. If `id` is this member's own,
   // the peer at `address` has refused this process. May be called repeatedly.
   virtual void report_duplicate(MemberId id, std::string_view address) {}
+  // Reports that a member of this cluster that isn't a peer has asked this one for a stream. May be called repeatedly.
+  virtual void report_unknown_peer(MemberId id) {}
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.
   virtual void removed_by_peers() = 0;

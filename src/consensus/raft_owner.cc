@@ -283,6 +283,16 @@ void RaftOwner::set_sole_voter_check(GuardedNode::SoleVoterCheck result) {
   schedule_ready();
 }
 
+void RaftOwner::impose_fence(Fence fence) {
+  node_.impose_fence(fence);
+  schedule_ready();
+}
+
+void RaftOwner::report_unknown_peer(MemberId id) {
+  node_.report_unknown_peer(id);
+  schedule_ready();
+}
+
 void RaftOwner::report_unreachable(MemberId id) {
   node_.report_unreachable(id);
   schedule_ready();

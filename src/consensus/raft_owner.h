@@ -107,6 +107,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void campaign();
   void set_sole_voter_check(GuardedNode::SoleVoterCheck result);
   void request_read_index(uint64_t request_id) override;
+  void impose_fence(Fence fence);  // see GuardedNode
+  void report_unknown_peer(MemberId id);
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
 

@@ -36,8 +36,8 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
   if (request->cluster != parts_.member.cluster_id()) return on_response(error(EtcdError::cluster_id_mismatch));
   const auto cluster = parts_.member.cluster();
   if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));
-  if (parts_.member.fence() == Fence::other_history)
-    return on_response(absl::UnavailableError("this member has a different history"));
+  if (const Fence fence = parts_.member.fence(); fence != Fence::none && fence != Fence::lost_entries)
+    return on_response(make_status(absl::StatusCode::kUnavailable, describe(fence)));
   // This member may lag. Those that it doesn't know yet share one request and one snapshot.
   if (cluster->find(request->member) == nullptr) request->member = {};
   if (!begin_request(request->member))

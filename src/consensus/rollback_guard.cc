@@ -17,12 +17,10 @@ constexpr std::string_view kAbstains =
 constexpr std::string_view kOtherHistory =
     "this member is the only voter by its own log, so the sender has a different history under the same cluster ID";
 constexpr std::string_view kLeaderLacksEntries =
-    "this member has committed entries that the leader lacks, so it stops serving. The other members' disks were "
-    "probably "
-    "rolled back. Save a snapshot of this member before you replace it";
+    "this member has committed entries that the leader lacks, so it stops serving. The disks of one side were rolled "
+    "back. Copy the data directories of both before you choose one (docs/volumes.md)";
 
-// A sole voter stops leading after this many messages, so that a stray one costs nothing.
-constexpr int kForeignMessagesMin = 3;
+constexpr size_t kStrangersMax = 8;
 // In election timeouts. In this time, any candidate repeats its request.
 constexpr int kEvidenceTimeouts = 3;
 // This member may still respond for one election timeout, and a leader without a quorum steps down within two.
@@ -70,7 +68,7 @@ Index RollbackGuard::acknowledged_by(MemberId member) const {
 }
 
 Fence RollbackGuard::fence() const {
-  if (contradictor_.id || foreign_.messages >= kForeignMessagesMin) return Fence::other_history;
+  if (contradictor_.id || foreign_.is_confirmed) return Fence::other_history;
   const bool is_lost = log_state_ == LogState::incomplete || (is_short_of_claim() && raft_.lead() == raft::kNone);
   return is_lost ? Fence::lost_entries : Fence::none;
 }
@@ -107,18 +105,25 @@ raft::Message RollbackGuard::loss_notice(MemberId peer) const {
 }
 
 std::string_view RollbackGuard::reject_as_sole_voter(const raft::Message& m) {
-  using enum raft::MessageType;
-  if (m.type != heartbeat && !is_vote_request(m)) return kOtherHistory;
-  if (m.type == heartbeat && foreign_.messages > 0) foreign_.leader_ticks += foreign_.silent_ticks;
-  foreign_.silent_ticks = 0;
-  ++foreign_.messages;
-  if (foreign_.messages == kForeignMessagesMin)
-    logger_.error(
-        "{:x} stops serving, because {:x} {} this cluster in term {}, although it isn't a voter here. If this member's "
-        "disk was rolled back, replace the member. If you have restored it on purpose, stop the former members, and "
-        "restart this one",
-        raft_.id().value, m.from.value, m.type == heartbeat ? "leads" : "campaigns in", m.term.value);
+  if (m.type == raft::MessageType::heartbeat && foreign_.last_heartbeat != ticks_) {
+    foreign_.last_heartbeat = ticks_;
+    ++foreign_.leader_ticks;
+  }
+  on_stranger(m.from, is_vote_request(m) ? "campaigns" : "leads");
   return kOtherHistory;
+}
+
+// One stray message costs nothing. A real member opens two streams at once.
+void RollbackGuard::on_stranger(MemberId id, std::string_view action) {
+  foreign_.silent_ticks = 0;
+  if (foreign_.senders.size() >= kStrangersMax) foreign_.senders.clear();
+  if (foreign_.is_confirmed || foreign_.senders.insert(id).second) return;
+  foreign_.is_confirmed = true;
+  logger_.error(
+      "{:x} stops serving, because {:x} {} under the same cluster ID, although it isn't a voter here. If this member's "
+      "disk was rolled back, replace the member. If you have restored it on purpose, stop the former members, and "
+      "restart this one",
+      raft_.id().value, id.value, action);
 }
 
 // A leader has all committed entries (Raft paper 5.4), and the terms in a log never decrease.
@@ -137,7 +142,8 @@ std::string_view RollbackGuard::check_history(const raft::Message& m) {
   if ((is_append || is_snapshot) && m.term >= raft_.term() && m.term > contradictor_.term) {
     raft::EntryId entry{m.log_term, m.index};
     if (is_snapshot) entry = {m.snapshot->metadata.term, m.snapshot->metadata.index};
-    for (auto next = m.entries.begin(); next != m.entries.end() && entry.index < log.committed(); ++next)
+    for (auto next = m.entries.begin();
+         next != m.entries.end() && entry.index < log.committed() && !contradicts_log(entry); ++next)
       entry = {next->term, next->index};
     if (contradicts_log(entry))
       contradictor_ = {m.from, m.term};

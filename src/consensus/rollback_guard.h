@@ -11,6 +11,7 @@
 
 #include <cstdint>
 #include <map>
+#include <set>
 #include <string_view>
 
 #include "consensus/member_info.h"
@@ -32,6 +33,8 @@ class RollbackGuard {
   std::string_view check(const raft::Message& message);
   // Takes the place of check() if a sole voter hears from another leader or a candidate. Never returns an empty string.
   std::string_view reject_as_sole_voter(const raft::Message& message);
+  // Tells a sole voter of a member that its log doesn't explain. `action` is for the server log.
+  void on_stranger(MemberId id, std::string_view action);
   // Adds the fields above to an outgoing message.
   void annotate(raft::Message& message) const;
   // Returns a message that tells `peer` of Fence::lost_entries, so that it reports that too.
@@ -85,10 +88,12 @@ class RollbackGuard {
     Index index;
     int64_t ticks_left = 0;
   } claim_;
-  // Another leader or candidate, although this member is the sole voter.
+  // Strangers that have contacted this sole voter.
   struct {
-    int64_t messages = 0;
-    int64_t leader_ticks = 0, silent_ticks = 0;  // for which it has led, and since its last message
+    std::set<MemberId> senders;
+    bool is_confirmed = false;                   // one of them was heard twice
+    uint64_t last_heartbeat = 0;                 // a tick
+    int64_t leader_ticks = 0, silent_ticks = 0;  // with a heartbeat, and since the last message
   } foreign_;
 };
 

@@ -138,7 +138,7 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   const auto own = std::ranges::find(origin.remotes, origin.self, &membership::MemberRecord::id);
   RETURN_IF_ERROR(set_marker(environment.files, config, Marker::lacks_entries,
                              own != origin.remotes.end() && !own->client_urls.empty()));
-  for (const Marker marker : {Marker::retired, Marker::contradicted})
+  for (const Marker marker : {Marker::duplicate, Marker::retired, Marker::contradicted})
     RETURN_IF_ERROR(set_marker(environment.files, config, marker, false));
   RETURN_IF_ERROR(store_cluster_of_database(environment.files, config, {}));  // the file may outlast a deleted database
   auto wal = wal::Wal::create(environment, wal_options(config), config.wal_path(),
@@ -319,7 +319,7 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   if (!log.ok()) RETURN_IF_ERROR(open_log());
   RETURN_IF_ERROR(forget_next_id(environment.files, config));
   if (config.force_new_cluster)
-    for (const Marker marker : {Marker::lacks_entries, Marker::retired, Marker::contradicted})
+    for (const Marker marker : {Marker::lacks_entries, Marker::duplicate, Marker::retired, Marker::contradicted})
       RETURN_IF_ERROR(set_marker(environment.files, config, marker, false));
   engine = recover_snapshot_backend(environment.files, config, log->snapshot, *std::move(engine), environment.log);
   if (!engine.ok()) return engine.status();

@@ -17,7 +17,7 @@ inline constexpr std::string_view kSetAsidePrefix = "set-aside-";   // a directo
 inline constexpr std::string_view kNextIdFile = "next-member-id";   // holds the ID for the member's next join
 // The names of the marker files (empty files that record a member's state), in the order of the enum Marker in
 // member_identity.h.
-inline constexpr std::string_view kMarkerNames[] = {"lacks-entries", "retired",        "wrongly-removed",
+inline constexpr std::string_view kMarkerNames[] = {"lacks-entries", "duplicate",      "retired",     "wrongly-removed",
                                                     "restoring",     "restored-alone", "contradicted"};
 
 enum class FileKind : uint8_t {

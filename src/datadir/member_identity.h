@@ -19,6 +19,7 @@ namespace holdfast::datadir {
 // Each marker is an empty file in member/.
 enum class Marker : uint8_t {
   lacks_entries,  // the WAL has lost entries that the member has acknowledged
+  duplicate,      // another process has responded at the member's stored URL
   // The others exist only with --initial-cluster-state=auto.
   retired,          // the cluster has removed the member, or is about to replace it
   wrongly_removed,  // a peer reported the member as removed, but a later linearizable read showed that it isn't

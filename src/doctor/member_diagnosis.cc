@@ -277,7 +277,7 @@ class MemberChecks {
           fmt::format("{} has a different history from other members, and doesn't serve.", member.name()),
           "Disks were rolled back or restored. Each side may have writes that the other lacks.",
           "Copy its data directory before you replace it. Its server log has the evidence; see docs/volumes.md.");
-    if (abstains(member))
+    if (abstains(member) && view_of(member).lacks_entries)
       return add(severity, "lost-entries",
                  fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
@@ -404,8 +404,7 @@ class MemberChecks {
       });
       if (!witnesses.empty())
         add(Severity::critical, "duplicate-member", fmt::format("Two processes run as the member {}.", member.name()),
-            "Its machine or data directory was cloned. The clone is refused, but could take over if all members "
-            "restart.",
+            "Its machine or data directory was cloned. The clone may take over if the original can't be reached.",
             fmt::format("Stop the clone. The server log of {} has its address.", witnesses.front()->name()));
     }
   }
@@ -417,7 +416,7 @@ class MemberChecks {
           "It was mounted over, unmounted or replaced. The member won't find its data at its next start.",
           fmt::format(
               "Run {}, then restore the mount or replace the member. Its server log says why it doesn't restart.",
-              command_("snapshot save backup.db")));
+              command_("snapshot save backup.db", each->endpoint)));
   }
 
   void check_wanted() {

@@ -195,8 +195,8 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
     case Check::serializable_read:
       return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::local, std::move(done));
     case Check::linearizable_read:
-      if (v3_.member().fence() != consensus::Fence::none)
-        return done(absl::UnavailableError("the other members contradict this member's log; see the server log"));
+      if (const consensus::Fence fence = v3_.member().fence(); fence != consensus::Fence::none)
+        return done(make_status(absl::StatusCode::kUnavailable, describe(fence)));
       return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::linearizable, std::move(done));
     case Check::non_learner:
       return done(v3_.member().is_restricted_learner() ? absl::UnknownError("not supported for learner")

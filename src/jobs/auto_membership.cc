@@ -56,6 +56,20 @@ bool is_removal_confirmed(const cluster::PlanInput& input) {
   });
 }
 
+// Returns the name of a member that has removed this one, and whose cluster has moved on since. One that was started with
+// --force-new-cluster by accident would be alone, and would still list this member.
+std::string find_rival(const cluster::PlanInput& input) {
+  for (const cluster::Participant& each : input.participants) {
+    if (!each.status.ok() || each.status->cluster != input.self.cluster ||
+        !each.status->removed.contains(input.self.id))
+      continue;
+    if (each.status->members.size() > 1 ||
+        (!each.status->wanted.empty() && !cluster::lists_any(each.status->wanted, input.advertised)))
+      return each.name;
+  }
+  return "";
+}
+
 std::string describe_move(const cluster::MemberStatus& self, const std::vector<std::string>& advertised) {
   const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
   if (own == self.members.end() || cluster::overlap(own->peer_urls, advertised)) return "";
@@ -77,6 +91,7 @@ AutoMembership::AutoMembership(Parts parts)
 
 void AutoMembership::describe(cluster::MemberStatus& status) const {
   status.is_auto = true;
+  status.is_on_volume = is_on_volume_;
   status.token = cluster::token_digest(parts_.config.initial_cluster_token);
   status.wanted = wanted_.list();
   if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))
@@ -191,6 +206,7 @@ bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
 }
 
 void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
+  rival_ = find_rival(input);
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
   if (const std::string evidence = find_removal(input); !evidence.empty()) return retire_unless_needed(evidence);
   if (is_forgotten(input)) return retire_unless_needed("it has no entries and knows no other member");
@@ -292,7 +308,7 @@ void AutoMembership::retire_unless_needed(const std::string& evidence) {
   constexpr int kGraceTimeouts = 3;
   const auto is_removed = [this] { return parts_.member.cluster()->is_removed(parts_.member.member_id()); };
   if (is_removed()) return retire("the cluster has removed it");
-  if (is_wrongly_removed_) return warn_of_forced_member();
+  if (is_wrongly_removed_) return on_disputed_removal();
   if (stopped() || is_in_doubt_) return;
   is_in_doubt_ = true;
   const uint64_t doubt = ++doubts_;
@@ -302,7 +318,9 @@ void AutoMembership::retire_unless_needed(const std::string& evidence) {
   parts_.reader.wait_read({.reply_on = &parts_.executor}, [this, is_removed](const absl::Status& status) {
     if (!status.ok() && !is(status, EtcdError::leader_changed)) return;
     is_in_doubt_ = false;
-    if (status.ok() && !is_removed()) set_wrongly_removed(true);
+    if (!status.ok() || is_removed()) return;
+    set_wrongly_removed(true);
+    on_disputed_removal();
   });
 }
 
@@ -315,7 +333,15 @@ void AutoMembership::set_wrongly_removed(bool value) {
   });
 }
 
-void AutoMembership::warn_of_forced_member() {
+// Both sides may have acknowledged writes, so only the operator can choose.
+void AutoMembership::on_disputed_removal() {
+  if (!rival_.empty() && parts_.member.fence() == consensus::Fence::none) {
+    parts_.impose_fence(consensus::Fence::other_history);
+    parts_.environment.log.error(
+        "this member stops serving until it is restarted, because its cluster has removed it and moved on. If it runs "
+        "on an old disk snapshot, empty its data directory",
+        {{"removed-by", rival_}});
+  }
   if (parts_.executor.now() < next_warning_) return;
   next_warning_ = parts_.executor.now() + std::chrono::minutes(1);
   parts_.environment.log.error(

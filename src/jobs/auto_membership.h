@@ -38,6 +38,7 @@ class AutoMembership final : public PeriodicJob {
     consensus::RaftControl& raft;
     server::LeaderTransfer& transfer;
     std::function<void()> request_leadership;
+    std::function<void(consensus::Fence)> impose_fence;
   };
   explicit AutoMembership(Parts parts);
 
@@ -74,7 +75,7 @@ class AutoMembership final : public PeriodicJob {
   void publish(std::string reason);
   void retire_unless_needed(const std::string& evidence);
   void set_wrongly_removed(bool value);
-  void warn_of_forced_member();
+  void on_disputed_removal();
   void retire(const std::string& evidence);
 
   const Parts parts_;
@@ -87,6 +88,8 @@ class AutoMembership final : public PeriodicJob {
   env::Instant next_takeover_, next_warning_;
   uint64_t doubts_ = 0;  // counts the reads that have tested a removal
   bool is_in_doubt_ = false;
+  std::string rival_;  // the result of find_rival() in the last round
+  const std::optional<bool> is_on_volume_ = parts_.config.is_on_volume();
 
   mutable Mutex mutex_;
   std::string waits_for_ ABSL_GUARDED_BY(mutex_);

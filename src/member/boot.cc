@@ -305,10 +305,20 @@ void Boot::verify() {
 
 void Boot::start(Member::Events events) {
   if (!enter(State::waiting_for_leader)) return;
-  parts_.on_progress("applying the log and waiting for a leader");
+  report_wait_for_leader();
   ready_ = std::exchange(events.ready, [this] { parts_.executor.post([this] { on_member_ready(); }); });
   member_->start(std::move(events), is_restored_alone_ ? Member::LeaseExpiry::suspended : Member::LeaseExpiry::running);
   if (uploader_ && !is_restored_alone_) uploader_->start();
+}
+
+void Boot::report_wait_for_leader() {
+  if (const MutexLock lock(mutex_); is_cancelled_ || state_ != State::waiting_for_leader) return;
+  const consensus::Fence fence =
+      member_->status().lacks_entries ? consensus::Fence::lost_entries : member_->info().fence();
+  parts_.on_progress(fence == consensus::Fence::none ? "applying the log and waiting for a leader"
+                                                     : fmt::format("waiting, because {}", describe(fence)));
+  parts_.executor.post(
+      [this] { parts_.executor.post_after(std::chrono::seconds(1), [this] { report_wait_for_leader(); }); });
 }
 
 void Boot::on_member_ready() {

@@ -96,6 +96,7 @@ class Boot {
   void on_open_failed(absl::Status status);
   void repair(absl::Status corruption);
   void verify();
+  void report_wait_for_leader();
   void on_member_ready();
   void wait_for_second_voter(uint64_t polls);
   backend::Sync database_sync() const { return config_.unsafe_no_fsync ? backend::Sync::no : backend::Sync::yes; }

@@ -23,14 +23,12 @@ namespace holdfast::member {
 struct Member::Parts {
   Parts(const cluster::MemberConfig& c, const cluster::Environment& w, const Executors& e, Network n,
         datadir::StoredLog started)
-      : incarnation{w.random.next() | 1},
-        network(n),
+      : network(n),
         dependencies{c, w, e, n.peers, std::move(started)},
         shared(dependencies),
         state(dependencies, shared),
         consensus(dependencies, shared, state) {}
 
-  const cluster::Incarnation incarnation;
   const Network network;
   consensus::MemberDependencies dependencies;
   consensus::MemberShared shared;
@@ -137,7 +135,7 @@ server::LongReads& Member::readers() { return parts_->services->readers; }
 server::LeaseRequests& Member::leases() { return parts_->services->leases; }
 const apply::GuardedLessor& Member::lessor() const { return parts_->state.machine->leases(); }
 const auth::Permissions& Member::permissions() const { return parts_->state.auth; }
-cluster::Incarnation Member::incarnation() const { return parts_->incarnation; }
+cluster::Incarnation Member::incarnation() const { return parts_->jobs->incarnation; }
 cluster::MemberStatus Member::status() const { return parts_->jobs->status(); }
 const consensus::MemberInfo& Member::info() const { return parts_->shared.view; }
 const std::shared_ptr<watch::WatchFeed>& Member::watch_feed() { return parts_->state.watch_feed; }  // shared with hubs
@@ -200,6 +198,11 @@ bool Member::may_need_snapshot() const {
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }
 
 void Member::report_duplicate(MemberId id, std::string_view address) { parts_->jobs->duplicates.add(id, address); }
+
+void Member::report_unknown_peer(MemberId id) {
+  parts_->dependencies.executors.raft.post(
+      [raft = parts_->consensus.raft.get(), id] { raft->report_unknown_peer(id); });
+}
 
 void Member::removed_by_peers() {
   parts_->consensus.apply->removed_by_peers();

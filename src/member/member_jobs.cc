@@ -10,6 +10,7 @@
 #include "consensus/snapshot.h"
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
+#include "jobs/duplicate_check.h"
 #include "jobs/history_check.h"
 #include "jobs/leader_preference.h"
 #include "jobs/periodic_job.h"
@@ -139,7 +140,8 @@ C& MemberJobs::add(std::unique_ptr<C> job) {
 MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDependencies& dependencies,
                        consensus::MemberShared& shared, consensus::ReplicatedState& state,
                        consensus::Consensus& consensus, MemberServices& services)
-    : duplicates(dependencies.log.member, dependencies.environment.clock, dependencies.environment.log),
+    : incarnation(cluster::draw_incarnation(dependencies.environment.secrets)),
+      duplicates(dependencies.log.member, dependencies.environment.clock, dependencies.environment.log),
       remote_(network.remote),
       dependencies_(dependencies),
       shared_(shared),
@@ -171,6 +173,15 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                         .own_status = [this] { return status(); },
                                         .remote = network.remote,
                                         .has_bootstrapped = !dependencies.log.initial_members.empty()}))) {
+  if (remote_ != nullptr && dependencies.log.reopened && !dependencies.config.force_new_cluster)
+    add(std::make_unique<jobs::DuplicateCheck>(jobs::DuplicateCheck::Parts{.executor = dependencies.executors.timers,
+                                                                           .bulk = dependencies.executors.bulk,
+                                                                           .config = dependencies.config,
+                                                                           .environment = dependencies.environment,
+                                                                           .own_status = [this] { return status(); },
+                                                                           .remote = *remote_,
+                                                                           .reports = duplicates,
+                                                                           .impose_fence = fence_request()}));
   if (!dependencies.config.is_auto() || remote_ == nullptr) return;
   auto_membership_ = &add(
       std::make_unique<jobs::AutoMembership>(jobs::AutoMembership::Parts{.executor = dependencies.executors.timers,
@@ -184,13 +195,20 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                                                          .reader = services.proposer,
                                                                          .raft = *consensus_.raft,
                                                                          .transfer = services.transfer,
-                                                                         .request_leadership = leadership_request()}));
+                                                                         .request_leadership = leadership_request(),
+                                                                         .impose_fence = fence_request()}));
 }
 
 // A follower forwards the request to its leader, even to an etcd member (RAL-10).
 std::function<void()> MemberJobs::leadership_request() const {
   return [&raft = *consensus_.raft, self = dependencies_.log.member] {
     raft.executor().post([&raft, self] { raft.transfer_leader(self); });
+  };
+}
+
+std::function<void(consensus::Fence)> MemberJobs::fence_request() const {
+  return [&raft = *consensus_.raft](consensus::Fence fence) {
+    raft.executor().post([&raft, fence] { raft.impose_fence(fence); });
   };
 }
 
@@ -206,6 +224,7 @@ cluster::MemberStatus MemberJobs::status() const {
   cluster::MemberStatus status{
       .id = view.member_id(),
       .name = dependencies_.config.name,
+      .incarnation = incarnation,
       .cluster = view.cluster_id(),
       .leader = view.leader(),
       .applied = view.applied(),
@@ -224,6 +243,7 @@ cluster::MemberStatus MemberJobs::status() const {
     status.members.push_back(member);
     if (id != status.id && dependencies_.peers.active_since(id) != env::Instant{}) status.connected.insert(id);
   }
+  if (view.fence() == consensus::Fence::duplicate) status.duplicates.insert(status.id);
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;

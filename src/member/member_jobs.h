@@ -52,6 +52,7 @@ class MemberJobs {
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
 
+  const cluster::Incarnation incarnation;
   cluster::DuplicateReports duplicates;
   std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
   jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
@@ -61,6 +62,7 @@ class MemberJobs {
   std::vector<consensus::RetentionRequest> log_needs() const;
   jobs::QueryMemberVersions query_versions(env::Duration timeout);
   std::function<void()> leadership_request() const;
+  std::function<void(consensus::Fence)> fence_request() const;
   server::StepDown step_down_on(env::Executor& executor) const;
   void add_disk_monitors();
   template <class C>

@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -42,6 +43,9 @@ inline bool names_a_descriptor(std::string_view path) {
 // version, and access to the old file gives no access to the new one. If `path` is a pipe, a device or an open
 // descriptor, it is written directly, without replacement or fsync.
 absl::Status write_private_file(const std::string& path, std::string_view bytes);
+
+// Returns whether `path` is on another mount than the root directory, or nullopt after an error.
+std::optional<bool> is_on_volume(const std::string& path);
 
 // Returns the Status for errno `error`, with the codes that env/file_system.h lists. Its message looks like "fdatasync
 // /a/b: Input/output error".

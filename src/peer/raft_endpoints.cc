@@ -146,7 +146,9 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
     return reply_error(*exchange, self, 410, kRemovedMember, version);
   }
   Peer* peer = transport_.find(from);
+  const std::string_view to = exchange->request().field("X-Raft-To").value_or("");
   if (!peer) {
+    if (to == hex_id(self.member.value)) environment.member.report_unknown_peer(from);
     // The sender belongs to another cluster and has the same id, or it has joined and the local log lags behind.
     if (const auto urls = peer_urls_of(exchange->request()); !urls.empty()) transport_.add_remote_now(from, urls);
     environment.log.warn(
@@ -154,7 +156,6 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
         {{"local-member-id", self.member}, {"remote-peer-id-from", from}, {"cluster-id", self.cluster}});
     return reply_error(*exchange, self, 404, "error sender not found", version);
   }
-  const std::string_view to = exchange->request().field("X-Raft-To").value_or("");
   if (to != hex_id(self.member.value)) {
     environment.log.warn("ignored streaming request; ID mismatch", {{"local-member-id", self.member},
                                                                     {"remote-peer-id-header", to},

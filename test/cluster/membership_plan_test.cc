@@ -69,6 +69,17 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
   EXPECT_EQ(step(), "c has no data, but its former self is still connected");
 }
 
+TEST_F(MembershipPlanTest, WaitsForAVolumeIfAllOtherMembersHaveOne) {
+  set_up("abc", "abc");
+  input.self.is_on_volume = true;
+  wipe('c').is_on_volume = false;
+  EXPECT_EQ(step(), "remove c");
+  statuses['b'].is_on_volume = true;
+  EXPECT_NE(step().find("Mount its volume"), std::string::npos);
+  wipe('c').is_on_volume = true;
+  EXPECT_EQ(step(), "remove c");
+}
+
 TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {
   set_up("abc", "abc");
   input.self.members[2].peer_urls = urls_of('x');

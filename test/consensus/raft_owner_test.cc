@@ -142,7 +142,12 @@ TEST_F(RaftOwnerTest, ASoleVoterStopsLeadingWhileAnotherLeaderExists) {
   EXPECT_FALSE(leads_after(2, 25));
   EXPECT_TRUE(leads_after(0, 100));
   EXPECT_TRUE(leads_after(1000, 100)) << "a short burst";
-  for (const int ticks : {20, 20, 1000}) EXPECT_FALSE(leads_after(3, ticks));
+  for (const uint64_t id : {2, 2, 7, 8}) owner_->report_unknown_peer(MemberId(id));
+  EXPECT_TRUE(leads_after(0, 0));
+  owner_->report_unknown_peer(MemberId(7));
+  EXPECT_FALSE(leads_after(0, 0));
+  for (int i = 0; i < 40; ++i) EXPECT_FALSE(leads_after(1, 1));
+  EXPECT_FALSE(leads_after(0, 1000));
 
   const Term term = owner_->node().term();
   owner_->post_message({.type = raft::MessageType::vote, .to = MemberId(1), .from = MemberId(7), .term = term + 1});
@@ -248,7 +253,7 @@ TEST_F(OwnerTest, ForgedMessagesDoNotEndTheProcess) {
   for (int i = 0; i < 50'000; ++i) {
     owner_->post_message(forged_message(random, owner_->node()));
     if (random.chance(1, 2)) executor_.run();
-    if (random.chance(1, 3)) owner_->advance_ticks(1);
+    if (random.chance(1, 3)) owner_->advance_ticks(owner_->rollback_guard().abstains() ? 40 : 1);
     as_leader += raft_state_.is_leader();
     sent_.clear();
   }

@@ -141,7 +141,7 @@ class Diagnoses(MonitorCase):
         survivor.stop()
         for member, snapshot in zip(others, snapshots):
             member.roll_back(snapshot)
-        for _ in range(3):  # beyond the survivor's term
+        for _ in range(4):  # beyond the survivor's term
             for member in others:
                 member.start()
             others[0].wait_ready()

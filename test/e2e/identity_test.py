@@ -6,7 +6,7 @@ import shutil
 import subprocess
 
 import harness
-from auto_case import AutoCase, voters_of, wipe
+from auto_case import AutoCase, readiness, voters_of, wipe
 from corruption_test import WRITTEN, alter
 from monitor_case import TIMEOUT, ctl, post, put
 from restore_test import digests
@@ -48,7 +48,7 @@ class Identity(AutoCase):
         os.remove(clone.data_dir + "/member/last-start")
         self.assertEqual(clone.start().wait_ready().get("key"), "value")
 
-    def test_an_exact_clone_is_refused_even_while_the_original_is_down(self):
+    def test_an_exact_clone_is_refused_until_the_member_is_moved_to_it(self):
         original, *others = self.auto_cluster(3).start().members
         put(original, "key", "value")
         before = self.voters(original)
@@ -61,6 +61,33 @@ class Identity(AutoCase):
         self.assertNotEqual(ctl(clone, "del", "key", "--command-timeout=4s").returncode, 0)
         self.assertEqual(original.start().wait_ready().get("key"), "value")
         self.assertEqual(self.voters(original), before)
+
+        # The peers forget it in a restart, but the clone doesn't.
+        for member in original, *others, clone:
+            member.kill()
+        others[0].start(), clone.start(f"--name={original.name}")
+        self.eventually(lambda: readiness(clone), lambda text: "it is a clone" in text)
+        self.assertNotEqual(ctl(others[0], "del", "key", "--command-timeout=4s").returncode, 0)
+        others[1].start().etcdctl_when_healthy("member", "update", f"{before[original.name]:x}", "--peer-urls", clone.peer_url)
+        self.assertEqual(clone.wait_ready().get("key"), "value")
+
+    def test_removed_members_on_old_snapshots_form_no_second_cluster(self):
+        cluster = self.auto_cluster(3)
+        self.use_file(cluster, cluster.members)
+        first, *removed = cluster.start().members
+        snapshots = [member.copy_data(member.data_dir + ".snapshot") for member in removed]
+        self.use_file(cluster, [first])
+        self.wait_for_voters([first])
+        first.pause()  # until they have a quorum
+        for member, snapshot in zip(removed, snapshots):
+            member.bootstrap = None
+            member.roll_back(snapshot).start()
+        for member in removed:
+            member.wait_ready()
+        first.resume()
+        for member in removed:
+            self.eventually(lambda: ctl(member, "get", "key", "--consistency=s", "--command-timeout=1s").returncode, bool)
+        self.assertTrue(any(member.has_said("has removed it and moved on") for member in removed))
 
     def test_both_sides_report_a_rolled_back_follower(self):
         cluster = self.auto_cluster(3).start()

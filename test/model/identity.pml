@@ -7,7 +7,7 @@
  * Any step can be delayed forever, which covers partitions and downtime.
  *
  * A RULE reads only a process's own state and what its peers send. Only ASSUME and CHECK read the ghost variables.
- * Not modelled: timers, rules 4 to 6, URL changes, corruption, the marker file of 0081, and three late volumes.
+ * Not modelled: timers, rules 4 to 6, URL changes, corruption, marker files, rule 10, and three late volumes.
  */
 
 mtype = {
@@ -119,7 +119,7 @@ byte i;
  * This excludes a majority that is rolled back unnoticed, and a lagging peer that has restarted or was partitioned. */
 #define WITNESSED(p, q) ASSUME(witness, !STALE(p) || mem[q].informed || HAS_ALL(q, committed))
 /* Two members aren't both rolled back to a time when they were the only voters. The candidate would claim to be part of
- * every quorum, and get the vote even of a member that knows that it has lost entries. */
+ * every quorum, and get the vote even of a member that knows that it has lost entries. (The server is stricter.) */
 #define ONE_INTACT(p, q) ASSUME(one_of_two, VOTERS(p) != 2 || !STALE(p) || !STALE(q))
 /* When a sole voter has lost entries, a listed member has data, and responds within ten election timeouts. */
 #define SOLE_WITNESSED(p) ASSUME(sole_witness, p == CLONE || !STALE(p) || EITHER(PEERS, p))

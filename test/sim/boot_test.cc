@@ -51,7 +51,7 @@ INSTANTIATE_TEST_SUITE_P(Boot, BootMarkers,
                                          MarkerCase{"format-3", BootState::failed},
                                          MarkerCase{"restoring", BootState::failed},
                                          MarkerCase{"retired", BootState::waiting_for_cluster},
-                                         MarkerCase{"lacks-entries", BootState::waiting_for_cluster},
+                                         MarkerCase{"lacks-entries", BootState::waiting_for_leader},
                                          MarkerCase{"snap/cluster-1", BootState::waiting_for_cluster},
                                          MarkerCase{"snap/db.refused", BootState::repairing}));
 
