@@ -148,7 +148,7 @@ class Planner {
   // A member that rejoins in the bare mount point is lost when the volume returns, perhaps at a restart of all machines.
   bool lacks_its_volume(const MemberStatus& waiting) const {
     const auto has_volume = [&](const Participant& other) {
-      return !runs_as_member(other) || other.status->is_on_volume == true;
+      return !runs_as_member(other) || other.status->is_on_volume != false;
     };
     return waiting.state == MemberStatus::State::empty && waiting.is_on_volume == false && self_.is_on_volume == true &&
            std::ranges::all_of(input_.participants, has_volume);
@@ -205,11 +205,16 @@ class Planner {
   bool has_saved(const Participant& each) const {
     return !input_.probe_acks || input_.probe_acks->contains(each.member);
   }
+  bool may_lose_data(const Participant& each) const {
+    const MemberStatus* status = each.member == self_.id ? &self_ : each.status.ok() ? &*each.status : nullptr;
+    return status != nullptr && (status->is_detached || status->has_corruption);
+  }
   bool keeps_quorum_without(const Participant& victim) const {
     size_t voters = 0, healthy = 0;
     for (const Participant& each : input_.participants) {
       if (&each == &victim || !votes(each)) continue;
       ++voters;
+      if (may_lose_data(each) && is_healthy(victim)) continue;  // the victim has the better copy
       healthy += is_healthy(each) && has_saved(each) ? 1 : 0;
     }
     return healthy > voters / 2 || mutant("server.removal_ignores_quorum");
@@ -244,8 +249,10 @@ class Planner {
         blocked(*each, "isn't wanted, but stays until all wanted members vote");
       } else if (votes(*each) && !keeps_quorum_without(*each)) {
         blocked(*each, "isn't wanted, but the quorum needs it");
-        for (const Participant& other : input_.participants)
+        for (const Participant& other : input_.participants) {
           if (votes(other) && !has_saved(other)) blocked(other, "hasn't saved the last entry");
+          if (votes(other) && may_lose_data(other)) blocked(other, "has a corrupt or replaced data directory");
+        }
       } else if (each->member == self_.id) {
         return transfer_leadership(*each);
       } else if (votes(*each) && !input_.probe_acks && record(self_.id) != nullptr) {

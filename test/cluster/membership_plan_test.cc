@@ -72,7 +72,7 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
 TEST_F(MembershipPlanTest, WaitsForAVolumeIfAllOtherMembersHaveOne) {
   set_up("abc", "abc");
   input.self.is_on_volume = true;
-  wipe('c').is_on_volume = false;
+  wipe('c').is_on_volume = statuses['b'].is_on_volume = false;
   EXPECT_EQ(step(), "remove c");
   statuses['b'].is_on_volume = true;
   EXPECT_NE(step().find("Mount its volume"), std::string::npos);
@@ -148,6 +148,17 @@ TEST_F(MembershipPlanTest, TheRemainingVotersMustHaveSavedAProbe) {
   input.probe_acks = {MemberId('a'), MemberId('c')};
   EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it; b hasn't saved the last entry");
   input.probe_acks = {MemberId('a'), MemberId('b')};
+  EXPECT_EQ(step(), "remove c");
+}
+
+TEST_F(MembershipPlanTest, DoesntShrinkOntoAMemberThatMayLoseItsData) {
+  set_up("ab", "b");
+  statuses['b'].is_detached = true;
+  EXPECT_EQ(step(), "a isn't wanted, but the quorum needs it; b has a corrupt or replaced data directory");
+  set_up("abc", "ab");
+  input.self.has_corruption = true;
+  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it; a has a corrupt or replaced data directory");
+  stop('c');
   EXPECT_EQ(step(), "remove c");
 }
 
