@@ -113,6 +113,10 @@ void Uploader::begin_round() {
   is_last_round_ = static_cast<bool>(finished_);
   committed_ = parts_.source.member.committed();
   ++rounds_;
+  if (const consensus::Fence fence = parts_.source.member.fence(); fence != consensus::Fence::none) {
+    owns_head_ = false;  // so it prunes nothing
+    return end_round(absl::FailedPreconditionError(fmt::format("this member is fenced: {}", describe(fence))), {});
+  }
   if (const absl::Status status = read_store(); !status.ok()) return end_round(status, {});
   // New entries are worth saving even without a quorum. All else needs a member that is up to date.
   const bool has_entries = has_head_ && recorder_.last_index() > head_.end.index;

@@ -52,6 +52,15 @@ std::string find_contradiction(const MemberStatus& self, Index last, const std::
                      last.value);
 }
 
+bool has_superseded(const MemberStatus& other, const MemberStatus& self, const std::vector<std::string>& own_urls) {
+  if (other.cluster != self.cluster || !other.removed.contains(self.id)) return false;
+  const auto is_replacement = [&](const membership::MemberRecord& member) {
+    return overlap(member.peer_urls, own_urls);
+  };
+  return std::ranges::any_of(other.members, is_replacement) ||
+         (!other.wanted.empty() && !lists_any(other.wanted, own_urls));
+}
+
 std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& others) {
   const MemberStatus& self = member.self;
   // The other data may be older, or from an earlier cluster with the same IDs.

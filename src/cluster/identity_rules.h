@@ -29,6 +29,10 @@ std::string find_foreign_setting(const StartSettings& last, const StartSettings&
 std::string find_contradiction(const MemberStatus& self, Index last, const std::set<MemberId>& pending,
                                const MemberStatus& other);
 
+// True if `other` has removed `self`, which is at `own_urls`, and has replaced it or no longer lists it. A member that
+// was started with --force-new-cluster by accident does neither.
+bool has_superseded(const MemberStatus& other, const MemberStatus& self, const std::vector<std::string>& own_urls);
+
 // The situation of a member whose data directory is no longer the one that it has opened.
 struct DetachedMember {
   MemberStatus self;

@@ -106,7 +106,7 @@ void GuardedNode::step_down_if_fenced() {
 }
 
 void GuardedNode::impose_fence(Fence fence) {
-  imposed_fence_ = fence;
+  if (imposed_fence_ != Fence::other_history) imposed_fence_ = fence;
   step_down_if_fenced();
 }
 

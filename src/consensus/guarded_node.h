@@ -73,7 +73,8 @@ class GuardedNode : private raft::RawNode {
   bool is_learner() const;
   const RollbackGuard& rollback_guard() const { return rollback_; }
   Fence fence() const;
-  // Makes the member drop all messages, for a reason that a background job has found. Fence::none ends that.
+  // Makes the member drop all messages, for a reason that a background job has found. Fence::none ends that,
+  // except for Fence::other_history, which lasts until a restart.
   void impose_fence(Fence fence);
   void report_unknown_peer(MemberId id);  // see PeerListener
 

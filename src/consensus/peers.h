@@ -86,6 +86,8 @@ class PeerListener {
   virtual absl::Status receive_snapshot(raft::Message message, const std::string& received_path) = 0;
   // False for a member that leads, or has no peers: it needs no snapshot, whatever the sender says.
   virtual bool may_need_snapshot() const { return false; }
+  // True if this member is a voter, according to the entries that it has applied.
+  virtual bool is_voter() const { return false; }
   virtual bool is_removed(MemberId id) const = 0;
   virtual void report_unreachable(MemberId id) = 0;
   // Reports that the other member's process has exited or hasn't started: its address refuses connections. May be
@@ -102,7 +104,7 @@ class PeerListener {
   // Reports that two processes run as the member `id`: the one at `address` was refused. If `id` is this member's own,
   // the peer at `address` has refused this process. May be called repeatedly.
   virtual void report_duplicate(MemberId id, std::string_view address) {}
-  // Reports that a member of this cluster that isn't a peer has asked this one for a stream. May be called repeatedly.
+  // Reports that a voter of this cluster that isn't a peer has asked this one for a stream. May be called repeatedly.
   virtual void report_unknown_peer(MemberId id) {}
   // Reports that a peer has rejected this member, because it was removed from the cluster (RAFT-07, RAFT-16). May be
   // called repeatedly.

@@ -164,7 +164,12 @@ std::string_view RollbackGuard::check_heartbeat(const raft::Message& heartbeat) 
     if (impossible_.last_tick != ticks_) ++impossible_.ticks;
     impossible_.last_tick = ticks_;
     // A running member loses entries only if its memory is rolled back too. More likely, the heartbeat is wrong.
-    if (log_state_ != LogState::confirmed || impossible_.ticks >= election_ticks_) log_state_ = LogState::incomplete;
+    if (log_state_ == LogState::confirmed && impossible_.ticks < election_ticks_) return kEntriesLost;
+    // If a snapshot is restored on one machine after another, this leader is about to be replaced too.
+    if (is_just_restored())
+      claim_ = {heartbeat.commit, kEvidenceTimeouts * election_ticks_};
+    else
+      log_state_ = LogState::incomplete;
     return kEntriesLost;
   }
   impossible_ = {};

@@ -56,6 +56,8 @@ class RollbackGuard {
   enum class LogState : uint8_t { unknown, confirmed, incomplete, recovering };
 
   bool is_short_of_claim() const { return claim_.ticks_left > 0 && claim_.index > raft_.log().last_index(); }
+  // The first leader has term 2, so only a restore creates a snapshot of term 1.
+  bool is_just_restored() const { return raft_.term() == Term(1) && raft_.log().first_index() > Index(1); }
   bool is_in_every_quorum() const;
   bool contradicts_log(raft::EntryId entry) const;
   std::string_view check_history(const raft::Message& message);

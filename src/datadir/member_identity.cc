@@ -91,6 +91,14 @@ absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& con
   return files.sync_directory(config.member_dir());
 }
 
+void set_marker_later(env::Executor& executor, const cluster::Environment& environment,
+                      const cluster::MemberConfig& config, Marker marker, bool present) {
+  executor.post([&environment, &config, marker, present] {
+    const absl::Status status = set_marker(environment.files, config, marker, present);
+    if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
+  });
+}
+
 void give_up_id(const cluster::Environment& environment, const cluster::MemberConfig& config, Marker marker,
                 std::string_view evidence) {
   if (const absl::Status status = set_marker(environment.files, config, marker, true); !status.ok())

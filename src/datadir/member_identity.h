@@ -9,6 +9,7 @@
 #include "absl/status/statusor.h"
 #include "base/types.h"
 #include "cluster/member_config.h"
+#include "env/executor.h"
 #include "env/file_system.h"
 #include "env/process.h"
 #include "membership/cluster.h"
@@ -30,6 +31,9 @@ enum class Marker : uint8_t {
 std::string marker_path(const cluster::MemberConfig& config, Marker marker);
 absl::StatusOr<bool> has_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker);
 absl::Status set_marker(env::FileSystem& files, const cluster::MemberConfig& config, Marker marker, bool present);
+// Calls set_marker() on `executor` instead of blocking, and only logs a failure. The arguments must outlive that.
+void set_marker_later(env::Executor& executor, const cluster::Environment& environment,
+                      const cluster::MemberConfig& config, Marker marker, bool present);
 
 // The text with which a member restarts after it has set a marker, in order to join under a new ID.
 inline constexpr std::string_view kNeedsNewId = "this member needs a new ID";

@@ -5,6 +5,7 @@
 
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "cluster/identity_rules.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
@@ -54,20 +55,6 @@ bool is_removal_confirmed(const cluster::PlanInput& input) {
     return each.status.ok() && each.status->removed.contains(input.self.id) &&
            std::ranges::count_if(each.status->members, is_known) > 1;
   });
-}
-
-// Returns the name of a member that has removed this one, and whose cluster has moved on since. One that was started with
-// --force-new-cluster by accident would be alone, and would still list this member.
-std::string find_rival(const cluster::PlanInput& input) {
-  for (const cluster::Participant& each : input.participants) {
-    if (!each.status.ok() || each.status->cluster != input.self.cluster ||
-        !each.status->removed.contains(input.self.id))
-      continue;
-    if (each.status->members.size() > 1 ||
-        (!each.status->wanted.empty() && !cluster::lists_any(each.status->wanted, input.advertised)))
-      return each.name;
-  }
-  return "";
 }
 
 std::string describe_move(const cluster::MemberStatus& self, const std::vector<std::string>& advertised) {
@@ -206,7 +193,9 @@ bool AutoMembership::is_forgotten(const cluster::PlanInput& input) {
 }
 
 void AutoMembership::conclude(cluster::PlanInput input, bool is_current_leader) {
-  rival_ = find_rival(input);
+  rival_.clear();
+  for (const cluster::Participant& each : input.participants)
+    if (each.status.ok() && cluster::has_superseded(*each.status, input.self, input.advertised)) rival_ = each.name;
   if (is_wrongly_removed_ && is_removal_confirmed(input)) set_wrongly_removed(false);
   if (const std::string evidence = find_removal(input); !evidence.empty()) return retire_unless_needed(evidence);
   if (is_forgotten(input)) return retire_unless_needed("it has no entries and knows no other member");
@@ -327,19 +316,16 @@ void AutoMembership::retire_unless_needed(const std::string& evidence) {
 void AutoMembership::set_wrongly_removed(bool value) {
   if (stopped() || is_wrongly_removed_ == value) return;
   is_wrongly_removed_ = value;
-  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value] {
-    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::wrongly_removed, value);
-    if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
-  });
+  datadir::set_marker_later(parts_.bulk, parts_.environment, parts_.config, datadir::Marker::wrongly_removed, value);
 }
 
 // Both sides may have acknowledged writes, so only the operator can choose.
 void AutoMembership::on_disputed_removal() {
-  if (!rival_.empty() && parts_.member.fence() == consensus::Fence::none) {
+  if (!rival_.empty() && !std::exchange(has_fenced_, true)) {
     parts_.impose_fence(consensus::Fence::other_history);
     parts_.environment.log.error(
-        "this member stops serving until it is restarted, because its cluster has removed it and moved on. If it runs "
-        "on an old disk snapshot, empty its data directory",
+        "this member stops serving until it is restarted, because its cluster has removed it and moved on. It may run "
+        "on an old disk snapshot. Copy the data directories of both sides before you choose one (docs/volumes.md)",
         {{"removed-by", rival_}});
   }
   if (parts_.executor.now() < next_warning_) return;

@@ -88,7 +88,8 @@ class AutoMembership final : public PeriodicJob {
   env::Instant next_takeover_, next_warning_;
   uint64_t doubts_ = 0;  // counts the reads that have tested a removal
   bool is_in_doubt_ = false;
-  std::string rival_;  // the result of find_rival() in the last round
+  std::string rival_;  // a member for which has_superseded() was true in the last round
+  bool has_fenced_ = false;
   const std::optional<bool> is_on_volume_ = parts_.config.is_on_volume();
 
   mutable Mutex mutex_;

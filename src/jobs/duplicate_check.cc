@@ -1,6 +1,7 @@
 #include "jobs/duplicate_check.h"
 
 #include <algorithm>
+#include <optional>
 #include <utility>
 
 #include "base/coverage_probe.h"
@@ -19,13 +20,18 @@ DuplicateCheck::DuplicateCheck(Parts parts)
 }
 
 void DuplicateCheck::run() {
-  if (is_querying_ || (has_checked_ && !is_duplicate_ && !parts_.reports.is_refused())) return;
+  const env::Instant now = parts_.executor.now();
+  const bool is_due = !has_verdict_ && now >= next_attempt_;
+  if (is_querying_ || !(is_due || is_duplicate_ || parts_.reports.is_refused())) return;
   cluster::MemberStatus self = parts_.own_status();
-  // The copy of a single member is a cluster of its own, as in etcd.
-  has_checked_ = !self.members.empty();
-  if (self.members.size() <= 1 && !is_duplicate_) return;
+  if (self.members.size() <= 1 && !is_duplicate_) {
+    has_verdict_ = !self.members.empty();  // the copy of a single member is a cluster of its own, as in etcd
+    return;
+  }
+  // Some machines can never reach their own URL.
+  next_attempt_ = now + std::min<env::Duration>((now - started_) / 4, std::chrono::minutes(1));
   for (membership::MemberRecord& member : self.members)
-    if (member.id == self.id && !stored_urls_.empty()) member.peer_urls = stored_urls_;
+    if (member.id == self.id && stored_at_ > self.applied) member.peer_urls = stored_urls_;
   is_querying_ = true;
   cluster::StatusSurvey{parts_.executor, &parts_.remote, parts_.config.election_timeout()}.query_members(
       self.members, [this, self](const cluster::MemberStatuses& statuses) {
@@ -35,17 +41,21 @@ void DuplicateCheck::run() {
 }
 
 void DuplicateCheck::conclude(const cluster::MemberStatus& self, const cluster::MemberStatuses& statuses) {
-  const bool was_duplicate = is_duplicate_;
-  Index newest = self.applied;
-  stored_urls_.clear();
+  const auto own_urls = [&](const cluster::MemberStatus& status) {
+    const auto own = std::ranges::find(status.members, self.id, &membership::MemberRecord::id);
+    return own == status.members.end() ? std::vector<std::string>() : own->peer_urls;
+  };
+  std::optional<cluster::Incarnation> at_own_url;
   for (const auto& [id, status] : statuses) {
     if (!status.ok() || !status->is_running() || status->cluster != self.cluster || status->id != id) continue;
-    if (id == self.id) is_duplicate_ = status->incarnation != self.incarnation;
-    const auto own = std::ranges::find(status->members, self.id, &membership::MemberRecord::id);
-    if (own == status->members.end() || status->applied <= newest) continue;
-    newest = status->applied;
-    stored_urls_ = own->peer_urls;
+    if (id == self.id) at_own_url = status->incarnation;
+    if (status->applied <= stored_at_ || own_urls(*status).empty()) continue;
+    stored_at_ = status->applied;
+    stored_urls_ = own_urls(*status);
   }
+  const bool was_duplicate = is_duplicate_;
+  has_verdict_ = at_own_url && (stored_at_ <= self.applied || stored_urls_ == own_urls(self));
+  if (has_verdict_) is_duplicate_ = at_own_url != self.incarnation;
   Logger& log = parts_.environment.log;
   if (is_duplicate_ && parts_.executor.now() >= next_message_) {
     coverage_probe<"jobs.clone_fences_itself">();
@@ -53,16 +63,14 @@ void DuplicateCheck::conclude(const cluster::MemberStatus& self, const cluster::
     log.error(
         "this process is a clone, because another one has responded as this member at its stored peer URL; waiting "
         "until that URL leads here. "
-        "If the original is gone for good and this machine can't reach its own URL, delete the marker and restart",
+        "If the original is gone for good and that isn't possible, delete the marker, and restart this member and "
+        "its peers",
         {{"marker", datadir::marker_path(parts_.config, datadir::Marker::duplicate)}});
   }
   if (is_duplicate_ == was_duplicate) return;
   if (!is_duplicate_) log.info("the stored peer URL now leads to this process; continuing as the member");
   parts_.impose_fence(is_duplicate_ ? consensus::Fence::duplicate : consensus::Fence::none);
-  parts_.bulk.post([&config = parts_.config, &environment = parts_.environment, value = is_duplicate_] {
-    const absl::Status status = datadir::set_marker(environment.files, config, datadir::Marker::duplicate, value);
-    if (!status.ok()) environment.log.warn("failed to store a marker", {{"error", message(status)}});
-  });
+  datadir::set_marker_later(parts_.bulk, parts_.environment, parts_.config, datadir::Marker::duplicate, is_duplicate_);
 }
 
 }  // namespace holdfast::jobs

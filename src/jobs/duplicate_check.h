@@ -14,7 +14,7 @@
 
 namespace holdfast::jobs {
 
-// Queries the members at startup, while a peer refuses this process, and while it is fenced.
+// Queries the members until its own URL has responded, while a peer refuses this process, and while it is fenced.
 class DuplicateCheck final : public PeriodicJob {
  public:
   struct Parts {
@@ -35,9 +35,11 @@ class DuplicateCheck final : public PeriodicJob {
   void conclude(const cluster::MemberStatus& self, const cluster::MemberStatuses& statuses);
 
   const Parts parts_;
-  bool is_duplicate_ = false, has_checked_ = false, is_querying_ = false;
-  std::vector<std::string> stored_urls_;  // of this member, according to a peer that is further ahead; may be empty
-  env::Instant next_message_;
+  bool is_duplicate_ = false, has_verdict_ = false, is_querying_ = false;
+  std::vector<std::string> stored_urls_;  // of this member, according to the peer that was furthest ahead
+  Index stored_at_;                       // that peer's applied index
+  const env::Instant started_ = parts_.executor.now();
+  env::Instant next_attempt_, next_message_;
 };
 
 }  // namespace holdfast::jobs

@@ -195,6 +195,12 @@ bool Member::may_need_snapshot() const {
   return !is_alone && member.leader() != member.member_id();
 }
 
+bool Member::is_voter() const {
+  const auto cluster = info().cluster();
+  const membership::MemberRecord* own = cluster->find(info().member_id());
+  return own != nullptr && !own->is_learner;
+}
+
 bool Member::is_removed(MemberId id) const { return parts_->shared.view.cluster()->is_removed(id); }
 
 void Member::report_duplicate(MemberId id, std::string_view address) { parts_->jobs->duplicates.add(id, address); }

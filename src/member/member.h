@@ -121,6 +121,7 @@ class Member final : public consensus::PeerListener {
   void receive(std::vector<raft::Message> messages, Task taken) override;
   absl::Status receive_snapshot(raft::Message message, const std::string& received_path) override;
   bool may_need_snapshot() const override;
+  bool is_voter() const override;
   bool is_removed(MemberId id) const override;
   void report_unreachable(MemberId id) override;
   void report_gone(MemberId id) override;

@@ -298,14 +298,11 @@ absl::Status PosixFileSystem::remove_all(const std::string& path) {
   return absl::OkStatus();
 }
 
-// Kernels before 5.8 leave the mount ID at 0.
+// A bind mount doesn't count, because systemd's StateDirectory= creates one.
 std::optional<bool> is_on_volume(const std::string& path) {
-  struct statx own{}, root{};
-  if (::statx(AT_FDCWD, path.c_str(), 0, STATX_MNT_ID, &own) != 0 ||
-      ::statx(AT_FDCWD, "/", 0, STATX_MNT_ID, &root) != 0)
-    return std::nullopt;
-  return own.stx_mnt_id != root.stx_mnt_id || own.stx_dev_major != root.stx_dev_major ||
-         own.stx_dev_minor != root.stx_dev_minor;
+  struct stat own{}, root{};
+  if (::stat(path.c_str(), &own) != 0 || ::stat("/", &root) != 0) return std::nullopt;
+  return own.st_dev != root.st_dev;
 }
 
 absl::Status write_private_file(const std::string& path, std::string_view bytes) {

@@ -40,6 +40,8 @@ inline constexpr int kInsufficientStorage = 507;
 // Sent with Raft requests, and in the response that opens a stream or has the status kConflict: the process's
 // cluster::Incarnation, in hexadecimal.
 inline constexpr std::string_view kIncarnationField = "X-Holdfast-Incarnation";
+// Present in the stream requests of a voter.
+inline constexpr std::string_view kVoterField = "X-Holdfast-Voter";
 // The response to a process that cluster::IncarnationGate refuses.
 inline constexpr int kConflict = 409;
 inline constexpr std::string_view kDuplicateMember = "another process runs as this member";

@@ -148,7 +148,8 @@ void RaftEndpoints::serve_stream(http::HttpExchangeRef exchange, std::string_vie
   Peer* peer = transport_.find(from);
   const std::string_view to = exchange->request().field("X-Raft-To").value_or("");
   if (!peer) {
-    if (to == hex_id(self.member.value)) environment.member.report_unknown_peer(from);
+    if (to == hex_id(self.member.value) && exchange->request().field(kVoterField))
+      environment.member.report_unknown_peer(from);
     // The sender belongs to another cluster and has the same id, or it has joined and the local log lags behind.
     if (const auto urls = peer_urls_of(exchange->request()); !urls.empty()) transport_.add_remote_now(from, urls);
     environment.log.warn(

@@ -275,6 +275,7 @@ void StreamReader::dial() {
   request.target = fmt::format("{}/{}", stream_path(type_), hex_id(environment_.self.member.value));
   request.fields = introduction(environment_.self);
   request.fields.emplace_back("X-Raft-To", hex_id(remote_.value));
+  if (environment_.member.is_voter()) request.fields.emplace_back(kVoterField, "true");
   if (type_ == StreamType::msgapp) {
     decoder_ = std::make_unique<MsgAppDecoder>(environment_.self.member, remote_);
   } else {

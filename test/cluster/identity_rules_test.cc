@@ -32,6 +32,15 @@ TEST(IdentityRules, ACopyHasANewAddressAndAnotherClustersSettings) {
   EXPECT_FALSE(is_copy({"m1", "staging", {"http://x:1"}, {"http://y:1"}})) << "a single member";
 }
 
+TEST(IdentityRules, AStrayForcedClusterSupersedesNobodyByGrowing) {
+  const std::vector<std::string> urls = {"http://a:1"};
+  MemberStatus self = voter_among(1, {1, 2, 3}), other = voter_among(3, {3, 4});
+  other.removed = {MemberId(1), MemberId(2)};
+  EXPECT_FALSE(has_superseded(other, self, urls));
+  other.members.back().peer_urls = urls;
+  EXPECT_TRUE(has_superseded(other, self, urls));
+}
+
 TEST(IdentityRules, OnlyALaterHistoryContradictsASoleVoter) {
   MemberStatus self = voter_among(1, {1}), other = voter_among(2, {1, 2, 3});
   const auto contradicts = [&](const std::set<MemberId>& pending) {

@@ -181,7 +181,8 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
     receive({.type = vote, .term = Term(9)});
     return node.term() == Term(9);
   };
-  receive({.type = heartbeat, .term = Term(1), .commit = kFirstIndex + 1});
+  receive({.type = app, .term = Term(2), .log_term = Term(1), .index = kFirstIndex});
+  receive({.type = heartbeat, .term = Term(2), .commit = kFirstIndex + 1});
   EXPECT_FALSE(considers_a_candidate());
   receive({.type = heartbeat, .term = Term(2)});
   EXPECT_FALSE(considers_a_candidate());
@@ -193,6 +194,18 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
                        raft::Entry{.term = Term(2), .index = kFirstIndex + 2}}});
   receive({.type = heartbeat, .term = Term(2), .commit = kFirstIndex + 2});
   EXPECT_TRUE(considers_a_candidate());
+}
+
+TEST_F(GuardedNodeTest, ARestoredMemberAbstainsOnlyWhileTheFormerLeaderRuns) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  node.step_from_peer({.type = raft::MessageType::heartbeat,
+                       .to = MemberId(1),
+                       .from = MemberId(2),
+                       .term = Term(9),
+                       .commit = Index(99)});
+  EXPECT_EQ(node.fence(), Fence::lost_entries);
+  for (int i = 0; i < 40; ++i) node.tick();
+  EXPECT_FALSE(node.rollback_guard().abstains());
 }
 
 TEST_F(GuardedNodeTest, ARunningMemberBelievesOnlyLastingEvidenceOfLostEntries) {

@@ -146,6 +146,17 @@ class Identity(AutoCase):
         first.start("--initial-cluster-state=new").wait_until_said("stops serving")
         self.assertEqual(ctl(first, "get", "key", "--consistency=s", "--command-timeout=3s").stdout, "")
 
+    def test_a_leftover_learner_doesnt_fence_a_single_member(self):
+        member, learner = self.new_cluster(1).start().members[0], self.new_cluster(1).members[0]
+        snapshot = member.copy_data(member.data_dir + ".snapshot")
+        member.etcdctl("member", "add", "learner", "--learner", "--peer-urls", learner.peer_url)
+        learner.start("--name=learner", "--initial-cluster-state=existing",
+                      f"--initial-cluster={member.name}={member.peer_url},learner={learner.peer_url}").wait_until_said("published local member")
+        member.roll_back(snapshot).start()
+        self.eventually(lambda: member.times_said("failed to find remote peer"), lambda count: count > 5)
+        put(member.wait_ready(), "key")
+        self.assertFalse(member.has_said("stops serving"))
+
     def test_two_volumes_arrive_after_their_members_have_rejoined(self):
         cluster = self.auto_cluster(3).start()
         first, *late = cluster.members
