@@ -280,6 +280,7 @@ void GuardedNode::drop_repeated_acknowledgements(std::vector<raft::Message>& res
   const bool is_owed = std::exchange(owes_acknowledgement_, false);
   std::erase_if(responses, [&](const raft::Message& m) {
     if (m.type != raft::MessageType::app_resp || m.reject || m.to == id()) return false;
+    if (m.index == Index(0)) return false;  // it tells a stale leader the current term
     const std::pair position(m.term, m.index);
     return std::exchange(acknowledged_, position) == position && !is_owed;
   });

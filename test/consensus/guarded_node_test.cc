@@ -24,6 +24,7 @@ class GuardedNodeTest : public testing::Test {
     config.logger = &raft_log_;
     config.async_storage_writes = config.apply_unstable_entries = true;
     config.pre_vote = false;
+    config.check_quorum = true;
     return GuardedNode(config);
   }
   void finish_write(GuardedNode& node) {
@@ -194,6 +195,19 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
                        raft::Entry{.term = Term(2), .index = kFirstIndex + 2}}});
   receive({.type = heartbeat, .term = Term(2), .commit = kFirstIndex + 2});
   EXPECT_TRUE(considers_a_candidate());
+}
+
+TEST_F(GuardedNodeTest, TellsAStaleLeaderItsTermAtEachHeartbeat) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  node.campaign();
+  finish_write(node);
+  for (int i = 0; i < 2; ++i) {
+    node.step_from_peer(
+        {.type = raft::MessageType::heartbeat, .to = MemberId(1), .from = MemberId(2), .term = Term(1)});
+    const std::vector<raft::Message> messages = node.ready().messages;
+    ASSERT_EQ(messages.size(), 1u);
+    EXPECT_EQ(std::ranges::count(messages[0].responses, raft::MessageType::app_resp, &raft::Message::type), 1);
+  }
 }
 
 TEST_F(GuardedNodeTest, ARestoredMemberAbstainsOnlyWhileTheFormerLeaderRuns) {
