@@ -321,7 +321,8 @@ void AutoMembership::set_wrongly_removed(bool value) {
 
 // Both sides may have acknowledged writes, so only the operator can choose.
 void AutoMembership::on_disputed_removal() {
-  if (!rival_.empty() && !std::exchange(has_fenced_, true)) {
+  if (!rival_.empty() && !has_fenced_) {
+    has_fenced_ = true;
     parts_.impose_fence(consensus::Fence::other_history);
     parts_.environment.log.error(
         "this member stops serving until it is restarted, because its cluster has removed it and moved on. It may run "

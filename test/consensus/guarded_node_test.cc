@@ -14,7 +14,7 @@ constexpr Index kFirstIndex{3};  // of the snapshot from which the cluster is bo
 // A node whose storage writes finish when the test says so.
 class GuardedNodeTest : public testing::Test {
  protected:
-  GuardedNode make_node(std::vector<MemberId> voters) {
+  GuardedNode make_node(std::vector<MemberId> voters, bool check_quorum = false) {
     EXPECT_TRUE(storage_.apply_snapshot({.metadata = {{.voters = std::move(voters)}, kFirstIndex, Term(1)}}));
     storage_.set_hard_state({.term = Term(1), .commit = kFirstIndex});
     raft::Config config;
@@ -24,7 +24,7 @@ class GuardedNodeTest : public testing::Test {
     config.logger = &raft_log_;
     config.async_storage_writes = config.apply_unstable_entries = true;
     config.pre_vote = false;
-    config.check_quorum = true;
+    config.check_quorum = check_quorum;
     return GuardedNode(config);
   }
   void finish_write(GuardedNode& node) {
@@ -198,7 +198,7 @@ TEST_F(GuardedNodeTest, VotesAgainOnlyWhenItHasItsLostEntriesBack) {
 }
 
 TEST_F(GuardedNodeTest, TellsAStaleLeaderItsTermAtEachHeartbeat) {
-  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)}, /*check_quorum=*/true);
   node.campaign();
   finish_write(node);
   for (int i = 0; i < 2; ++i) {

@@ -238,6 +238,8 @@ class Limits(unittest.TestCase):
             s.sendall(database)
             self.assertIn(b" 204 ", s.recv(1000))
         self.wait_for_snapshot_files()
+        # A sole voter pauses while another member claims to lead.
+        harness_wait(lambda: self.server.etcdctl("put", "k", "v", check=False).returncode == 0, 60, self.server.log)
 
     def test_forged_raft_messages(self):
         vote_without_term, heartbeat = b"\x08\x05\x28\x7f", b"\x08\x08"
