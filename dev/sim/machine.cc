@@ -357,7 +357,8 @@ void Machine::start() {
       .on_progress =
           [this](const std::string& line) {
             boot_progress_ = line;
-            if (line.find("is corrupt") != line.npos && !expects_corruption)
+            // The leader's reasons may quote the corruption of another member.
+            if (line.find("is corrupt") < line.find("hasn't added this member") && !expects_corruption)
               world_.violation(fmt::format("{} finds corruption at startup", name()));
           }};
   if (backup_store != nullptr)
