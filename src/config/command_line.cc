@@ -6,6 +6,7 @@
 #include <set>
 #include <variant>
 
+#include "base/errors.h"
 #include "base/text.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
@@ -255,7 +256,8 @@ absl::Status read_file_settings(ProcessEnvironment& process_environment, const s
   note_ignored_settings(process_environment, config, notices);
   config = default_config();
   config.config_file = path;
-  return apply_config_file(*text, config, notices);
+  const absl::Status status = apply_config_file(*text, config, notices);
+  return status.ok() ? status : invalid_argument(fmt::format("{}: {}", path, message(status)));
 }
 
 void note_deprecated_flags(const ServerConfig& config, std::vector<Notice>& notices) {

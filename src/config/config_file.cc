@@ -20,17 +20,8 @@
 namespace holdfast::config {
 namespace {
 
-std::string_view kind_of(const YAML::Node& node) {
-  if (node.IsMap()) return "object";
-  if (node.IsSequence()) return "array";
-  return node.Tag() == "!" ? "string" : "scalar";
-}
-
-absl::Status type_error(const YAML::Node& node, std::string_view key, std::string_view type) {
-  return absl::InvalidArgumentError(
-      fmt::format("error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go struct field "
-                  "configYAML.{} of type {}",
-                  kind_of(node), key, type));
+absl::Status type_error(std::string_view key, std::string_view expected) {
+  return invalid_argument(fmt::format("{} must be {}", key, expected));
 }
 
 // Returns true for a scalar without quotes. Only such scalars can be numbers and bools.
@@ -54,15 +45,15 @@ std::optional<bool> yaml_bool(const YAML::Node& node) {
 
 // Sets `to` from a plain integer scalar of at most `bits` bits.
 template <class Int>
-absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key, std::string_view type) {
-  if (!is_plain(node)) return type_error(node, key, type);
+absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key, std::string_view expected) {
+  if (!is_plain(node)) return type_error(key, expected);
   if constexpr (std::is_signed_v<Int>) {
     const auto value = parse_go_int(node.Scalar());
-    if (!value.ok()) return type_error(node, key, type);
+    if (!value.ok()) return type_error(key, expected);
     to = *value;
   } else {
     const auto value = parse_go_uint(node.Scalar(), sizeof(Int) * 8);
-    if (!value.ok()) return type_error(node, key, type);
+    if (!value.ok()) return type_error(key, expected);
     to = static_cast<Int>(*value);
   }
   return absl::OkStatus();
@@ -72,10 +63,10 @@ absl::Status set_texts(std::vector<std::string>& to, const YAML::Node& node, con
                        ServerConfig& config) {
   if (node.IsScalar())  // host-whitelist is a single string in etcd's files; the other lists may be, too
     return set_from_text(flag, node.Scalar(), config);
-  if (!node.IsSequence()) return type_error(node, flag.name, "[]string");
+  if (!node.IsSequence()) return type_error(flag.name, "a list of strings");
   std::vector<std::string> texts;
   for (const YAML::Node& element : node) {
-    if (!element.IsScalar()) return type_error(element, flag.name, "string");
+    if (!element.IsScalar()) return type_error(flag.name, "a list of strings");
     texts.push_back(element.Scalar());
   }
   to = std::move(texts);
@@ -84,7 +75,7 @@ absl::Status set_texts(std::vector<std::string>& to, const YAML::Node& node, con
 
 // Sets a value that the file contains in the same text form as the command line.
 absl::Status set_as_text(const YAML::Node& node, const ServerFlag& flag, ServerConfig& config) {
-  if (!node.IsScalar()) return type_error(node, flag.name, "string");
+  if (!node.IsScalar()) return type_error(flag.name, "a single string");
   if (node.Scalar().empty()) return absl::OkStatus();
   if (auto status = set_from_text(flag, node.Scalar(), config); !status.ok())
     return absl::InvalidArgumentError(
@@ -97,13 +88,19 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
   return std::visit(
       Overloaded{[&](bool& (*get)(ServerConfig&)) {
                    const auto value = yaml_bool(node);
-                   if (!value) return type_error(node, flag.name, "bool");
+                   if (!value) return type_error(flag.name, "true or false, without quotes");
                    get(config) = *value;
                    return absl::OkStatus();
                  },
-                 [&](uint32_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "uint32"); },
-                 [&](uint64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "uint"); },
-                 [&](int64_t& (*get)(ServerConfig&)) { return set_integer(get(config), node, flag.name, "int64"); },
+                 [&](uint32_t& (*get)(ServerConfig&)) {
+                   return set_integer(get(config), node, flag.name, "an integer from 0 to 4294967295, without quotes");
+                 },
+                 [&](uint64_t& (*get)(ServerConfig&)) {
+                   return set_integer(get(config), node, flag.name, "a non-negative integer, without quotes or a unit");
+                 },
+                 [&](int64_t& (*get)(ServerConfig&)) {
+                   return set_integer(get(config), node, flag.name, "an integer, without quotes or a unit");
+                 },
                  [&](env::Duration& (*get)(ServerConfig&)) {
                    // etcd's own keys take only nanoseconds.
                    if ((flag.name.starts_with("backup-") || flag.name == "scrub-interval") && node.IsScalar()) {
@@ -114,7 +111,8 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                      }
                    }
                    int64_t nanoseconds = 0;
-                   auto status = set_integer(nanoseconds, node, flag.name, "time.Duration");
+                   auto status =
+                       set_integer(nanoseconds, node, flag.name, "a number of nanoseconds, such as 5000000000 for 5s");
                    if (!status.ok()) return status;
                    if (nanoseconds < 0)
                      return absl::InvalidArgumentError(
@@ -123,19 +121,19 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                    return absl::OkStatus();
                  },
                  [&](std::string& (*get)(ServerConfig&)) {
-                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   if (!node.IsScalar()) return type_error(flag.name, "a single string");
                    get(config) = node.Scalar();
                    return absl::OkStatus();
                  },
                  [&](const Choice& choice) {  // validate() checks the word, as etcd does
-                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   if (!node.IsScalar()) return type_error(flag.name, "a single string");
                    if (!node.Scalar().empty()) choice.get(config) = node.Scalar();
                    return absl::OkStatus();
                  },
                  [&](const SortedTexts& field) { return set_texts(field.get(config), node, flag, config); },
                  [&](const OrderedTexts& field) { return set_texts(field.get(config), node, flag, config); },
                  [&](FeatureGates& (*get)(ServerConfig&)) {
-                   if (!node.IsScalar()) return type_error(node, flag.name, "string");
+                   if (!node.IsScalar()) return type_error(flag.name, "a single string");
                    return get(config).set(node.Scalar());
                  },
                  [&](auto&&) { return set_as_text(node, flag, config); }},
@@ -239,6 +237,7 @@ class FileReader {
     Entries entries;
     RETURN_IF_ERROR(collect(map, prefix, 0, entries));
     for (const Entry& entry : entries) {
+      line_ = entry.written.Mark().line + 1;
       if (is_tls_section(prefix) && is_harmless_leftover(entry, entries))
         warn("unknown key in the configuration file", prefix + entry.key, "remove it");
       else
@@ -246,6 +245,7 @@ class FileReader {
     }
     return absl::OkStatus();
   }
+  int line() const { return line_; }  // of the key that was read last
 
  private:
   // Aliases can make a small file expand without bound.
@@ -264,6 +264,7 @@ class FileReader {
   // where it stands. Of the maps in one merge, the first counts.
   absl::Status collect(const YAML::Node& map, const std::string& prefix, int depth, Entries& entries) {
     for (const auto& pair : map) {
+      line_ = pair.first.Mark().line + 1;
       ++keys_;
       if (keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
       if (!pair.first.IsScalar()) return invalid_argument("a key must be a text");
@@ -377,6 +378,7 @@ class FileReader {
   ServerConfig& config_;
   std::vector<Notice>& notices_;
   size_t keys_ = 0;
+  int line_ = 0;
 };
 
 // Adjusts settings that depend on each other (etcd embed/config.go configFromFile).
@@ -401,14 +403,12 @@ absl::Status apply_config_file(std::string_view text, ServerConfig& config, std:
     const Outline outline(yaml);
     if (outline.has_later_settings()) return invalid_argument("the settings after the line `---` would have no effect");
     if (root.IsNull()) return absl::OkStatus();
-    if (!root.IsMap())
-      return absl::InvalidArgumentError(
-          fmt::format("error unmarshaling JSON: while decoding JSON: json: cannot unmarshal {} into Go value of "
-                      "type embed.configYAML",
-                      kind_of(root)));
-    RETURN_IF_ERROR(FileReader(outline, config, notices).apply_map(root, ""));
+    if (!root.IsMap()) return invalid_argument("expected lines such as `name: m1`");
+    FileReader reader(outline, config, notices);
+    if (const absl::Status status = reader.apply_map(root, ""); !status.ok())
+      return invalid_argument(fmt::format("line {}: {}", reader.line(), message(status)));
   } catch (const YAML::Exception& error) {
-    return absl::InvalidArgumentError(fmt::format("error converting YAML to JSON: yaml: {}", error.what()));
+    return absl::InvalidArgumentError(fmt::format("line {}: invalid YAML: {}", error.mark.line + 1, error.msg));
   }
   settle(config);
   return absl::OkStatus();
@@ -436,21 +436,15 @@ absl::StatusOr<LogRotation> parse_log_rotation(std::string_view json) {
         if (value)
           to = *value;
         else
-          status = absl::InvalidArgumentError("");
+          status = type_error(key, "true or false");
       };
-      const auto set_number = [&](int64_t& to) { status = set_integer(to, entry.second, key, "int"); };
+      const auto set_number = [&](int64_t& to) { status = set_integer(to, entry.second, key, "an integer"); };
       if (key == "maxsize") set_number(rotation.size_megabytes_max);
       if (key == "maxage") set_number(rotation.age_days_max);
       if (key == "maxbackups") set_number(rotation.backups_max);
       if (key == "localtime") set_flag(rotation.local_time);
       if (key == "compress") set_flag(rotation.compress);
-      if (!status.ok()) {
-        const std::string_view kind = yaml_bool(entry.second) ? std::string_view("bool") : kind_of(entry.second);
-        return absl::InvalidArgumentError(
-            fmt::format("invalid log rotation config: json: cannot unmarshal {} into Go struct field "
-                        "logRotationConfig.Logger.{} of type {}",
-                        kind, key, key[0] == 'm' ? "int" : "bool"));
-      }
+      if (!status.ok()) return invalid_argument(fmt::format("invalid log rotation config: {}", message(status)));
     }
   } catch (const YAML::Exception& error) {
     return improper(error.what());

@@ -272,6 +272,7 @@ TEST(CommandLine, ConfigFileOverridesFlags) {
   EXPECT_EQ(outcome.config.election_timeout_ms, 2000u);
   EXPECT_EQ(outcome.config.config_file, "/conf");
   EXPECT_EQ(run({}, {{"ETCD_CONFIG_FILE", "/conf"}}, "name: file").config.name, "file");
+  EXPECT_NE(refusal(run({"--config-file=/conf"}, {}, "pre-vote: 1")).find("/conf: line 1: "), std::string::npos);
   EXPECT_EQ(refusal(run({"--config-file=/none"})), R"("open /none: no such file or directory")");
   EXPECT_NE(
       refusal(run({"--config-file=/conf"}, {}, std::string(kConfigFileBytesMax + 1, '#'))).find("more than 1048576"),

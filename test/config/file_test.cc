@@ -113,7 +113,7 @@ TEST(ConfigFile, NoFlagIsIgnoredInTheWrongPlace) {  // FLG-03
     }
   }
   EXPECT_EQ(file_error("peer-client-cert-auth: true"),
-            "the key `peer-client-cert-auth` would have no effect; write `client-cert-auth` in the section "
+            "line 1: the key `peer-client-cert-auth` would have no effect; write `client-cert-auth` in the section "
             "`peer-transport-security`");
 }
 
@@ -146,9 +146,9 @@ TEST(ConfigFile, SecuritySettingsThatWouldBeLostAreRefused) {
        })
     EXPECT_NE(file_error(text), "") << text;
   EXPECT_EQ(file_error("peer-transport-security: {trusted-ca: /ca}"),
-            "unknown key `peer-transport-security/trusted-ca`; remove it");
+            "line 1: unknown key `peer-transport-security/trusted-ca`; remove it");
   EXPECT_EQ(file_error("peer-transport-security: {certfile: /c}"),
-            "unknown key `peer-transport-security/certfile`; did you mean `cert-file`?");
+            "line 1: unknown key `peer-transport-security/certfile`; did you mean `cert-file`?");
 }
 
 TEST(ConfigFile, OtherUnknownKeysGetAWarningWithTheNearestName) {
@@ -219,24 +219,23 @@ TEST(ConfigFile, KeysOfOlderEtcdsWorkAndNameTheirSuccessors) {
 }
 
 TEST(ConfigFile, WrongTypes) {
-  EXPECT_EQ(file_error("max-wals: '5'"),
-            "error unmarshaling JSON: while decoding JSON: json: cannot unmarshal string into Go "
-            "struct field configYAML.max-wals of type uint");
+  EXPECT_EQ(file_error("name: a\nmax-wals: '5'\nmax-snapshots: 1"),
+            "line 2: max-wals must be a non-negative integer, without quotes or a unit");
   // Durations are numbers of nanoseconds (TRP-61).
-  EXPECT_NE(file_error("grpc-keepalive-timeout: 5s").find("of type time.Duration"), std::string::npos);
-  EXPECT_EQ(file_error("corrupt-check-time: -1"), "corrupt-check-time must not be negative (set to -1)");
-  EXPECT_NE(file_error("pre-vote: 'true'").find("of type bool"), std::string::npos);
-  EXPECT_NE(file_error("pre-vote: 1").find("of type bool"), std::string::npos);
-  EXPECT_NE(file_error("name: [a]").find("cannot unmarshal array"), std::string::npos);
-  EXPECT_NE(file_error("max-concurrent-streams: 4294967296").find("uint32"), std::string::npos);
-  EXPECT_EQ(file_error("peer-transport-security: yes"), "invalid peer-transport-security");
+  EXPECT_NE(file_error("grpc-keepalive-timeout: 5s").find("nanoseconds"), std::string::npos);
+  EXPECT_EQ(file_error("corrupt-check-time: -1"), "line 1: corrupt-check-time must not be negative (set to -1)");
+  EXPECT_NE(file_error("pre-vote: 'true'").find("true or false"), std::string::npos);
+  EXPECT_NE(file_error("pre-vote: 1").find("true or false"), std::string::npos);
+  EXPECT_NE(file_error("name: [a]").find("a single string"), std::string::npos);
+  EXPECT_NE(file_error("max-concurrent-streams: 4294967296").find("to 4294967295"), std::string::npos);
+  EXPECT_EQ(file_error("peer-transport-security: yes"), "line 1: invalid peer-transport-security");
   EXPECT_EQ(file_error("listen-peer-urls: tcp://x:1"),
-            "unexpected error setting up listen-peer-urls: URL scheme must be http, https, unix, or "
+            "line 1: unexpected error setting up listen-peer-urls: URL scheme must be http, https, unix, or "
             "unixs: tcp://x:1");
-  EXPECT_EQ(file_error("feature-gates: X=true"), "unrecognized feature gate: X");
-  EXPECT_NE(file_error("[1, 2]").find("cannot unmarshal array"), std::string::npos);
-  EXPECT_NE(file_error("a: b: c").find("yaml: "), std::string::npos);
-  EXPECT_NE(file_error("{\"a\": ").find("yaml: "), std::string::npos);
+  EXPECT_EQ(file_error("feature-gates: X=true"), "line 1: unrecognized feature gate: X");
+  EXPECT_NE(file_error("[1, 2]").find("expected lines"), std::string::npos);
+  EXPECT_NE(file_error("a: b: c").find("invalid YAML"), std::string::npos);
+  EXPECT_NE(file_error("{\"a\": ").find("invalid YAML"), std::string::npos);
 }
 
 TEST(ConfigFile, DeepAndAliasedInputEndsInBoundedTime) {
@@ -245,7 +244,7 @@ TEST(ConfigFile, DeepAndAliasedInputEndsInBoundedTime) {
   std::string bomb = "a: &a [x, x]\n";
   for (char c = 'b'; c <= 'z'; ++c)
     bomb += std::string(1, c) + ": &" + c + " [*" + char(c - 1) + ", *" + char(c - 1) + "]\n";
-  EXPECT_EQ(file_error(bomb), "the file has too many keys or merges");
+  EXPECT_TRUE(file_error(bomb).ends_with("the file has too many keys or merges"));
 }
 
 // TLS-13
@@ -260,8 +259,7 @@ TEST(LogRotation, Values) {
   EXPECT_TRUE(rotation->compress);
   EXPECT_TRUE(parse_log_rotation("{}").ok());
   EXPECT_EQ(parse_log_rotation(R"({"maxsize": true})").status().message(),
-            "invalid log rotation config: json: cannot unmarshal bool into Go struct field "
-            "logRotationConfig.Logger.maxsize of type int");
+            "invalid log rotation config: maxsize must be an integer");
   EXPECT_EQ(parse_log_rotation("").status().message(),
             "improperly formatted log rotation config: unexpected end of JSON input");
   EXPECT_FALSE(parse_log_rotation("maxsize: 1").ok());
