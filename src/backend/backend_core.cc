@@ -159,7 +159,9 @@ BackendCore::BackendCore(std::unique_ptr<Engine> engine, const BackendOptions& o
                                                   "The latency distribution of storage hash operation.",
                                                   env::exponential_buckets(0.01, 2, 15))),
       total_bytes_(environment.metrics.gauge("etcd_mvcc_db_total_size_in_bytes",
-                                             "Total size of the underlying database physically allocated in bytes.")),
+                                             "Size of the database as the quota counts it, in bytes.")),
+      file_bytes_(
+          environment.metrics.gauge("holdfast_db_file_size_bytes", "Size of the database file, including free pages.")),
       in_use_bytes_(environment.metrics.gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
                                               "Total size of the underlying database logically in use in bytes.")),
       open_readers_(environment.metrics.gauge("etcd_mvcc_db_open_read_transactions",
@@ -399,8 +401,10 @@ void BackendCore::publish_sizes() {
                    std::memory_order_relaxed);
   disk_full.store(sizes.disk_full, std::memory_order_relaxed);
   if (sizes.disk_full) check_disk_later();
-  total_bytes_.set(static_cast<double>(sizes.file_bytes));
-  in_use_bytes_.set(static_cast<double>(sizes.in_use_bytes));
+  file_bytes_.set(static_cast<double>(sizes.file_bytes));
+  // etcd's standard alerts divide the total by the quota, and the part in use by the total.
+  total_bytes_.set(static_cast<double>(quota_size.load(std::memory_order_relaxed)));
+  in_use_bytes_.set(static_cast<double>(sizes.in_use_bytes - sizes.padding_bytes));
   size_t open = 0;
   visit_used_slots([&](const ReaderSlot& slot) {
     if (slot.busy.load(std::memory_order_relaxed)) ++open;

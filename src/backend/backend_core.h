@@ -191,6 +191,7 @@ class BackendCore : public std::enable_shared_from_this<BackendCore> {
   env::Histogram& write_seconds_;
   env::Histogram& hash_seconds_;
   env::Gauge& total_bytes_;
+  env::Gauge& file_bytes_;
   env::Gauge& in_use_bytes_;
   env::Gauge& open_readers_;
   BackendMaintenance maintenance_;
