@@ -53,12 +53,12 @@ using TopIn = TopColumn::In;
 constexpr TopColumn kTopColumns[] = {
     {"requests", "REQ/s", TopUnit::per_second, TopIn::both, field_of<&TopRow::requests>},
     {"writes", "WRITE/s", TopUnit::per_second, TopIn::both, field_of<&TopRow::writes>},
+    {"errors", "ERROR/s", TopUnit::per_second, TopIn::both, field_of<&TopRow::errors>},
     {"p50", "P50", TopUnit::microseconds, TopIn::both, field_of<&TopRow::p50_us>, true},
     {"p99", "P99", TopUnit::microseconds, TopIn::both, field_of<&TopRow::p99_us>, true},
     {"watchers", "WATCHES", TopUnit::number, TopIn::both, field_of<&TopRow::watchers>},
     {"leases", "LEASES", TopUnit::number, TopIn::prefixes, field_of<&TopRow::leases>, true},  // all members have all
     {"renewals", "RENEW/s", TopUnit::per_second, TopIn::clients, field_of<&TopRow::lease_renewals>},
-    {"errors", "ERROR/s", TopUnit::per_second, TopIn::both, field_of<&TopRow::errors>},
     {"bytes", "BYTES/s", TopUnit::bytes_per_second, TopIn::both, field_of<&TopRow::bytes>},
     {"slow", "SLOW", TopUnit::number, TopIn::both, field_of<&TopRow::slow_watchers>},
     {"grants", "GRANT/s", TopUnit::per_second, TopIn::clients, field_of<&TopRow::lease_grants>},
