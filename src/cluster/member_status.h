@@ -74,6 +74,8 @@ struct MemberStatus {
   bool has_full_disk = false;      // or nearly full; see jobs::SpaceMonitor
   bool has_corruption = false;     // in its database, not repaired yet
   bool is_stopping = false;
+  // The backend quota at which it agrees to jobs::EmergencyCompactor; 0: never.
+  uint64_t compacts_at_bytes = 0;
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
 };

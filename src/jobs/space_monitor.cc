@@ -25,6 +25,12 @@ constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
 }  // namespace
 
+bool has_space_again(int64_t size, int64_t quota) {
+  const auto bytes = static_cast<double>(quota);
+  return quota <= 0 || static_cast<double>(quota - size) >=
+                           std::clamp(kLargeRequestBytes, kFreePartAgain * bytes, kFreePartOfTinyQuota * bytes);
+}
+
 SpaceMonitor::SpaceMonitor(Parts parts, Options options)
     : PeriodicJob(parts.executor, options.interval, FirstRun::at_start),
       parts_(std::move(parts)),
@@ -48,7 +54,10 @@ void SpaceMonitor::run() {
   if (!disk_full) {
     gave_up_leadership_ = has_missed_responses_ = false;
     const MemberId owner = alarm ? parts_.member.member_id() : orphaned_alarms_.find(apply::AlarmType::nospace);
-    if (owner && has_space_again(used) && !options_.quota_like_etcd) clear_alarm_without_etcd(owner);
+    const bool searches = leads() && parts_.member.lacks_space() && parts_.executor.now() >= next_search_at_;
+    if ((owner || searches) && !options_.quota_like_etcd &&
+        has_space_again(parts_.member.quota_size(), quota_.limit_bytes()))
+      clear_alarm_without_etcd(owner);
   } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
     busy_ = true;
     parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
@@ -104,12 +113,6 @@ void SpaceMonitor::step_down() {
 double SpaceMonitor::used_part_of_quota() const {
   if (quota_.limit_bytes() <= 0) return 0;
   return static_cast<double>(parts_.member.quota_size()) / static_cast<double>(quota_.limit_bytes());
-}
-
-bool SpaceMonitor::has_space_again(double used) const {
-  if (quota_.limit_bytes() <= 0) return true;
-  const double request = kLargeRequestBytes / static_cast<double>(quota_.limit_bytes());
-  return 1 - used >= std::max(kFreePartAgain, std::min(request, kFreePartOfTinyQuota));
 }
 
 // Warns once at each of these levels, and again after the usage was clearly lower.
@@ -170,8 +173,16 @@ void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {
       else if (cluster::runs_etcd(status))
         etcd_members_.insert(id);
     std::erase_if(etcd_members_, [&](MemberId id) { return !statuses.contains(id); });
-    if (etcd_members_.empty()) return clear_alarm(owner);
-    next_query_at_ = parts_.executor.now() + kQueryInterval;
+    if (!etcd_members_.empty()) return void(next_query_at_ = parts_.executor.now() + kQueryInterval);
+    if (owner) return clear_alarm(owner);
+    next_search_at_ = parts_.executor.now() + kDecisionInterval;
+    const MemberId before = std::exchange(silent_owner_, {});
+    for (const apply::Alarm& alarm : parts_.member.alarms())
+      if (alarm.type == apply::AlarmType::nospace && statuses.contains(alarm.member) && !statuses.at(alarm.member).ok())
+        silent_owner_ = alarm.member;
+    if (!silent_owner_ || silent_owner_ != before) return;
+    parts_.log.info("the member that has raised the NOSPACE alarm doesn't respond", {{"member-id", before}});
+    clear_alarm(std::exchange(silent_owner_, {}));
   });
 }
 

@@ -4,6 +4,7 @@
 //    other members with space form a quorum, the cluster continues to write without this one. It gives up leadership,
 //    and exits when it can't store anything more, so that its clients fail over to the others.
 //  - When there is free space again, it clears this member's own alarm, and those of former members.
+//    The leader also clears that of a member that is down, which raises it again if necessary.
 //    etcd leaves that to the operator. So an alarm stays while etcd members are in the cluster, and with --quota-like-etcd.
 #pragma once
 
@@ -27,6 +28,12 @@
 
 namespace holdfast::jobs {
 
+// Gets the status of all other members. The callback runs on the job's executor.
+using GetStatuses = std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)>;
+
+// True if a database of `size` bytes is far enough below `quota` to end the alarm. A quota of 0 or less is unlimited.
+bool has_space_again(int64_t size, int64_t quota);
+
 class SpaceMonitor : public PeriodicJob {
  public:
   struct Parts {
@@ -36,8 +43,7 @@ class SpaceMonitor : public PeriodicJob {
     server::StepDown step_down;
     env::FileSystem& files;
     env::Process& process;
-    // Gets the status of all other members. The callback runs on the executor.
-    std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)> get_statuses;
+    GetStatuses get_statuses;
     // Called after each check. `has_low_disk` is reported to the other members. While `stops_puts` is true, this member
     // must reject client puts even if an operator disarms the alarm, because they would use up the disk space that is
     // reserved for deletes and compactions.
@@ -56,7 +62,6 @@ class SpaceMonitor : public PeriodicJob {
  private:
   void run() override;
   double used_part_of_quota() const;
-  bool has_space_again(double used) const;
   void warn_about_quota(double used);
   bool is_disk_full();
   void decide_about_full_disk(const cluster::MemberStatuses& statuses);
@@ -64,7 +69,7 @@ class SpaceMonitor : public PeriodicJob {
   void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
-  void clear_alarm_without_etcd(MemberId owner);
+  void clear_alarm_without_etcd(MemberId owner);  // 0: that of any member that is down
   void clear_alarm(MemberId owner);
 
   const Parts parts_;
@@ -81,6 +86,8 @@ class SpaceMonitor : public PeriodicJob {
   env::Instant next_decision_;
   bool busy_ = false;                // an alarm is being changed
   env::Instant next_query_at_;       // when to look for etcd members again
+  env::Instant next_search_at_;      // for the alarm of a member that is down
+  MemberId silent_owner_;            // found by the last search
   std::set<MemberId> etcd_members_;  // among those that have responded
 };
 

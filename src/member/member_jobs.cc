@@ -11,6 +11,7 @@
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
 #include "jobs/duplicate_check.h"
+#include "jobs/emergency_compactor.h"
 #include "jobs/history_check.h"
 #include "jobs/leader_preference.h"
 #include "jobs/periodic_job.h"
@@ -244,6 +245,7 @@ cluster::MemberStatus MemberJobs::status() const {
     if (id != status.id && dependencies_.peers.active_since(id) != env::Instant{}) status.connected.insert(id);
   }
   if (view.fence() == consensus::Fence::duplicate) status.duplicates.insert(status.id);
+  status.compacts_at_bytes = jobs::compacts_at_bytes(dependencies_.config);
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;
@@ -396,6 +398,14 @@ void MemberJobs::add_disk_monitors() {
                                     config.quota_backend_bytes,
                                     config.quota_like_etcd,
                                     {config.snap_dir(), config.wal_path()}}));
+  if (config.space_check_interval > env::Duration::zero() && !config.quota_like_etcd)
+    add(std::make_unique<jobs::EmergencyCompactor>(jobs::EmergencyCompactor::Parts{.executor = executors.timers,
+                                                                                   .proposer = services_.proposer,
+                                                                                   .member = view,
+                                                                                   .config = config,
+                                                                                   .get_statuses = get_statuses,
+                                                                                   .metrics = environment.metrics,
+                                                                                   .log = environment.log}));
   if (config.maintains_database)
     add(std::make_unique<jobs::DatabaseRepair>(jobs::DatabaseRepair::Parts{.executor = executors.timers,
                                                                            .bulk = executors.bulk,

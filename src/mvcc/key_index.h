@@ -58,6 +58,7 @@ class KeyIndex {
 
   // Returns the total Usage of the keys in [from, end), in logarithmic time. It doesn't wait for scans.
   Usage usage(std::string_view from, std::string_view end) const;
+  Usage usage_of_prefix(std::string_view prefix) const { return usage(prefix, prefix_end(prefix)); }
   // The sum of revision_bytes() over all put() and tombstone() calls. Its increase between two moments is an upper
   // bound for the growth of any range's usage.
   int64_t written_bytes() const { return written_bytes_.load(std::memory_order_acquire); }

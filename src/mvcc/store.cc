@@ -171,6 +171,7 @@ void Store::expect(const std::string_view* keys, size_t count) {
 }
 Revision Store::current_revision() const { return Revision(core_->current.load(std::memory_order_acquire)); }
 Revision Store::compacted_revision() const { return Revision(core_->compacted.load(std::memory_order_acquire)); }
+bool Store::is_compacting() const { return core_->finished.load() != core_->compacted.load(); }
 uint64_t Store::count_index_keys(std::string_view key, std::string_view end) const {
   uint64_t count = 0;
   for (std::string from(key); core_->index.count(from, end, count) == KeyIndex::Step::more;) {

@@ -285,6 +285,7 @@ class Store {
   ReadTxn read();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
+  bool is_compacting() const;           // true until the last compaction has deleted its records
   // Returns how many keys a read of this range has to look at: also deleted ones that aren't compacted yet.
   uint64_t count_index_keys(std::string_view key, std::string_view end) const;
 

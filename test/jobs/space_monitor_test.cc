@@ -4,6 +4,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include "jobs/emergency_compactor.h"
 #include "test/server/v3_world.h"
 
 namespace holdfast::jobs {
@@ -107,6 +108,32 @@ TEST_F(SpaceMonitorTest, ClearsItsAlarmWhenThereIsSpaceAgain) {
   w_.member.size = kQuota / 2;
   w_.world.pass(seconds(2));
   EXPECT_FALSE(has_alarm());
+}
+
+TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmOfAMemberThatIsDown) {
+  add_voter(1, true, false);
+  w_.member.alarms_now.push_back({MemberId(1), apply::AlarmType::nospace});
+  start();
+  w_.world.pass(seconds(10));
+  EXPECT_TRUE(has_alarm());
+  others_[MemberId(1)] = absl::UnavailableError("");
+  w_.world.pass(seconds(10));
+  EXPECT_FALSE(has_alarm());
+}
+
+TEST(EmergencyCompaction, NeedsAFullMajorityAndEnoughHistory) {
+  const MemberId a(1), b(2), c(3);
+  SpaceReport report{100'000'000, {.live_bytes = 92'000'000, .bytes = 100'000'000}, {a, b, c}, {}};
+  report.statuses[a] = cluster::MemberStatus{.id = a, .compacts_at_bytes = 100'000'000};
+  report.statuses[b] = cluster::MemberStatus{.id = b, .compacts_at_bytes = 200'000'000};
+  report.statuses[c] = absl::UnavailableError("");
+  EXPECT_THAT(reason_to_keep_history(report), testing::StartsWith("no majority"));
+  report.statuses[b]->compacts_at_bytes = 100'000'000;
+  EXPECT_EQ(reason_to_keep_history(report), "");
+  report.usage.live_bytes = 96'000'000;
+  EXPECT_THAT(reason_to_keep_history(report), testing::StartsWith("current values"));
+  report.statuses[c] = absl::UnimplementedError("");
+  EXPECT_THAT(reason_to_keep_history(report), testing::StartsWith("a member runs etcd"));
 }
 
 TEST_F(SpaceMonitorTest, KeepsTheAlarmInAMixedCluster) {
