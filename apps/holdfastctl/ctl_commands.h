@@ -33,6 +33,7 @@ cli::Command downgrade_command(CommandContext& session);
 cli::Command doctor_command(CommandContext& session);
 cli::Command top_command(CommandContext& session);
 cli::Command du_command(CommandContext& session);
+cli::Command quota_command(CommandContext& session);
 cli::Command console_command(CommandContext& session);
 // Returns what `doctor --write-out=json` prints, without comparing the members' data.
 std::string quick_diagnosis_json(CommandContext& session);

@@ -19,6 +19,7 @@
 #include "client/client.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "limits/prefix_rules.h"
 #include "net/system_name_resolver.h"
 
 namespace holdfast::ctl {
@@ -36,8 +37,8 @@ constexpr Advice kAdvice[] = {
     {EtcdError::auth_failed, "Check --user and --password."},
     {EtcdError::root_user_not_exist, "Create it with `{0} user add root`."},
     {EtcdError::no_space,
-     "`{0} doctor` says whether the database or only the key's prefix is full, and `{0} du` what fills it. For the "
-     "database, delete keys or raise the server's --quota-backend-bytes. Then run `{0} compaction`, `{0} defrag` and "
+     "`{0} du` shows what fills the database. Delete keys or raise the server's --quota-backend-bytes. Then run "
+     "`{0} compaction`, `{0} defrag` and "
      "`{0} alarm disarm`."},
     {EtcdError::corrupt, "`{0} endpoint hashkv --cluster` shows which member differs."},
     {EtcdError::compacted, "`{0} get KEY -w fields` shows the current revision."},
@@ -54,6 +55,8 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (const std::string reason = client::connection_error(status); !reason.empty())
     return fmt::format("Can't connect to {}: {}\nCheck --endpoints, and whether the server runs.",
                        fmt::join(endpoints, ","), reason);
+  if (limits::is_prefix_full(status))
+    return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);
   for (const Advice& advice : kAdvice)
     if (is(status, advice.error)) return fmt::format(fmt::runtime(advice.text), program);
   return "";

@@ -12,6 +12,7 @@
 #include "base/text.h"
 #include "client/key_prefix.h"
 #include "fmt/format.h"
+#include "limits/prefix_rules.h"
 
 namespace holdfast::ctl {
 
@@ -294,7 +295,8 @@ class Undo {
       throw cli::Exit{
           cli::kExitError, error_text(status),
           fmt::format("At least {} of {} keys are changed. For the rest, run the command with {}.{}", committed_,
-                      changes_.size(), fixed_target_, is(status, EtcdError::no_space) ? kNoSpaceAdvice : "")};
+                      changes_.size(), fixed_target_,
+                      is(status, EtcdError::no_space) || limits::is_prefix_full(status) ? kNoSpaceAdvice : "")};
     } else if (batch.size() > 1) {
       commit(batch.first(batch.size() / 2));
       commit(batch.subspan(batch.size() / 2));

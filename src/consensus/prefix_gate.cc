@@ -28,15 +28,18 @@ size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.dat
 // A put or a delete in a proposal.
 struct KeyChange {
   std::string_view key;
-  size_t value_bytes = 0;
+  std::string_view value = {};
   bool is_put = false, keeps_value = false;
   size_t branch = 0;  // of the outermost transaction
 };
 
+int64_t live_bytes_of(const mvcc::KeyIndex& index, std::string_view key) {
+  return index.usage(key, std::string(key) + '\0').live_bytes;
+}
+
 int64_t stored_bytes(const mvcc::KeyIndex& index, const KeyChange& change) {
-  const int64_t bytes = mvcc::revision_bytes(change.key.size(), change.value_bytes);
-  return change.keeps_value ? std::max(bytes, index.usage(change.key, std::string(change.key) + '\0').live_bytes)
-                            : bytes;
+  const int64_t bytes = mvcc::revision_bytes(change.key.size(), change.value.size());
+  return change.keeps_value ? std::max(bytes, live_bytes_of(index, change.key)) : bytes;
 }
 
 // Takes the field from the front of a message, if it is there. It is faster than wire::Reader for long ones.
@@ -56,15 +59,13 @@ bool take_bytes(std::string_view& message, uint32_t number, std::string_view& by
 
 KeyChange parse_change(std::string_view request, bool is_put, size_t branch) {
   KeyChange change{.is_put = is_put, .branch = branch};
-  if (std::string_view value; take_bytes(request, pb::PutRequest::kKeyFieldNumber, change.key) &&
-                              take_bytes(request, pb::PutRequest::kValueFieldNumber, value)) {
-    change.value_bytes = value.size();
+  if (take_bytes(request, pb::PutRequest::kKeyFieldNumber, change.key) &&
+      take_bytes(request, pb::PutRequest::kValueFieldNumber, change.value))
     return change;  // a put with a value can't keep one
-  }
   wire::Reader reader(request);
   for (wire::Field field; reader.next(field);) {
     if (field.number == pb::PutRequest::kKeyFieldNumber) change.key = field.bytes;
-    if (field.number == pb::PutRequest::kValueFieldNumber) change.value_bytes = field.bytes.size();
+    if (field.number == pb::PutRequest::kValueFieldNumber) change.value = field.bytes;
     if (field.number == pb::PutRequest::kIgnoreValueFieldNumber) change.keeps_value = field.as_bool();
   }
   return change;
@@ -101,7 +102,25 @@ bool visit_changes(const Proposal& proposal, auto visit) {
   return true;
 }
 
+// A transaction has the kind of its least privileged put.
+[[gnu::noinline]] limits::WriteKind classify(const mvcc::KeyIndex& index, const Proposal& proposal) {
+  limits::WriteKind kind = limits::WriteKind::deletion;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    if (change.is_put)
+      kind = std::min(
+          kind, limits::classify_put(live_bytes_of(index, change.key), stored_bytes(index, change), change.value));
+  });
+  return kind;
+}
+
 }  // namespace
+
+[[gnu::noinline]] mvcc::Usage charged_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
+                                            std::string_view prefix) {
+  mvcc::Usage reserved;
+  for (const std::string_view each : rules.reserved_below(prefix)) reserved += index.usage_of_prefix(each);
+  return index.usage_of_prefix(prefix) - reserved;
+}
 
 PrefixGate::PrefixGate(Parts parts, Options options)
     : parts_(std::move(parts)), options_(options), accounts_(parts_.rules->all().size()) {}
@@ -109,9 +128,9 @@ PrefixGate::PrefixGate(Parts parts, Options options)
 void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   finish_batches(now);
   const std::shared_ptr<mvcc::Store> store = parts_.store();
+  index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
   measured_store_ = store;
-  index_ = &store->index();
   ++round_;
 
   size_t bytes = proposed_bytes_;
@@ -201,7 +220,7 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   bool is_estimate = false;
   for (const auto [number, prefix_bytes] : parts_.rules->match(key)) {
     const limits::PrefixRule& rule = parts_.rules->all()[number];
-    if (rule.only_warns || rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;
+    if (!rule.refuses_writes()) continue;
     Account* account = &accounts_[number];
     if (rule.parts.size() > 1) {
       const auto [found, is_new] =
@@ -218,14 +237,21 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 }
 
 // Queries the index only if the prefix could be full with all that was written anywhere since the last time.
-PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
+PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind) {
   Account& account = *claim.account;
-  const int64_t free_bytes = claim.rule->limit_bytes - claim.bytes, written = index_->written_bytes();
+  const int64_t written = index_->written_bytes();
+  int64_t free_bytes = claim.rule->limit_bytes - claim.bytes;
   if (account.measured >= 0 && account.measured + (written - account.written) + account.proposed <= free_bytes)
     return Verdict::fits;
   if (std::exchange(account.measured_round, round_) != round_) {
     account.written = written;
-    account.measured = index_->usage(claim.prefix, mvcc::prefix_end(claim.prefix)).bytes;
+    const mvcc::Usage usage = charged_usage(*index_, *parts_.rules, claim.prefix);
+    account.measured = usage.bytes;
+    account.least_live = std::min(account.least_live, usage.live_bytes);
+  }
+  if (kind != limits::WriteKind::growth) {
+    account.uses_headroom = true;
+    free_bytes = std::max(claim.rule->limit_bytes, account.least_live) + claim.rule->headroom(kind) - claim.bytes;
   }
   if (account.measured > free_bytes) return Verdict::exceeds;
   return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
@@ -246,9 +272,14 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
   if (!is_write) return admitted.push_back(std::move(proposal));
 
   const Claim *exceeded = nullptr, *undecided = nullptr;
+  std::optional<limits::WriteKind> kind;  // computed only at a limit
   for (Claim& each : claims_) {
     each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
-    const Verdict verdict = judge(each);
+    Verdict verdict = judge(each, limits::WriteKind::growth);
+    if (verdict != Verdict::fits) {
+      if (!kind) kind = classify(*index_, proposal);
+      verdict = judge(each, *kind);
+    }
     if (verdict == Verdict::exceeds && !(is_estimate && each.account->proposed > 0))
       exceeded = &each;
     else if (verdict != Verdict::fits)
@@ -256,7 +287,8 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
   }
   if (exceeded != nullptr) {
     parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
-    return void(parts_.waits.fail(proposal.id, error(EtcdError::no_space)));
+    return void(
+        parts_.waits.fail(proposal.id, limits::prefix_full_error(exceeded->prefix, exceeded->rule->limit_bytes)));
   }
   if (undecided != nullptr) {
     Account& account = *undecided->account;
@@ -283,8 +315,11 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim) {
 }
 
 void PrefixGate::forget_measurements() {
-  absl::erase_if(wildcard_accounts_,
-                 [](const auto& each) { return each.second.proposed == 0 && each.second.undecided.empty(); });
+  absl::erase_if(wildcard_accounts_, [this](const auto& each) {
+    const auto& [prefix, account] = each;
+    if (account.uses_headroom && index_->usage_of_prefix(prefix).keys > 0) return false;  // keeps least_live
+    return account.proposed == 0 && account.undecided.empty();
+  });
   new_account_bytes_ = 0;
   for (Account& account : accounts_) account.measured = -1;
   for (auto& [prefix, account] : wildcard_accounts_) account.measured = -1;

@@ -1,5 +1,5 @@
 // PrefixGate enforces the rules of --prefix-quotas-file on a member's writes, just before raft gets them
-// (docs/decisions/0109). It refuses a write that would exceed a prefix's quota. While too many bytes are proposed but
+// (docs/decisions/0109, 0118). It refuses a write that would exceed a prefix's quota. While too many bytes are proposed but
 // not yet applied, it queues writes and schedules them fairly between prefixes. Must be used on the raft executor.
 #pragma once
 
@@ -16,6 +16,7 @@
 #include "limits/limit_table.h"
 #include "limits/prefix_rules.h"
 #include "mvcc/store.h"
+#include "mvcc/usage.h"
 
 namespace holdfast::consensus {
 
@@ -27,6 +28,9 @@ struct Proposal {
   bool only_as_leader = false;  // on a follower, fail with not_leader instead of forwarding it
   bool has_waited = false;      // for a leader, or for an earlier conf change
 };
+
+// Returns what counts towards the limit of `prefix`: its keys, except for those under longer reserved prefixes.
+mvcc::Usage charged_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules, std::string_view prefix);
 
 class PrefixGate {
  public:
@@ -46,7 +50,7 @@ class PrefixGate {
   PrefixGate(Parts parts, Options options);
 
   // On entry, `proposals` holds the new proposals; on return, those to pass to raft now, which may include proposals
-  // queued earlier. Writes over quota fail with no_space, and the rest are queued. While is_holding(), call it again
+  // queued earlier. Writes over quota fail with prefix_full_error(), and the rest are queued. While is_holding(), call it again
   // whenever entries were applied, and at each tick.
   void filter(std::vector<Proposal>& proposals, env::Instant now);
   bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }  // true while writes are queued
@@ -66,6 +70,8 @@ class PrefixGate {
     // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
     int64_t measured = -1, written = 0;
     uint64_t measured_round = 0;
+    int64_t least_live = INT64_MAX;  // the smallest live size measured; above the limit if the rule came too late
+    bool uses_headroom = false;
     std::array<int64_t, 2> needed = {};  // by the write that is being checked, for each branch
   };
   struct Claim {
@@ -93,7 +99,7 @@ class PrefixGate {
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
-  Verdict judge(const Claim& claim);
+  Verdict judge(const Claim& claim, limits::WriteKind kind);
   void forget_measurements();
 
   const Parts parts_;

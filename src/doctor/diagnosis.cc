@@ -103,7 +103,8 @@ class ClusterChecks {
 
   void check_rules() {
     std::map<std::string, std::vector<std::string>> by_digest;
-    std::map<std::string, const holdfastpb::InspectResponse::Rule*> full;
+    std::map<std::string, const holdfastpb::InspectResponse::Rule*> full, suspicious;
+    constexpr size_t kFindingsMax = 50;  // of each kind
     for (const MemberReport* member :
          members([](const MemberReport& m) { return m.responds() && m.inspection_error.ok(); })) {
       const holdfastpb::InspectResponse& told = member->inspection;
@@ -112,9 +113,16 @@ class ClusterChecks {
         add(Severity::warning, "rules-invalid",
             fmt::format("{} can't use its --prefix-quotas-file: {}.", member->name(), told.rules_error()),
             "Its last valid rules stay, but it wouldn't start again.", "Correct the file. That needs no restart.");
-      for (const auto& rule : told.full_rules())
-        if (rule.refuses() || !full.contains(rule.pattern())) full[rule.pattern()] = &rule;
+      for (const auto& rule : told.rules()) {
+        if (!rule.problem().empty() && suspicious.size() < kFindingsMax) suspicious[rule.pattern()] = &rule;
+        if (full.size() < kFindingsMax && (rule.refuses() || (rule.is_nearly_full() && !full.contains(rule.pattern()))))
+          full[rule.pattern()] = &rule;
+      }
     }
+    for (const auto& [pattern, rule] : suspicious)  // a prefix without keys may just be new
+      add(rule->bytes() > 0 ? Severity::warning : Severity::note, "rule-suspicious",
+          fmt::format("The rule {} {}.", pattern, rule->problem()), "It may not protect the cluster as intended.",
+          fmt::format("Compare {} with {}, and correct --prefix-quotas-file.", command_("quota list"), command_("du")));
     std::vector<std::string> groups;
     groups.reserve(by_digest.size());
     for (const auto& [digest, names] : by_digest)

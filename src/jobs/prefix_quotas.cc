@@ -1,5 +1,6 @@
 #include "jobs/prefix_quotas.h"
 
+#include "api/quota.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "mvcc/key_index.h"
@@ -19,7 +20,7 @@ struct FullestPrefix {
   void search(std::string prefix, size_t next) {
     prefix += rule.parts[next];
     if (next + 1 == rule.parts.size()) {
-      const int64_t used = index.usage(prefix, mvcc::prefix_end(prefix)).bytes;
+      const int64_t used = consensus::charged_usage(index, rules, prefix).bytes;
       if (used > found.usage.bytes && rules.find(prefix) == &rule) found = {prefix, {.bytes = used}};
       return;
     }
@@ -105,8 +106,13 @@ void PrefixQuotas::measure() {
     const limits::PrefixRule& rule = current->all()[next_rule_++ % current->all().size()];
     FullestPrefix fullest{store->index(), *current, rule};
     fullest.search("", 0);
+    const std::string problem = find_problem(*current, rule, fullest.found.usage.bytes, store->index());
     const MutexLock lock(mutex_);
     RuleState& state = state_.by_pattern[rule.pattern];
+    if (state.problem != problem && !problem.empty())
+      parts_.log.warn("a rule of --prefix-quotas-file looks wrong",
+                      {{"rule", rule.pattern}, {"line", rule.line}, {"problem", problem}});
+    state.problem = problem;
     const auto level = [&] { return int{rule.is_nearly_full(state.bytes)} + int{state.bytes > rule.limit_bytes}; };
     const int before = level();
     state.fullest = fullest.found.name.substr(0, mvcc::kUsageNameBytesMax);
@@ -116,6 +122,18 @@ void PrefixQuotas::measure() {
           state.bytes > rule.limit_bytes ? "a prefix is beyond its limit" : "a prefix has nearly reached its limit",
           {{"prefix", state.fullest}, {"bytes", state.bytes}, {"limit-bytes", rule.limit_bytes}});
   }
+}
+
+std::string PrefixQuotas::find_problem(const limits::PrefixRules& rules, const limits::PrefixRule& rule,
+                                       int64_t used_bytes, const mvcc::KeyIndex& index) const {
+  if (rule.line == 0) return "";
+  const auto has_keys = [&](const std::string& prefix) { return index.usage_of_prefix(prefix).revisions > 0; };
+  if (rules.endangers_leader_election(rule) && has_keys("/registry/leases/"))
+    return "can end Kubernetes' leader election; add the line `preset kubernetes`";
+  const int64_t quota = api::Quota(parts_.config.quota_backend_bytes).limit_bytes();
+  if (rule.refuses_writes() && quota > 0 && rule.limit_bytes > quota)
+    return fmt::format("has a limit above the database's quota of {}", human_bytes(quota));
+  return has_keys("") && used_bytes == 0 ? "matches no key" : "";
 }
 
 void PrefixQuotas::on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes) {
@@ -150,7 +168,8 @@ void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {
       .set(now.file_error.empty() ? 0 : 1);
   for (const limits::PrefixRule& rule : now.rules->all()) {
     const RuleState& state = now.by_pattern.at(rule.pattern);
-    const env::Labels labels = {{"rule", names_prefixes ? rule.pattern : "line " + std::to_string(rule.line)}};
+    const env::Labels labels = {
+        {"rule", names_prefixes || rule.line == 0 ? rule.pattern : "line " + std::to_string(rule.line)}};
     metrics.gauge("holdfast_prefix_quota_used_bytes", "Size of the rule's fullest prefix, with its history.", labels)
         .set(static_cast<double>(state.bytes));
     if (rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;

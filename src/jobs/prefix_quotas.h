@@ -37,6 +37,7 @@ class PrefixQuotas final : public PeriodicJob {
     int64_t bytes = 0;                      // size of `fullest` when it was last measured
     uint64_t refusals = 0;                  // writes rejected by the rule
     std::optional<env::Instant> warned_at;  // when a rejection was last logged; at most once a minute
+    std::string problem;                    // why the rule probably doesn't do what was intended, or empty
   };
   struct State {
     std::shared_ptr<const limits::PrefixRules> rules;  // never null; shared with the gate
@@ -47,7 +48,7 @@ class PrefixQuotas final : public PeriodicJob {
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
-  // A rule's label is its pattern if `names_prefixes` is true, and otherwise its line number.
+  // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;
 
  private:
@@ -55,6 +56,8 @@ class PrefixQuotas final : public PeriodicJob {
   void reload();
   void enforce(const absl::StatusOr<std::string>& text);
   void measure();
+  std::string find_problem(const limits::PrefixRules& rules, const limits::PrefixRule& rule, int64_t used_bytes,
+                           const mvcc::KeyIndex& index) const;
   void on_refused(const limits::PrefixRule& rule, std::string_view prefix, int64_t bytes);
 
   const Parts parts_;

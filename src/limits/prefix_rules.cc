@@ -9,14 +9,46 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 
 namespace holdfast::limits {
 
 namespace {
 
-constexpr size_t kRulesMax = 4000, kPatternBytesMax = 1024, kWildcardsMax = 4;
+constexpr size_t kRulesMax = 4000, kPatternBytesMax = 1024, kWildcardsMax = 4, kReservedMax = 32;
 constexpr double kWeightMin = 0.01, kWeightMax = 100, kLimitMax = 1e18;
+
+// Without limits where only the control plane and kubelets write, because their size depends on that of the cluster.
+constexpr std::pair<std::string_view, int64_t> kKubernetesPreset[] = {
+    {"/registry/leases/", 100'000'000},
+    {"/registry/leases/kube-node-lease/", PrefixRule::kNoLimit},
+    {"/registry/leases/kube-system/", PrefixRule::kNoLimit},
+    {"/registry/masterleases/", PrefixRule::kNoLimit},
+    {"/registry/ranges/", PrefixRule::kNoLimit},
+    {"compact_rev_key", PrefixRule::kNoLimit}};
+
+constexpr std::string_view kPrefixFullText = "etcdserver: mvcc: database space exceeded: the prefix ";
+
+// Looks only at the first fields, because a value is untrusted input.
+std::string_view find_field(std::string_view message, uint32_t number) {
+  wire::Reader reader(message);
+  wire::Field field;
+  for (uint32_t i = 0; i < number && reader.next(field); ++i)
+    if (field.number == number) return field.bytes;
+  return {};
+}
+
+// Kubernetes stores its own kinds as protobuf, and custom resources as JSON or CBOR. In CBOR, 0x54 begins a timestamp's
+// 20 bytes.
+bool has_deletion_timestamp(std::string_view value) {
+  constexpr std::string_view kProtobufMagic("k8s\0", 4);
+  constexpr uint32_t kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
+  const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
+  if (!value.starts_with(kProtobufMagic)) return value.find(field) != std::string_view::npos;
+  value.remove_prefix(kProtobufMagic.size());
+  return !find_field(find_field(find_field(value, kRaw), kMetadata), kDeletionTimestamp).empty();
+}
 
 // Removes the number from the front of the text. Returns NaN if there is none.
 double take_number(std::string_view& text) {
@@ -76,6 +108,9 @@ absl::StatusOr<PrefixRule> parse_rule(const std::vector<std::string>& words) {
     if (!seen.insert(name).second) return invalid_argument(fmt::format("{} occurs twice", name));
     if (word == "warn") {
       rule.only_warns = true;
+    } else if (word == "reserved") {
+      if (rule.parts.size() > 1) return invalid_argument("a reserved prefix can't have a wildcard");
+      rule.is_reserved = true;
     } else if (name == "limit") {
       RETURN_IF_ERROR(parse_limit(value, rule));
     } else if (name == "weight") {
@@ -84,15 +119,40 @@ absl::StatusOr<PrefixRule> parse_rule(const std::vector<std::string>& words) {
         return invalid_argument(fmt::format("a weight is a number from {} to {}", kWeightMin, kWeightMax));
     } else {
       return invalid_argument(
-          fmt::format("expected limit=SIZE, weight=NUMBER or warn, not {}", go_quote(abbreviate(word, 50))));
+          fmt::format("expected limit=SIZE, weight=NUMBER, reserved or warn, not {}", go_quote(abbreviate(word, 50))));
     }
   }
-  if (seen.empty()) return invalid_argument("a rule needs limit=SIZE or weight=NUMBER");
+  if (seen.empty()) return invalid_argument("a rule needs limit=SIZE, weight=NUMBER or reserved");
   if (rule.only_warns && !seen.contains("limit")) return invalid_argument("warn needs limit=SIZE");
   return rule;
 }
 
 }  // namespace
+
+WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value) {
+  constexpr int64_t kUpdateGrowthMax = 256, kDeletionGrowthMax = 4096;  // a terminating namespace gains five conditions
+  if (old_bytes == 0) return WriteKind::growth;
+  const int64_t growth = new_bytes - old_bytes - old_bytes / 8;
+  if (growth <= kDeletionGrowthMax && has_deletion_timestamp(value)) return WriteKind::deletion;
+  return growth <= kUpdateGrowthMax ? WriteKind::update : WriteKind::growth;
+}
+
+absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes) {
+  return absl::ResourceExhaustedError(fmt::format("{}{} has a limit of {}", kPrefixFullText,
+                                                  go_quote(abbreviate(prefix, 200)), human_bytes(limit_bytes)));
+}
+
+bool is_prefix_full(const absl::Status& status) {
+  return absl::IsResourceExhausted(status) && message(status).starts_with(kPrefixFullText);
+}
+
+int64_t PrefixRule::headroom(WriteKind kind) const {
+  constexpr int64_t kDeletionBytesMin = 4'000'000;  // two updates of the largest object
+  const int64_t quarter = limit_bytes / 4;
+  return kind == WriteKind::growth   ? 0
+         : kind == WriteKind::update ? quarter
+                                     : quarter + std::max(quarter, kDeletionBytesMin);
+}
 
 absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
   if (constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf"; text.starts_with(kByteOrderMark))
@@ -105,22 +165,52 @@ absl::StatusOr<PrefixRules> PrefixRules::parse(std::string_view text) {
     words.erase(std::ranges::find_if(words, [](const std::string& word) { return word.starts_with('#'); }),
                 words.end());
     if (words.empty()) continue;
-    absl::StatusOr<PrefixRule> rule = parse_rule(words);
-    if (rule.ok()) rule->line = number;
-    if (const absl::Status status = rule.ok() ? rules.add(*std::move(rule)) : rule.status(); !status.ok())
+    if (const absl::Status status = rules.add_line(words, number); !status.ok())
       return invalid_argument(fmt::format("line {}: {}", number, message(status)));
   }
+  if (rules.has_preset_) rules.add_kubernetes_preset();
   std::set<std::string> lines;
   for (const PrefixRule& rule : rules.rules_)
-    lines.insert(fmt::format("{} {} {} {}\n", rule.pattern, rule.limit_bytes, rule.weight, rule.only_warns));
+    lines.insert(fmt::format("{} {} {} {} {}\n", rule.pattern, rule.limit_bytes, rule.weight, rule.only_warns,
+                             rule.is_reserved));
   uint32_t digest = 0;
   for (const std::string& line : lines) digest = crc32c_extend(digest, line);
   if (!lines.empty()) rules.digest_ = fmt::format("{:08x}", digest);
   return rules;
 }
 
-absl::Status PrefixRules::add(PrefixRule rule) {
+absl::Status PrefixRules::add_line(const std::vector<std::string>& words, int number) {
+  if (words.size() == 2 && words[0] == "preset" && words[1].find('=') == std::string::npos) {
+    has_preset_ = true;
+    return words[1] == "kubernetes" ? absl::OkStatus() : invalid_argument("the only preset is kubernetes");
+  }
+  absl::StatusOr<PrefixRule> rule = parse_rule(words);
+  RETURN_IF_ERROR(rule.status());
+  rule->line = number;
   if (rules_.size() == kRulesMax) return invalid_argument(fmt::format("there are more than {} rules", kRulesMax));
+  if (rule->is_reserved) reserved_.insert(rule->parts.front());
+  if (reserved_.size() > kReservedMax)
+    return invalid_argument(fmt::format("there are more than {} reserved prefixes", kReservedMax));
+  return add(*std::move(rule));
+}
+
+// The file's own rule for one of these prefixes keeps its limit and weight.
+void PrefixRules::add_kubernetes_preset() {
+  for (const auto& [name, limit_bytes] : kKubernetesPreset) {
+    const std::string prefix(name);
+    const uint32_t node = descend(0, prefix);
+    if (nodes_[node].rule == kNone) {
+      nodes_[node].rule = static_cast<uint32_t>(rules_.size());
+      rules_.push_back({.pattern = prefix, .parts = {prefix}});
+    }
+    PrefixRule& rule = rules_[nodes_[node].rule];
+    if (rule.limit_bytes == PrefixRule::kNoLimit) rule.limit_bytes = limit_bytes;
+    rule.is_reserved = true;
+    reserved_.insert(prefix);
+  }
+}
+
+absl::Status PrefixRules::add(PrefixRule rule) {
   uint32_t node = descend(0, rule.parts.front());
   for (size_t i = 1; i < rule.parts.size(); ++i) {
     const uint32_t wildcard = nodes_[node].wildcard != kNone ? nodes_[node].wildcard : add_node({});
@@ -167,6 +257,11 @@ uint32_t PrefixRules::descend(uint32_t node, std::string_view bytes) {
 PrefixRules::Matches PrefixRules::match(std::string_view key) const {
   Matches matches;
   match_below(0, key, 0, matches);
+  for (size_t i = matches.size(); i > 1; --i)
+    if (rules_[matches[i - 1].rule].is_reserved) {
+      matches.erase(matches.begin(), matches.begin() + i - 1);
+      break;
+    }
   return matches;
 }
 
@@ -196,6 +291,20 @@ void PrefixRules::match_below(uint32_t node, std::string_view key, size_t at, Ma
 const PrefixRule* PrefixRules::find(std::string_view prefix) const {
   const Matches matches = match(prefix);
   return !matches.empty() && matches.back().prefix_bytes == prefix.size() ? &rules_[matches.back().rule] : nullptr;
+}
+
+std::vector<std::string_view> PrefixRules::reserved_below(std::string_view prefix) const {
+  std::vector<std::string_view> found;
+  for (auto each = reserved_.upper_bound(prefix); each != reserved_.end() && each->starts_with(prefix); ++each)
+    if (found.empty() || !each->starts_with(found.back())) found.emplace_back(*each);
+  return found;
+}
+
+bool PrefixRules::endangers_leader_election(const PrefixRule& rule) const {
+  constexpr std::string_view kLeases = "/registry/leases/kube-system/";
+  return rule.refuses_writes() && std::ranges::any_of(match(kLeases), [&](const Match& each) {
+           return &rules_[each.rule] == &rule && each.prefix_bytes < kLeases.size();
+         });
 }
 
 }  // namespace holdfast::limits

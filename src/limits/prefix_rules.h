@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -13,10 +14,26 @@
 
 namespace holdfast::limits {
 
+// What a write does to its keys. A full prefix refuses the kinds in this order (docs/decisions/0118).
+enum class WriteKind : uint8_t {
+  growth,    // a new key, or a much larger value
+  update,    // a value that barely grows
+  deletion,  // an update of a Kubernetes object that is being deleted
+};
+// `old_bytes` and `new_bytes` are the sizes of the key's current and next revision. The former is 0 for a new key.
+WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value);
+
+// The error for a write that `prefix` has no room for. It has the code of EtcdError::no_space, and extends its text.
+absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes);
+bool is_prefix_full(const absl::Status& status);
+
 // One line of the file, such as "/tenants/*/ limit=500MB weight=2".
 struct PrefixRule {
   static constexpr int64_t kNoLimit = INT64_MAX;
   bool is_nearly_full(int64_t bytes) const { return bytes > limit_bytes / 5 * 4; }
+  bool refuses_writes() const { return limit_bytes != kNoLimit && !only_warns; }
+  // Returns by how many bytes such writes may exceed the limit.
+  int64_t headroom(WriteKind kind) const;
 
   // The prefix as written in the file. The wildcard "*/" matches one path segment.
   std::string pattern;
@@ -27,7 +44,9 @@ struct PrefixRule {
   double weight = 1;
   // The option "warn": exceeding `limit_bytes` causes a warning instead of rejecting writes.
   bool only_warns = false;
-  // The line number in the file, from 1.
+  // The option "reserved": the prefix neither counts towards the limits of shorter prefixes, nor is subject to them.
+  bool is_reserved = false;
+  // The line number in the file, from 1. A rule of a preset has 0.
   int line = 0;
 };
 
@@ -48,11 +67,16 @@ class PrefixRules {
     uint32_t prefix_bytes;
   };
   // Returns each prefix of the key that has a rule, the shortest first. If several rules match one prefix, the more
-  // specific wins: at the first difference, a literal overrides a wildcard.
+  // specific wins: at the first difference, a literal overrides a wildcard. Prefixes that are shorter than a
+  // reserved one are left out.
   using Matches = absl::InlinedVector<Match, 4>;
   Matches match(std::string_view key) const;
   // Returns the rule whose pattern matches the whole of `prefix`, or null. Rules for shorter prefixes don't count.
   const PrefixRule* find(std::string_view prefix) const;
+  // Returns the reserved prefixes that don't count towards the limit of `prefix`. They don't overlap.
+  std::vector<std::string_view> reserved_below(std::string_view prefix) const;
+  // True if the limit of `rule` can refuse the lease renewals of Kubernetes' control plane because of other keys.
+  bool endangers_leader_election(const PrefixRule& rule) const;
 
  private:
   static constexpr uint32_t kNone = UINT32_MAX;
@@ -66,6 +90,8 @@ class PrefixRules {
   };
 
   absl::Status add(PrefixRule rule);
+  absl::Status add_line(const std::vector<std::string>& words, int number);
+  void add_kubernetes_preset();
   uint32_t descend(uint32_t node, std::string_view bytes);
   uint32_t add_node(Node node);
   void link(uint32_t parent, uint32_t child);
@@ -73,6 +99,8 @@ class PrefixRules {
 
   std::vector<PrefixRule> rules_;
   std::vector<Node> nodes_{1};
+  std::set<std::string, std::less<>> reserved_;
+  bool has_preset_ = false;
   std::string digest_;
 };
 

@@ -85,20 +85,22 @@ absl::StatusOr<holdfastpb::DecodeResponse> handle_decode(const holdfastpb::Decod
 }
 
 void describe_rules(const jobs::PrefixQuotas::State& quotas, env::Instant now, holdfastpb::InspectResponse& response) {
-  constexpr int kRulesMax = 50;
   response.set_rules_digest(quotas.rules->digest());
   response.set_rules_error(quotas.file_error);
   for (const limits::PrefixRule& rule : quotas.rules->all()) {
     const jobs::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
-    const bool refuses = state.warned_at && now - *state.warned_at < std::chrono::minutes(2);
-    if ((!refuses && !rule.is_nearly_full(state.bytes)) || response.full_rules_size() == kRulesMax) continue;
-    holdfastpb::InspectResponse::Rule& to = *response.add_full_rules();
+    holdfastpb::InspectResponse::Rule& to = *response.add_rules();
     to.set_pattern(rule.pattern);
     to.set_fullest_prefix(state.fullest);
     to.set_bytes(state.bytes);
-    to.set_limit_bytes(rule.limit_bytes);
+    to.set_limit_bytes(rule.limit_bytes == limits::PrefixRule::kNoLimit ? -1 : rule.limit_bytes);
     to.set_only_warns(rule.only_warns);
-    to.set_refuses(refuses);
+    to.set_refuses(state.warned_at && now - *state.warned_at < std::chrono::minutes(2));
+    to.set_is_nearly_full(rule.is_nearly_full(state.bytes));
+    to.set_is_reserved(rule.is_reserved);
+    to.set_weight(rule.weight);
+    to.set_refusals(state.refusals);
+    to.set_problem(state.problem);
   }
 }
 

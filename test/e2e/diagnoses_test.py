@@ -81,13 +81,14 @@ class Diagnoses(MonitorCase):
     def test_prefixes(self):
         cluster = self.new_cluster(2, "--quota-backend-bytes=3000000")
         rules, member = pathlib.Path(cluster.folder, "rules"), cluster.members[0]
-        rules.write_text("/t/*/ limit=1MB warn")
+        rules.write_text("/t/*/ limit=1MB warn\nt/ limit=1MB")
         member.flags = [f"--prefix-quotas-file={rules}"]
         cluster.start()
         for _ in range(25):
             put(member, "/t/a/k", "v" * 100_000)
         rules.write_text("wrong")
-        self.expect(member, {"prefix-full": "/t/a/.* 2.5 MB", "rules-differ": "none on m2", "rules-invalid": "line 1", "nearly-full": "m1"})
+        self.expect(member, {"prefix-full": "/t/a/.* 2.5 MB", "rules-differ": "none on m2", "rules-invalid": "line 1",
+                             "rule-suspicious": "t/ matches no key", "nearly-full": "m1"})
         report = ctl(member, "doctor").stdout
         self.assertRegex(report, 'Most is in "/t/a/" .*"/t/a/k" has 25 revisions')
         self.assertIn(b"/t/a/k", subprocess.check_output([harness.CTL, *re.search("fills it with `holdfastctl (.*?)`", report)[1].split()]))

@@ -28,7 +28,10 @@ class Quotas(MonitorCase):
         for member in ours, etcd, etcd, etcd:
             member.put("/t/a/k", "v" * 930)
         ours.put("/t/b/k", "v" * 30)
-        self.assertIn("etcdserver: mvcc: database space exceeded", ours.etcdctl("put", "/t/a/x", "", check=False).stderr)
+        refusal = post(ours, "kv/put", key=encoded("/t/a/x"))
+        self.assertEqual((refusal["code"], refusal["message"]), (8, 'etcdserver: mvcc: database space exceeded: the prefix "/t/a/" has a limit of 3.0 kB'))
+        self.assertRegex(ctl(ours, "quota", "list").stdout, r"4.0 kB +3.0 kB +1 +1  /t/\*/  \(fullest: /t/a/\)")
+        self.assertEqual(json.loads(ctl(ours, "quota", "list", "-w", "json").stdout)[0]["used_bytes"], 4000)
         self.assertEqual(ours.etcdctl("alarm", "list").stdout, "")
         self.assertEqual(du(ours)["rows"][0], {"name": "/t/a/", "keys": 1, "revisions": 4, "live_bytes": 1000, "history_bytes": 3000,
                                                "limit_bytes": 3000, "only_warns": False})
@@ -94,6 +97,14 @@ class Quotas(MonitorCase):
                                                     "--streams=100", "--value-size=500000", "--timeout=5m", "--duration=5m"]))
         self.addCleanup(flood.kill)
         self.eventually(lambda: member.metric("etcd_server_proposals_pending"), lambda pending: pending > 90)  # 45 MB
+
+    def test_etcds_quota_alert_sees_what_the_quota_counts(self):
+        member = self.single("--quota-backend-bytes=4000000")
+        for number in range(400):
+            put(member, f"key{number}", "v" * 4200)  # two pages each
+        self.eventually(lambda: member.metric("holdfast_db_file_size_bytes"), lambda size: size > 3e6)
+        for name in "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes":
+            self.assertAlmostEqual(member.metric(name), 1.8e6, delta=0.5e6)
 
     def test_get_decodes(self):
         member = self.single()

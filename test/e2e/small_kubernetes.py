@@ -29,11 +29,11 @@ DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 
 
 class ControlPlane:
-    def __init__(self, programs, folder):
+    def __init__(self, programs, folder, *store_flags):
         self.programs, self.folder, self.token, self.processes = programs, folder, secrets.token_hex(16), []
-        self.store, self.authority = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync"), Authority()
+        self.store, self.authority = harness.Server(harness.HOLDFAST, "--unsafe-no-fsync", *store_flags), Authority()
 
-    def start(self, *flags):
+    def start(self, *flags, controller_flags=()):
         programs, directory = self.programs, self.folder
         self.store.start()
         certificate, key = self.authority.issue("api")
@@ -59,7 +59,7 @@ class ControlPlane:
                 return self.call("GET", f"/api/v1/namespaces/{NAMESPACE}")
         harness_wait(is_ready, 120, self.logs)
         self.run(programs / "kube-controller-manager", f"--kubeconfig={self.kubeconfig}", "--leader-elect=false",
-                 "--secure-port=0", "--controllers=statefulset,job,disruption,garbagecollector,pvc-protection")
+                 "--secure-port=0", "--controllers=statefulset,job,disruption,garbagecollector,pvc-protection", *controller_flags)
 
     def run(self, program, *flags):
         with open(self.folder / f"{program.name}.log", "ab") as log:

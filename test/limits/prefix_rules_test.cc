@@ -31,12 +31,36 @@ TEST(PrefixRules, EachPrefixOfAKeyHasItsMostSpecificRule) {
 }
 
 TEST(PrefixRules, AWrongRuleIsRefusedWithItsLine) {
-  for (const std::string rule :
-       {"/a/", "/a/ 1GB", "/a/ limit=100", "/a/ limit=-1MB", "/a/ limit=nanB", "/a/ limit=1 GB", "/a/ limit=9999999TB",
-        "/a/ weight=0", "/a/ weight=nan", "/a/ weight=1x", "/a/ warn", "/a/ limit=1B limit=2B", "/a/* limit=1B",
-        "/a*/ limit=1B", "limit=1B weight=1", "'/a/' limit=1B", "/a\\x2 limit=1B", "/\\x6fk/ limit=1B"})
+  for (const std::string rule : {"preset k8s",      "/*/ reserved",          "/a/",
+                                 "/a/ 1GB",         "/a/ limit=100",         "/a/ limit=-1MB",
+                                 "/a/ limit=nanB",  "/a/ limit=1 GB",        "/a/ limit=9999999TB",
+                                 "/a/ weight=0",    "/a/ weight=nan",        "/a/ weight=1x",
+                                 "/a/ warn",        "/a/ limit=1B limit=2B", "/a/* limit=1B",
+                                 "/a*/ limit=1B",   "limit=1B weight=1",     "'/a/' limit=1B",
+                                 "/a\\x2 limit=1B", "/\\x6fk/ limit=1B"})
     EXPECT_THAT(PrefixRules::parse("/ok/ limit=1G\r\n\n" + rule).status().ToString(), testing::HasSubstr("line 3: "))
         << rule;
+}
+
+TEST(PrefixRules, TheKubernetesPresetProtectsLeases) {
+  const std::string text = "/registry/ limit=1GB\n/registry/leases/ limit=1MB\n";
+  const auto without = PrefixRules::parse(text), with = PrefixRules::parse("preset kubernetes\n" + text);
+  for (const size_t i : {0, 1}) {
+    EXPECT_TRUE(without->endangers_leader_election(without->all()[i]));
+    EXPECT_FALSE(with->endangers_leader_election(with->all()[i]));
+  }
+  EXPECT_EQ(with->match("/registry/leases/tenant/a").size(), 1u);
+  EXPECT_EQ(with->find("/registry/leases/")->limit_bytes, 1'000'000);
+}
+
+TEST(PrefixRules, RecognizesTerminatingObjects) {
+  using namespace std::string_literals;
+  const std::string terminating = "k8s\0\n\0\x12\x06\n\x04\x4a\x02\x08\x01"s;
+  EXPECT_EQ(classify_put(400, 2000, terminating), WriteKind::deletion);
+  EXPECT_EQ(classify_put(400, 9000, terminating), WriteKind::growth);
+  EXPECT_EQ(classify_put(400, 400, R"({"deletionTimestamp":null})"), WriteKind::update);
+  EXPECT_EQ(classify_put(0, 100, terminating), WriteKind::growth);
+  EXPECT_EQ(classify_put(400, 400, "k8s\0\n\x11"s + "deletionTimestamp"), WriteKind::update);
 }
 
 TEST(PrefixRules, TheDigestFollowsTheMeaning) {

@@ -27,7 +27,7 @@ class Prefixes : public testing::Test {
   }
   void send(api::Command command, const google::protobuf::Message& request, char mark = '+') {
     w.member->proposer().propose(w.context(), command, request.SerializeAsString(), [this, mark](auto result) {
-      responses += result->status.ok() ? mark : is(result->status, EtcdError::no_space) ? '-' : '?';
+      responses += result->status.ok() ? mark : limits::is_prefix_full(result->status) ? '-' : '?';
     });
   }
   void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
@@ -53,13 +53,13 @@ TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
   EXPECT_EQ(outcomes(), "+++--");
   w.crash();
   w.boot();
-  put("/t/b/k", 1000, 3);
+  for (const char* key : {"/t/b/1", "/t/b/2", "/t/b/3"}) put(key, 1000);
   EXPECT_EQ(outcomes(), "++-");
   pb::TxnRequest erase;
   erase.add_success()->mutable_request_delete_range()->set_key("/t/a/k");
   send(api::Command::txn, erase);
   put("/other", 9000);
-  put("/t/a/k", 100);
+  put("/t/a/new", 100);
   EXPECT_EQ(outcomes(), "++-");
   EXPECT_TRUE(w.member->info().alarms().empty());
   EXPECT_EQ(w.member->prefix_quotas().state().by_pattern["/t/*/"].fullest, "/t/a/");
@@ -69,6 +69,63 @@ TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
   outcomes();
   put("/t/a/k", 1000, 4);
   EXPECT_EQ(outcomes(), "+++-");
+}
+
+TEST_F(Prefixes, AFullPrefixRefusesGrowthThenUpdatesThenDeletions) {
+  boot("/ limit=400kB");
+  for (const char* key : {"/a", "/b", "/c", "/d"}) put(key, 100'000);
+  EXPECT_EQ(outcomes(), "++++");
+  put("/new", 100);
+  put("/a", 120'000);
+  EXPECT_EQ(outcomes(), "--");
+  put("/a", 100'000, 2);
+  EXPECT_EQ(outcomes(), "+-");
+  pb::PutRequest terminating = put_of("/a", 100'000);
+  terminating.mutable_value()->replace(0, 22, R"({"deletionTimestamp":")");
+  for (int i = 0; i < 41; ++i) send(api::Command::put, terminating);
+  EXPECT_EQ(outcomes(), std::string(40, '+') + "-");
+}
+
+TEST_F(Prefixes, APrefixThatWasTooLargeBeforeItsRuleHasHeadroom) {
+  boot("");
+  put("/large", 90'000);
+  put("/a", 1000);
+  file = "/ limit=8kB";
+  outcomes();
+  put("/a", 1000, 3);
+  EXPECT_EQ(outcomes(), "++-");
+}
+
+TEST_F(Prefixes, AReservedPrefixAndItsParentDontFillEachOther) {
+  boot("/ limit=2kB\n/r/ limit=2kB reserved\n/r/r/ reserved");
+  for (const char* key : {"/r/r/a", "/r/a", "/a", "/b", "/r/b", "/r/r/b", "/r/r/c"}) {
+    put(key, 1000);
+    EXPECT_EQ(outcomes(), "+") << key;
+  }
+  put("/c", 100);
+  put("/r/c", 100);
+  EXPECT_EQ(outcomes(), "--");
+}
+
+TEST_F(Prefixes, AFullDatabaseLosesOldHistoryOnlyUnderKubernetes) {
+  w.config.quota_backend_bytes = 6'000'000;
+  w.config.space_check_interval = 200ms;
+  boot("");
+  const consensus::MemberInfo& member = w.member->info();
+  const auto fill = [&] {
+    for (; !member.lacks_space(); w.run_for(100ms)) put("k", 200'000);
+    w.run_for(30s);
+  };
+  fill();
+  EXPECT_EQ(member.store()->compacted_revision(), Revision(-1));
+  pb::CompactionRequest compaction;
+  compaction.set_revision(member.store()->current_revision().value);
+  send(api::Command::compaction, compaction);
+  outcomes();
+  put("compact_rev_key", 100);
+  fill();
+  EXPECT_FALSE(member.lacks_space());
+  EXPECT_GT(member.store()->current_revision().value - member.store()->compacted_revision().value, 10);
 }
 
 TEST_F(Prefixes, ATransactionNeedsSpaceForItsLargerBranchAndForKeptValues) {
@@ -148,7 +205,7 @@ TEST_F(Prefixes, AnUndecidedWriteDoesNotHoldBackThoseThatFitAgain) {
   send_without_effect(60'000, 'c');
   for (int i = 0; i < 2000; ++i) {
     send_without_effect(100, '.');
-    w.run_for(10us);
+    w.run_for(2us);  // so that one is always in flight
   }
   std::string order = in_order();
   std::erase(order, '.');
