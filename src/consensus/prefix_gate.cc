@@ -22,6 +22,8 @@ constexpr double kTurnBytes = 4096;      // at weight 1
 // large value.
 constexpr int64_t kCopyBytesMin = 16 << 10;
 constexpr size_t kAccountBytesMax = 16 << 20;
+// For each key and compaction, so that a controller that loops on a terminating object leaves headroom for others.
+constexpr int64_t kDeletionStepsMax = 12;
 
 size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.data.size(); }
 
@@ -33,13 +35,13 @@ struct KeyChange {
   size_t branch = 0;  // of the outermost transaction
 };
 
-int64_t live_bytes_of(const mvcc::KeyIndex& index, std::string_view key) {
-  return index.usage(key, std::string(key) + '\0').live_bytes;
+mvcc::Usage usage_of_key(const mvcc::KeyIndex& index, std::string_view key) {
+  return index.usage(key, std::string(key) + '\0');
 }
 
 int64_t stored_bytes(const mvcc::KeyIndex& index, const KeyChange& change) {
   const int64_t bytes = mvcc::revision_bytes(change.key.size(), change.value.size());
-  return change.keeps_value ? std::max(bytes, live_bytes_of(index, change.key)) : bytes;
+  return change.keeps_value ? std::max(bytes, usage_of_key(index, change.key).live_bytes) : bytes;
 }
 
 // Takes the field from the front of a message, if it is there. It is faster than wire::Reader for long ones.
@@ -102,17 +104,6 @@ bool visit_changes(const Proposal& proposal, auto visit) {
   return true;
 }
 
-// A transaction has the kind of its least privileged put.
-[[gnu::noinline]] limits::WriteKind classify(const mvcc::KeyIndex& index, const Proposal& proposal) {
-  limits::WriteKind kind = limits::WriteKind::deletion;
-  visit_changes(proposal, [&](const KeyChange& change) {
-    if (change.is_put)
-      kind = std::min(
-          kind, limits::classify_put(live_bytes_of(index, change.key), stored_bytes(index, change), change.value));
-  });
-  return kind;
-}
-
 }  // namespace
 
 [[gnu::noinline]] mvcc::Usage charged_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
@@ -131,6 +122,8 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
   measured_store_ = store;
+  if (compacted_ != store->compacted_revision()) terminating_.clear();
+  compacted_ = store->compacted_revision();
   ++round_;
 
   size_t bytes = proposed_bytes_;
@@ -236,6 +229,23 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return is_estimate;
 }
 
+// A transaction has the kind of its least privileged put.
+[[gnu::noinline]] limits::WriteKind PrefixGate::classify(const Proposal& proposal) {
+  using enum limits::WriteKind;
+  limits::WriteKind kind = deletion;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    if (!change.is_put) return;
+    const mvcc::Usage usage = usage_of_key(*index_, change.key);
+    kind = std::min(kind, limits::classify_put(usage.live_bytes, stored_bytes(*index_, change), change.value));
+    if (kind != deletion) return;
+    int64_t& first =
+        terminating_.try_emplace(absl::Hash<std::string_view>()(change.key), usage.revisions).first->second;
+    first = std::min(first, usage.revisions);  // a compaction may be running
+    if (usage.revisions - first >= kDeletionStepsMax) kind = update;
+  });
+  return kind;
+}
+
 // Queries the index only if the prefix could be full with all that was written anywhere since the last time.
 PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind) {
   Account& account = *claim.account;
@@ -248,10 +258,12 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     const mvcc::Usage usage = charged_usage(*index_, *parts_.rules, claim.prefix);
     account.measured = usage.bytes;
     account.least_live = std::min(account.least_live, usage.live_bytes);
+    account.least_total = std::min(account.least_total, usage.bytes);
   }
   if (kind != limits::WriteKind::growth) {
     account.uses_headroom = true;
-    free_bytes = std::max(claim.rule->limit_bytes, account.least_live) + claim.rule->headroom(kind) - claim.bytes;
+    const int64_t least = kind == limits::WriteKind::deletion ? account.least_total : account.least_live;
+    free_bytes = std::max(claim.rule->limit_bytes, least) + claim.rule->headroom(kind) - claim.bytes;
   }
   if (account.measured > free_bytes) return Verdict::exceeds;
   return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
@@ -277,7 +289,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
     Verdict verdict = judge(each, limits::WriteKind::growth);
     if (verdict != Verdict::fits) {
-      if (!kind) kind = classify(*index_, proposal);
+      if (!kind) kind = classify(proposal);
       verdict = judge(each, *kind);
     }
     if (verdict == Verdict::exceeds && !(is_estimate && each.account->proposed > 0))
@@ -317,7 +329,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
 void PrefixGate::forget_measurements() {
   absl::erase_if(wildcard_accounts_, [this](const auto& each) {
     const auto& [prefix, account] = each;
-    if (account.uses_headroom && index_->usage_of_prefix(prefix).keys > 0) return false;  // keeps least_live
+    if (account.uses_headroom && index_->usage_of_prefix(prefix).keys > 0) return false;  // or its ceiling would rise
     return account.proposed == 0 && account.undecided.empty();
   });
   new_account_bytes_ = 0;

@@ -70,7 +70,8 @@ class PrefixGate {
     // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
     int64_t measured = -1, written = 0;
     uint64_t measured_round = 0;
-    int64_t least_live = INT64_MAX;  // the smallest live size measured; above the limit if the rule came too late
+    // The smallest sizes measured, without and with history. They exceed the limit if the rule came too late.
+    int64_t least_live = INT64_MAX, least_total = INT64_MAX;
     bool uses_headroom = false;
     std::array<int64_t, 2> needed = {};  // by the write that is being checked, for each branch
   };
@@ -99,6 +100,7 @@ class PrefixGate {
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
+  limits::WriteKind classify(const Proposal& proposal);
   Verdict judge(const Claim& claim, limits::WriteKind kind);
   void forget_measurements();
 
@@ -113,6 +115,9 @@ class PrefixGate {
   absl::node_hash_map<std::string, Account> wildcard_accounts_;
   size_t new_account_bytes_ = 0;  // since unused ones were removed
   std::weak_ptr<mvcc::Store> measured_store_;
+  // By the hash of a terminating object's key: its number of revisions when it first needed headroom since `compacted_`.
+  absl::node_hash_map<size_t, int64_t> terminating_;
+  Revision compacted_;
 
   // Valid during filter().
   uint64_t round_ = 0;

@@ -11,6 +11,12 @@ namespace holdfast::jobs {
 
 namespace {
 
+constexpr std::string_view kIsNotFull = "no majority of the voters confirms that it is out of space";
+constexpr int64_t kDiskReliefBytesMin = 16 << 20;
+// Writes must work again before Kubernetes' leaders give up their leases, which takes 10 s. So the steps don't wait for
+// the next period, or for a member that hangs.
+constexpr env::Duration kStepInterval = std::chrono::milliseconds(50), kStatusesMaxAge = std::chrono::seconds(2);
+
 // kube-apiserver first writes compact_rev_key after five minutes. Events may have a cluster of their own.
 bool is_used_by_kubernetes(const mvcc::KeyIndex& index) {
   constexpr std::string_view kPrefixes[] = {"compact_rev_key", "/registry/namespaces/kube-system", "/registry/events/"};
@@ -27,24 +33,24 @@ uint64_t compacts_at_bytes(const cluster::MemberConfig& config) {
 std::string_view reason_to_keep_history(const SpaceReport& report) {
   if (std::ranges::any_of(report.statuses, [](const auto& each) { return cluster::runs_etcd(each.second); }))
     return "a member runs etcd, so only an operator can clear the alarm";
-  const auto is_full_for_majority = [&](int64_t own_size) {
-    const int64_t size = own_size + own_size / 50;  // the database of another member may be slightly larger
-    const auto is_full = [&](MemberId id) {
-      const auto found = report.statuses.find(id);
-      return found != report.statuses.end() && found->second.ok() && found->second->id == id &&
-             !has_space_again(size, static_cast<int64_t>(found->second->compacts_at_bytes));
-    };
-    return 2 * std::ranges::count_if(report.voters, is_full) > std::ssize(report.voters);
-  };
-  if (!is_full_for_majority(report.size)) return "no majority of the voters confirms that its quota is used up";
+  const int64_t size = report.size + report.size / 50;  // the database of another member may be slightly larger
   // The overhead of a revision may be fixed or proportional.
-  const auto& [keys, revisions, live_bytes, bytes] = report.usage;
-  const double live_part = static_cast<double>(live_bytes) / static_cast<double>(std::max<int64_t>(bytes, 1));
-  const int64_t remainder =
-      std::min(report.size - (bytes - live_bytes), static_cast<int64_t>(live_part * static_cast<double>(report.size)));
-  return is_full_for_majority(remainder)
-             ? "current values fill the database; delete keys or raise --quota-backend-bytes"
-             : "";
+  const int64_t history = report.usage.bytes - report.usage.live_bytes;
+  const double part = static_cast<double>(history) / static_cast<double>(std::max<int64_t>(report.usage.bytes, 1));
+  const int64_t freed = std::max(history, static_cast<int64_t>(part * static_cast<double>(size)));
+  size_t full = 0, relieved = 0;
+  for (const auto& [id, status] : report.statuses) {
+    if (!status.ok() || status->id != id || status->compacts_at_bytes == 0 ||
+        std::ranges::count(report.voters, id) == 0)
+      continue;
+    const auto quota = static_cast<int64_t>(status->compacts_at_bytes);
+    if (!status->has_full_disk && has_space_again(size, quota)) continue;
+    ++full;
+    const bool relieves_disk = freed >= std::max(size / 2, kDiskReliefBytesMin);
+    if (has_space_again(size - freed, quota) && (!status->has_full_disk || relieves_disk)) ++relieved;
+  }
+  if (2 * full <= report.voters.size()) return kIsNotFull;
+  return 2 * relieved > report.voters.size() ? "" : "there is too little history; delete keys, or add space";
 }
 
 EmergencyCompactor::EmergencyCompactor(Parts parts)
@@ -56,27 +62,28 @@ EmergencyCompactor::EmergencyCompactor(Parts parts)
 
 void EmergencyCompactor::run() {
   if (!parts_.member.lacks_space()) logged_reason_ = {};
-  if (is_busy_ || !is_needed()) return;
+  if (!parts_.member.lacks_space() || parts_.member.leader() != parts_.member.member_id()) return;
+  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+  if (!is_used_by_kubernetes(store->index())) return;
+  if (is_busy_ || store->is_compacting()) return run_after(kStepInterval);
+  if (parts_.executor.now() < statuses_expire_) return decide();
   is_busy_ = true;
   parts_.get_statuses([this](cluster::MemberStatuses statuses) {
     is_busy_ = false;
-    if (!stopped() && is_needed()) decide(std::move(statuses));
+    statuses_ = std::move(statuses);
+    statuses_expire_ = parts_.executor.now() + kStatusesMaxAge;
+    run_now();
   });
 }
 
-bool EmergencyCompactor::is_needed() const {
-  if (!parts_.member.lacks_space() || parts_.member.leader() != parts_.member.member_id()) return false;
-  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
-  return !store->is_compacting() && is_used_by_kubernetes(store->index());
-}
-
 // Each step discards the older half of the history, so that lists and watches that lag a little can continue.
-void EmergencyCompactor::decide(cluster::MemberStatuses statuses) {
+void EmergencyCompactor::decide() {
   const std::shared_ptr<mvcc::Store> store = parts_.member.store();
   const MemberId self = parts_.member.member_id();
-  statuses[self] = cluster::MemberStatus{.id = self, .compacts_at_bytes = compacts_at_bytes(parts_.config)};
+  statuses_[self] = cluster::MemberStatus{
+      .id = self, .has_full_disk = parts_.member.has_low_disk(), .compacts_at_bytes = compacts_at_bytes(parts_.config)};
   const SpaceReport report{parts_.member.quota_size(), store->index().usage_of_prefix(""),
-                           parts_.member.cluster()->voters(), std::move(statuses)};
+                           parts_.member.cluster()->voters(), statuses_};
   if (const std::string_view reason = reason_to_keep_history(report); !reason.empty()) {
     if (logged_reason_ != reason) parts_.log.warn("not compacting during the NOSPACE alarm", {{"reason", reason}});
     logged_reason_ = reason;
@@ -85,6 +92,7 @@ void EmergencyCompactor::decide(cluster::MemberStatuses statuses) {
   const int64_t oldest = store->compacted_revision().value, current = store->current_revision().value;
   if (oldest == current) return;
   const int64_t revision = current - (current - oldest) / 2;
+  logged_reason_ = kIsNotFull;  // the expected end
   parts_.log.warn(
       "compacting, because history fills the database and Kubernetes can't compact during the NOSPACE alarm",
       {{"revision", revision},
@@ -97,6 +105,7 @@ void EmergencyCompactor::decide(cluster::MemberStatuses statuses) {
   parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
                           [this](std::unique_ptr<apply::Result> result) {
                             is_busy_ = false;
+                            run_after(result->status.ok() ? kStepInterval : kStatusesMaxAge);
                             if (result->status.ok()) return compactions_.increment();
                             parts_.log.warn("failed to compact", {{"error", message(result->status)}});
                           });

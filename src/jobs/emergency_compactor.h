@@ -40,11 +40,12 @@ class EmergencyCompactor final : public PeriodicJob {
 
  private:
   void run() override;
-  bool is_needed() const;
-  void decide(cluster::MemberStatuses statuses);
+  void decide();
 
   const Parts parts_;
   env::Counter& compactions_;
+  cluster::MemberStatuses statuses_;
+  env::Instant statuses_expire_;
   bool is_busy_ = false;
   std::string_view logged_reason_;  // during this alarm
 };

@@ -21,7 +21,8 @@ constexpr double kWeightMin = 0.01, kWeightMax = 100, kLimitMax = 1e18;
 
 // Without limits where only the control plane and kubelets write, because their size depends on that of the cluster.
 constexpr std::pair<std::string_view, int64_t> kKubernetesPreset[] = {
-    {"/registry/leases/", 100'000'000},
+    {"/registry/leases/", 200'000'000},
+    {"/registry/leases/*/", 50'000'000},
     {"/registry/leases/kube-node-lease/", PrefixRule::kNoLimit},
     {"/registry/leases/kube-system/", PrefixRule::kNoLimit},
     {"/registry/masterleases/", PrefixRule::kNoLimit},
@@ -41,11 +42,12 @@ std::string_view find_field(std::string_view message, uint32_t number) {
 
 // Kubernetes stores its own kinds as protobuf, and custom resources as JSON or CBOR. In CBOR, 0x54 begins a timestamp's
 // 20 bytes.
-bool has_deletion_timestamp(std::string_view value) {
+bool is_being_deleted(std::string_view value) {
   constexpr std::string_view kProtobufMagic("k8s\0", 4);
   constexpr uint32_t kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
   const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
   if (!value.starts_with(kProtobufMagic)) return value.find(field) != std::string_view::npos;
+  if (value.find("DisruptionTarget") != std::string_view::npos) return true;  // an eviction first sets this condition
   value.remove_prefix(kProtobufMagic.size());
   return !find_field(find_field(find_field(value, kRaw), kMetadata), kDeletionTimestamp).empty();
 }
@@ -133,7 +135,7 @@ WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view va
   constexpr int64_t kUpdateGrowthMax = 256, kDeletionGrowthMax = 4096;  // a terminating namespace gains five conditions
   if (old_bytes == 0) return WriteKind::growth;
   const int64_t growth = new_bytes - old_bytes - old_bytes / 8;
-  if (growth <= kDeletionGrowthMax && has_deletion_timestamp(value)) return WriteKind::deletion;
+  if (growth <= kDeletionGrowthMax && is_being_deleted(value)) return WriteKind::deletion;
   return growth <= kUpdateGrowthMax ? WriteKind::update : WriteKind::growth;
 }
 
@@ -198,25 +200,31 @@ absl::Status PrefixRules::add_line(const std::vector<std::string>& words, int nu
 void PrefixRules::add_kubernetes_preset() {
   for (const auto& [name, limit_bytes] : kKubernetesPreset) {
     const std::string prefix(name);
-    const uint32_t node = descend(0, prefix);
+    PrefixRule preset{.pattern = prefix, .parts = absl::StrSplit(prefix, "*/")};
+    const uint32_t node = node_of(preset);
     if (nodes_[node].rule == kNone) {
       nodes_[node].rule = static_cast<uint32_t>(rules_.size());
-      rules_.push_back({.pattern = prefix, .parts = {prefix}});
+      rules_.push_back(std::move(preset));
     }
     PrefixRule& rule = rules_[nodes_[node].rule];
     if (rule.limit_bytes == PrefixRule::kNoLimit) rule.limit_bytes = limit_bytes;
-    rule.is_reserved = true;
-    reserved_.insert(prefix);
+    rule.is_reserved = rule.parts.size() == 1;
+    if (rule.is_reserved) reserved_.insert(prefix);
   }
 }
 
-absl::Status PrefixRules::add(PrefixRule rule) {
+uint32_t PrefixRules::node_of(const PrefixRule& rule) {
   uint32_t node = descend(0, rule.parts.front());
   for (size_t i = 1; i < rule.parts.size(); ++i) {
     const uint32_t wildcard = nodes_[node].wildcard != kNone ? nodes_[node].wildcard : add_node({});
     nodes_[node].wildcard = wildcard;
     node = descend(wildcard, rule.parts[i]);
   }
+  return node;
+}
+
+absl::Status PrefixRules::add(PrefixRule rule) {
+  const uint32_t node = node_of(rule);
   if (nodes_[node].rule != kNone) return invalid_argument(rule.pattern + " has a rule already");
   nodes_[node].rule = static_cast<uint32_t>(rules_.size());
   rules_.push_back(std::move(rule));

@@ -92,6 +92,7 @@ class PrefixRules {
   absl::Status add(PrefixRule rule);
   absl::Status add_line(const std::vector<std::string>& words, int number);
   void add_kubernetes_preset();
+  uint32_t node_of(const PrefixRule& rule);  // creates it if necessary
   uint32_t descend(uint32_t node, std::string_view bytes);
   uint32_t add_node(Node node);
   void link(uint32_t parent, uint32_t child);

@@ -43,7 +43,8 @@ class KubernetesAtALimit(MonitorCase):
 
     def expect_way_out(self):
         before = self.api.call("GET", LEASE)["spec"]
-        self.assertTrue(self.api.call("DELETE", TENANT + "/pods/p0"))
+        self.assertTrue(self.api.call("POST", TENANT + "/pods/p0/eviction", {
+            "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p0"}}))
         self.assertTrue(self.api.call("DELETE", TENANT))
         self.eventually(lambda: self.api.call("GET", "/api/v1/namespaces")["items"],
                         lambda namespaces: all(each["metadata"]["name"] != "tenant" for each in namespaces))

@@ -131,7 +131,13 @@ TEST(EmergencyCompaction, NeedsAFullMajorityAndEnoughHistory) {
   report.statuses[b]->compacts_at_bytes = 100'000'000;
   EXPECT_EQ(reason_to_keep_history(report), "");
   report.usage.live_bytes = 96'000'000;
-  EXPECT_THAT(reason_to_keep_history(report), testing::StartsWith("current values"));
+  EXPECT_THAT(reason_to_keep_history(report), testing::HasSubstr("too little history"));
+  report.statuses[c] = cluster::MemberStatus{.id = c, .has_full_disk = true, .compacts_at_bytes = 1 << 30};
+  report.statuses.erase(b);
+  for (const int64_t live_bytes : {60'000'000, 40'000'000}) {
+    report.usage.live_bytes = live_bytes;
+    EXPECT_EQ(reason_to_keep_history(report).empty(), live_bytes < report.size / 2);
+  }
   report.statuses[c] = absl::UnimplementedError("");
   EXPECT_THAT(reason_to_keep_history(report), testing::StartsWith("a member runs etcd"));
 }

@@ -82,8 +82,11 @@ TEST_F(Prefixes, AFullPrefixRefusesGrowthThenUpdatesThenDeletions) {
   EXPECT_EQ(outcomes(), "+-");
   pb::PutRequest terminating = put_of("/a", 100'000);
   terminating.mutable_value()->replace(0, 22, R"({"deletionTimestamp":")");
-  for (int i = 0; i < 41; ++i) send(api::Command::put, terminating);
-  EXPECT_EQ(outcomes(), std::string(40, '+') + "-");
+  for (const auto& [key, accepted] : {std::pair("/a", 12), {"/b", 12}, {"/c", 12}, {"/d", 4}}) {
+    terminating.set_key(key);
+    for (int i = 0; i < 13; ++i, w.run_for(100ms)) send(api::Command::put, terminating);
+    EXPECT_EQ(std::ranges::count(outcomes(), '+'), accepted) << key;
+  }
 }
 
 TEST_F(Prefixes, APrefixThatWasTooLargeBeforeItsRuleHasHeadroom) {
