@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "cluster/desired_members.h"
 #include "fmt/format.h"
 
 namespace holdfast::cluster {
