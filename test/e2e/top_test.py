@@ -87,7 +87,7 @@ class Top(MonitorCase):
         while output.count(clear) < 3:
             output += os.read(screen, 4096).decode()
         frame = output.split(clear)[2]
-        self.assertRegex(frame, r"(?s)PREFIX .* P99 WATCHES +LEASES.*CLIENT.*127\.0\.0\.1 .* 30 ")
+        self.assertRegex(frame, r"(?s)PREFIX .* ERROR/s .* P99 WATCHES.*CLIENT.*127\.0\.0\.1 .* 30\b")
         self.assertNotIn("\x1b", frame)
         self.assertEqual(len(frame.splitlines()), 14)
         self.assertLessEqual(max(map(len, frame.splitlines())), 80)
