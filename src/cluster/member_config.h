@@ -58,7 +58,7 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
-  // Returns whether the data directory is on another mount than the root directory, or nullopt if that is unknown. May block.
+  // Returns whether the data directory is outside the root file system, or nullopt if that is unknown. May block.
   std::function<std::optional<bool>()> is_on_volume = [] { return std::nullopt; };
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;

@@ -1,5 +1,5 @@
-// PublishedRaftState holds raft's and apply's current state (term, leader, indexes) in atomics, so that any thread can
-// read it. Each value was correct at some recent moment, but two values may be from different moments.
+// PublishedRaftState holds the Raft term, leader, commit index and applied index in atomics, so that any thread can
+// read them. Each value was correct at some recent moment, but two values may be from different moments.
 //
 // Leadership checks that this member is still the leader; after a pause, it confirms this with a quorum.
 #pragma once

@@ -1,5 +1,5 @@
-// A Member is one running member of a cluster. It opens the data directory, creates the member's parts (consensus,
-// replicated state, request handling, background jobs), and starts and stops them in order.
+// Member runs one server of a cluster: it opens the data directory, creates the components (consensus, replicated
+// state, request handling, background jobs), and starts and stops them in order.
 //
 // Threads: the parts run on six executors, and long reads on a few more. The caller (apps/, sim/) may back them with a
 // thread each, with fewer threads, or with one simulated scheduler. The member must outlive every task on them: stop
