@@ -318,7 +318,8 @@ void ReadView::take_error() {
 bool ReadView::has_skipped_values() const { return begun_ && slot_->reader->skipped_values != 0; }
 
 const absl::Status& ReadView::report_corruption(std::string_view what) {
-  core_->engine().corruption().add_to_structure(corruption_error(what));
+  CorruptionReport& report = core_->engine().corruption();
+  report.add_to_structure(corruption_error(what), begun_ ? slot_->reader->generation : report.generation());
   return status_ = corrupt_read_error();
 }
 

@@ -49,8 +49,9 @@ void CorruptionReport::remove_record(std::string_view key) {
   empty_.store(records_.empty() && structure_.ok(), std::memory_order_release);
 }
 
-void CorruptionReport::add_to_structure(const absl::Status& corruption) {
+void CorruptionReport::add_to_structure(const absl::Status& corruption, uint64_t generation) {
   const MutexLock lock(mutex_);
+  if (generation != generation_) return;
   structure_.Update(corruption);
   empty_.store(false, std::memory_order_release);
 }
@@ -59,6 +60,7 @@ void CorruptionReport::reset(std::set<std::string, std::less<>> records) {
   const MutexLock lock(mutex_);
   records_ = std::move(records);
   structure_ = absl::OkStatus();
+  ++generation_;
   empty_.store(records_.empty(), std::memory_order_release);
 }
 

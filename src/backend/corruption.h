@@ -4,6 +4,7 @@
 
 #include <atomic>
 #include <cstddef>
+#include <cstdint>
 #include <set>
 #include <string>
 #include <string_view>
@@ -42,9 +43,12 @@ class CorruptionReport {
   void add_record(std::string_view key);
   void remove_record(std::string_view key);
   // Records any other corruption. Only a new file repairs it. Keeps the first description.
-  void add_to_structure(const absl::Status& corruption);
-  // Forgets everything else, after the file was rebuilt.
+  void add_to_structure(const absl::Status& corruption) { add_to_structure(corruption, generation()); }
+  // For a reader that began in `generation`. Does nothing if its file has been replaced since.
+  void add_to_structure(const absl::Status& corruption, uint64_t generation);
+  // Forgets everything else, after the file was replaced, and increments generation().
   void reset(std::set<std::string, std::less<>> records);
+  uint64_t generation() const { return generation_.load(std::memory_order_acquire); }
 
   bool empty() const { return empty_.load(std::memory_order_acquire); }
   // Returns the first `limit` keys of corrupt records that are greater than `after`.
@@ -58,6 +62,7 @@ class CorruptionReport {
   std::set<std::string, std::less<>> records_ ABSL_GUARDED_BY(mutex_);
   absl::Status structure_ ABSL_GUARDED_BY(mutex_);
   std::atomic<bool> empty_ = true;
+  std::atomic<uint64_t> generation_ = 0;
 };
 
 }  // namespace holdfast::backend

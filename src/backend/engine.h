@@ -220,6 +220,7 @@ class Engine {
     // Bucket::index always do.
     bool skips_corrupt_values = false;
     uint64_t skipped_values = 0;
+    uint64_t generation = 0;  // CorruptionReport::generation() at begin()
 
    protected:
     absl::Status error_;

@@ -27,12 +27,13 @@ void BucketCursor::ReadAhead::on_value(std::string_view value) {
 }
 
 BucketCursor::BucketCursor(const lmdb::FileState& state, Bucket bucket, std::string_view from, const std::string& path,
-                           CorruptionReport* report, Engine::Reader::Values values)
+                           CorruptionReport* report, uint64_t generation, Engine::Reader::Values values)
     : state_(state),
       tree_(static_cast<size_t>(bucket)),
       from_(from),
       path_(path),
       report_(report),
+      generation_(generation),
       verifies_(values == Engine::Reader::Values::verified || bucket != Bucket::key),
       cursor_(state.pages, state.trees[tree_]) {}
 
@@ -40,7 +41,7 @@ absl::Status BucketCursor::report(const absl::Status& corruption) const {
   absl::Status named = lmdb::in_file(corruption, path_);
   if (report_ == nullptr || !is_corruption(corruption)) return named;
   if (!is_at_corrupt_value_)
-    report_->add_to_structure(named);
+    report_->add_to_structure(named, generation_);
   else if (tree_ == lmdb::kKeyTree)
     report_->add_record(key_);
   return named;
@@ -127,6 +128,7 @@ void LmdbReader::leave_env() {
 
 void LmdbReader::begin() {
   if (has_error()) error_ = absl::OkStatus();
+  generation = engine_.corruption().generation();  // first, because it changes after the file
   int rc = 0;
   if (txn_ != nullptr && source_.is_current(env_.get())) {
     rc = mdb_txn_renew(txn_);
@@ -168,7 +170,7 @@ bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& valu
 
 bool LmdbReader::get_by_scan(Bucket bucket, std::string_view key, std::string_view& value) {
   if (key.empty()) return false;
-  BucketCursor cursor(state_, bucket, key, source_.path(), &engine_.corruption());
+  BucketCursor cursor(state_, bucket, key, source_.path(), &engine_.corruption(), generation);
   const absl::StatusOr<bool> more = cursor.next();
   if (!more.ok() && (!cursor.is_at_corrupt_value() || cursor.key() == key)) fail(bucket, more.status());
   value = cursor.value();
@@ -186,7 +188,7 @@ void LmdbReader::verify_before(Bucket bucket, std::string_view key) {
 }
 
 void LmdbReader::scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) {
-  BucketCursor cursor(state_, bucket, from, source_.path(), &engine_.corruption());
+  BucketCursor cursor(state_, bucket, from, source_.path(), &engine_.corruption(), generation);
   for (;;) {
     const absl::StatusOr<bool> more = cursor.next();
     // The key of a corrupt record may be wrong, so it can't end the scan.
@@ -215,13 +217,13 @@ void LmdbReader::scan_back(Bucket bucket, std::string_view before, Visitor visit
   }
   if (more.ok()) return;
   const absl::Status corruption = lmdb::in_file(more.status(), source_.path());
-  engine_.corruption().add_to_structure(corruption);
+  engine_.corruption().add_to_structure(corruption, generation);
   fail(bucket, corruption);
 }
 
 std::unique_ptr<RecordCursor> LmdbReader::cursor(Bucket bucket, Values values) {
   return std::make_unique<BucketCursor>(state_, bucket, std::string_view(), source_.path(), &engine_.corruption(),
-                                        values);
+                                        generation, values);
 }
 
 bool LmdbReader::prefetch(Bucket bucket, std::string_view key) {

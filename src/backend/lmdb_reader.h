@@ -17,9 +17,11 @@ namespace holdfast::backend {
 // what it has read with the bucket's stored lmdb::Digest at the end. After an error, next() skips the corrupt part.
 class BucketCursor final : public RecordCursor {
  public:
-  // `state` and `path` must outlive the cursor. Corruption is also recorded in `report`, unless that is null.
+  // `state` and `path` must outlive the cursor. Corruption is also recorded in `report`, unless that is null,
+  // under the `generation` to which `state` belongs.
   BucketCursor(const lmdb::FileState& state, Bucket bucket, std::string_view from, const std::string& path,
-               CorruptionReport* report, Engine::Reader::Values values = Engine::Reader::Values::verified);
+               CorruptionReport* report, uint64_t generation = 0,
+               Engine::Reader::Values values = Engine::Reader::Values::verified);
 
   absl::StatusOr<bool> next() override;
   absl::Status corrupted(std::string_view what) const override;
@@ -45,6 +47,7 @@ class BucketCursor final : public RecordCursor {
   const std::string_view from_;  // used only by the first next()
   const std::string& path_;
   CorruptionReport* const report_;
+  const uint64_t generation_;
   const bool verifies_;
   lmdb::TreeCursor cursor_;
   lmdb::Digest found_;

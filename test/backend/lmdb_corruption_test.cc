@@ -168,6 +168,21 @@ TEST_F(LmdbCorruptionTest, CorruptValueStaysCorruptUntilItIsRepaired) {
   EXPECT_TRUE(engine->corruption().empty());
 }
 
+TEST_F(LmdbCorruptionTest, AReaderOfAReplacedFileCausesNoRebuild) {
+  const size_t bytes = create().size();
+  const auto engine = *open();
+  const auto old_file = *files.open(options.path, env::OpenMode::read_write);
+  const auto reader = engine->make_reader();
+  reader->begin();
+  ASSERT_EQ(engine->defragment(), absl::OkStatus());
+  ASSERT_EQ(old_file->write_at(2 * kPageBytes, std::string(bytes, '\0')), absl::OkStatus());
+  std::string_view value;
+  EXPECT_FALSE(reader->get(Bucket::key, key_of(41), value));
+  EXPECT_TRUE(is_corruption(reader->take_error()));
+  reader->end();
+  EXPECT_TRUE(engine->corruption().empty());
+}
+
 // Seed 30013663 of the simulator.
 TEST_F(LmdbCorruptionTest, PagesOfAnotherValueAreNotFreed) {
   auto engine = *open();
