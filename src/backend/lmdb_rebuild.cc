@@ -1,6 +1,7 @@
 #include "backend/lmdb_rebuild.h"
 
 #include <algorithm>
+#include <span>
 
 #include "backend/lmdb_writer.h"
 #include "base/check.h"
@@ -23,6 +24,40 @@ absl::StatusOr<std::string_view> verified_value(size_t tree, lmdb::TreeCursor& c
 lmdb::Digest digest_of_record(size_t tree, std::string_view key, std::string value) {
   const uint32_t checksum = lmdb::record_checksum(tree, key, value);
   return lmdb::Digest::of(tree, key, value.append(reinterpret_cast<const char*>(&checksum), sizeof checksum));
+}
+
+struct Candidate {
+  std::string_view key, value;
+  lmdb::Digest digest;
+  bool is_needed = true;
+};
+
+// Searches for candidates whose digests add up to `surplus`, and clears their is_needed. Gives up after `steps`.
+bool exclude_surplus(std::span<Candidate> candidates, const lmdb::Digest& surplus, uint64_t& steps) {
+  if (surplus.records == 0) return surplus == lmdb::Digest();
+  for (; candidates.size() >= surplus.records && steps > 0; candidates = candidates.subspan(1)) {
+    --steps;
+    if (candidates.front().digest.bytes > surplus.bytes) continue;
+    lmdb::Digest rest = surplus;
+    rest -= candidates.front().digest;
+    candidates.front().is_needed = !exclude_surplus(candidates.subspan(1), rest, steps);
+    if (!candidates.front().is_needed) return true;
+  }
+  return false;
+}
+
+// Selects the candidates that turn `digest` into `expected`, or returns false. A donor that is ahead has further
+// records at the end. One that is behind with a compaction has them anywhere, which takes a search.
+bool select_needed(std::vector<Candidate>& candidates, lmdb::Digest digest, const lmdb::Digest& expected,
+                   bool may_search) {
+  constexpr uint64_t kSurplusMax = 64;  // bounds the recursion
+  // Enough for any selection from 23 candidates, or for 4 surplus records among 100.
+  uint64_t steps = 1 << 24;  // so a wrong selection has the expected hash with a probability of 2^-40
+  size_t count = 0;
+  while (count < candidates.size() && digest != expected) digest += candidates[count++].digest;
+  candidates.resize(count);
+  digest -= expected;
+  return digest.records <= (may_search ? kSurplusMax : 0) && exclude_surplus(candidates, digest, steps);
 }
 
 }  // namespace
@@ -166,23 +201,23 @@ void Rebuild::offer(std::vector<StoredRecord> records) {
 // Returns true if the tree has the expected digest, with offered records if necessary.
 absl::StatusOr<bool> Rebuild::fill_gaps(size_t tree, const lmdb::Digest& expected) {
   const lmdb::FileState& copied = target()->state();
-  lmdb::Digest digest = copied.digests[tree];
-  Records added;
+  std::vector<Candidate> candidates;
   for (const auto& [key, value] : offered_[tree]) {
     std::string_view present;
-    if (digest.records >= expected.records) break;  // the other member is ahead
-    if (lmdb::find_record(copied.pages, copied.trees[tree], key, nullptr, present) != lmdb::Found::absent) continue;
-    digest += digest_of_record(tree, key, value);
-    added.emplace(key, value);
+    if (lmdb::find_record(copied.pages, copied.trees[tree], key, nullptr, present) == lmdb::Found::absent)
+      candidates.push_back({key, value, digest_of_record(tree, key, value)});
   }
-  // A member that is behind with a compaction offers too much. That must not spoil the next member's offer.
-  if (digest.records >= expected.records) offered_[tree].clear();
-  if (digest != expected || added.empty()) return digest == expected;
-  coverage_probe<"backend.gap_filled">();
-  RETURN_IF_ERROR(write([&](LmdbWriter& writer) {
-    for (const auto& [key, value] : added) writer.put_in_tree(tree, key, value);
-  }));
-  return true;
+  const bool has_enough = copied.digests[tree].records + candidates.size() >= expected.records;
+  const bool is_complete = select_needed(candidates, copied.digests[tree], expected, mode_ == Mode::salvage);
+  if (is_complete && !candidates.empty()) {
+    coverage_probe<"backend.gap_filled">();
+    RETURN_IF_ERROR(write([&](LmdbWriter& writer) {
+      for (const Candidate& each : candidates)
+        if (each.is_needed) writer.put_in_tree(tree, each.key, each.value);
+    }));
+  }
+  if (has_enough) offered_[tree].clear();  // so that wrong records don't spoil the next member's offer
+  return is_complete;
 }
 
 // Call it for a tree that doesn't have the expected digest. Fails if further records can't change that.

@@ -336,6 +336,7 @@ class Damage(unittest.TestCase):
         member.stop()
         older = shutil.copytree(member.data_dir, member.data_dir + ".older")
         with connect(member.start().wait_ready()) as client:
+            client.DeleteRange(key=b"k00075")  # after the compaction, neither database shows this
             client.Compact(revision=client.Put(key=b"k00078", value=value_of(79)).header.revision, physical=True)
         member.stop()
         zero_page(member, value_of(77))
@@ -343,7 +344,7 @@ class Damage(unittest.TestCase):
         zero_around(f"{older}/member/snap/db", b"consistent_index", PAGE_BYTES)
         status, output = self.recover(member.data_dir, older)
         self.assertEqual(status, 0, output)
-        self.assertIn(f"{KEYS - 1} keys", output)
+        self.assertIn(f"{KEYS - 2} keys", output)
 
     def test_recover_doesnt_repair_from_an_earlier_cluster_with_the_same_id(self):
         for has_other_term in False, True:
