@@ -119,7 +119,7 @@ absl::Status Boot::inspect() {
   const absl::StatusOr<bool> has_wal = wal::exists(parts_.environment.files, config_.wal_path());
   RETURN_IF_ERROR(has_wal.status());
   had_wal_ = *has_wal;
-  const absl::StatusOr<bool> stores = had_wal_ ? startup::check_for_copy(parts_.environment.for_wal(), config_) : true;
+  const absl::StatusOr<bool> stores = had_wal_ ? startup::check_for_copy(parts_.environment.for_wal(), config_) : false;
   RETURN_IF_ERROR(stores.status());
   stores_settings_ = *stores;
   RETURN_IF_ERROR(read_database_format());
@@ -143,11 +143,18 @@ void Boot::find_cluster() {
                                     .discovery = parts_.discovery ? &parts_.discovery() : nullptr,
                                     .log = parts_.environment.log},
       config_);
-  cluster_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
-    if (!origin.ok()) return fail(origin.status());
-    origin_ = *std::move(origin);
-    open_member();
+  cluster_finder_->find([this](const absl::StatusOr<cluster::ClusterOrigin>& origin) {
+    const absl::Status status = set_origin(origin);
+    status.ok() ? open_member() : fail(status);
   });
+}
+
+absl::Status Boot::set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin) {
+  RETURN_IF_ERROR(origin.status());
+  origin_ = *origin;
+  const auto directory = datadir::prepare_data_directory(parts_.environment.files, config_);
+  if (!directory.ok() || directory->has_log || directory->has_etcd_database) return directory.status();
+  return startup::store_start_settings(parts_.environment.files, config_);
 }
 
 // `unusable` is OK for an empty data directory. Startup fails with it unless a new member ID can help.
@@ -172,10 +179,9 @@ void Boot::wait_for_cluster(absl::Status unusable) {
           .on_wait = [this](const std::string& reason) { parts_.on_progress("waiting for a cluster: " + reason); }},
       config_, std::move(unusable), *std::move(identity));
   if (!enter(State::waiting_for_cluster)) return;
-  auto_finder_->find([this](absl::StatusOr<cluster::ClusterOrigin> origin) {
-    if (!origin.ok()) return fail(origin.status());
+  auto_finder_->find([this](const absl::StatusOr<cluster::ClusterOrigin>& origin) {
+    if (absl::Status status = set_origin(origin); !status.ok()) return fail(std::move(status));
     const bool starts_alone = origin->kind == cluster::ClusterOrigin::Kind::bootstrapped && origin->members.size() == 1;
-    origin_ = *std::move(origin);
     starts_alone && !config_.restore_from_backup.empty() ? restore() : open_member();
   });
 }
@@ -294,7 +300,7 @@ void Boot::verify() {
   env::FileSystem& files = member_files_;
   for (const absl::Status& status :
        {datadir::store_data_format(files, config_),
-        stores_settings_ || origin_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
+        stores_settings_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
         datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})
     if (!status.ok() && !absl::IsResourceExhausted(status)) return fail(status);
   parts_.on_progress("comparing the data with the other members");

@@ -89,6 +89,7 @@ class Boot {
   absl::Status inspect();
   absl::Status read_database_format();
   void find_cluster();
+  absl::Status set_origin(const absl::StatusOr<cluster::ClusterOrigin>& origin);
   void wait_for_cluster(absl::Status unusable);
   void restore();
   void check_takeover();

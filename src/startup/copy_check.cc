@@ -82,12 +82,13 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
 }
 
 absl::Status store_start_settings(env::FileSystem& files, const cluster::MemberConfig& config) {
-  const auto file = files.open(settings_path(config), env::OpenMode::create_or_open);
+  const std::string temporary = settings_path(config) + ".tmp";
+  const auto file = files.open(temporary, env::OpenMode::create_or_open);
   RETURN_IF_ERROR(file.status());
   RETURN_IF_ERROR((*file)->truncate(0));
   RETURN_IF_ERROR((*file)->write_at(0, encode_settings(settings_of(config))));
   RETURN_IF_ERROR((*file)->sync());
-  return files.sync_directory(config.member_dir());
+  return env::rename_durably(files, temporary, settings_path(config));
 }
 
 }  // namespace holdfast::startup

@@ -13,6 +13,7 @@ namespace holdfast::startup {
 // gives an error for which datadir::needs_new_id() is true. Otherwise returns whether store_start_settings() should be
 // called once the member is open: a new address counts only when the cluster has stored it. Changes nothing.
 absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+// Replaces the file atomically. A new member calls it before it creates its WAL, so that every copy has the file.
 absl::Status store_start_settings(env::FileSystem& files, const cluster::MemberConfig& config);
 
 }  // namespace holdfast::startup
