@@ -364,7 +364,9 @@ class MemberChecks {
   }
 
   void check_links() {
-    const Reports running = having([&](const MemberReport& m) { return runs(m); });
+    // Peers refuse a member with another history, however good the network is.
+    const Reports running =
+        having([&](const MemberReport& m) { return runs(m) && !(tells(m) && view_of(m).has_other_history); });
     for (size_t i = 0; i < running.size(); ++i)
       for (size_t j = i + 1; j < running.size(); ++j) check_link(*running[i], *running[j]);
     const Reports unsure = having([&](const MemberReport& m) { return runs(m) && (m.is_etcd() || !m.connected); });

@@ -5,6 +5,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "rpc/leader_monitor.h"
 
 namespace holdfast::rpc {
 
@@ -79,9 +80,10 @@ absl::Status CallGate::admit(const grpc::Call& call, OnLearner on_learner, MayQu
   versions.count(version);
   if (requires_leader(call) && !member_.leader()) return error(EtcdError::no_leader);
   // Status, snapshots and diagnosis stay available.
-  if (member_.fence() != consensus::Fence::none &&
-      (call.method().service == "etcdserverpb.KV" || call.method().service == "etcdserverpb.Watch"))
-    return error(EtcdError::no_leader);
+  if (member_.fence() != consensus::Fence::none) {
+    if (call.method().service == "etcdserverpb.KV") return error(EtcdError::no_leader);
+    if (call.method().service == "etcdserverpb.Watch") return fenced_watch_error();
+  }
   if (may_queue == MayQueue::no) return absl::OkStatus();
   // The request of a server stream hasn't arrived yet, so it counts as large.
   const size_t bytes = call.method().kind == grpc::MethodKind::server_stream ? SIZE_MAX : call.request_bytes();

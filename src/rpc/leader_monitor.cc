@@ -11,6 +11,10 @@ namespace {
 constexpr int kLooksWithoutLeaderMax = 3;
 }  // namespace
 
+absl::Status fenced_watch_error() {
+  return absl::UnavailableError("holdfast: this member is fenced; try another member");
+}
+
 class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::Core> {
  public:
   Core(const consensus::MemberInfo& member, env::Executor& executor, env::Duration interval)
@@ -22,16 +26,16 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
     });
   }
 
-  uint64_t add(grpc::StreamCallRef call) {
+  uint64_t add(grpc::StreamCallRef call, bool requires_leader) {
     const MutexLock lock(mutex_);
-    calls_.emplace(++last_id_, std::move(call));
+    (requires_leader ? calls_ : leaderless_calls_).emplace(++last_id_, std::move(call));
     return last_id_;
   }
 
   void remove(uint64_t id) {
     std::map<uint64_t, grpc::StreamCallRef>::node_type removed;  // destroyed after the lock is released
     const MutexLock lock(mutex_);
-    removed = calls_.extract(id);
+    removed = (calls_.contains(id) ? calls_ : leaderless_calls_).extract(id);
   }
 
   void stop() {
@@ -41,19 +45,33 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
 
  private:
   void look() {
-    std::map<uint64_t, grpc::StreamCallRef> lost;
+    std::map<uint64_t, grpc::StreamCallRef> lost, fenced;
+    consensus::Fence fence = consensus::Fence::none;
     {
       // The lock is held while member_ is used, so that nothing uses it after stop() has returned.
       const MutexLock lock(mutex_);
       if (stopped_) return;
       looks_without_leader_ = member_.leader() ? 0 : looks_without_leader_ + 1;
-      if (looks_without_leader_ >= kLooksWithoutLeaderMax) lost.swap(calls_);
+      if (looks_without_leader_ >= kLooksWithoutLeaderMax) {
+        lost.swap(calls_);
+        fence = member_.fence();
+        if (fence != consensus::Fence::none) fenced.swap(leaderless_calls_);
+      }
     }
-    for (auto& [id, call] : lost) {
-      net::IoThread& thread = call->executor();
-      thread.post([call = std::move(call)] { call->finish(error(EtcdError::no_leader)); });
-    }
+    for (auto& [id, call] : lost) finish(std::move(call), error(EtcdError::no_leader));
+    // After events from another history, resuming at the next revision would silently skip the cluster's events.
+    for (auto& [id, call] : fenced)
+      finish(std::move(call),
+             fence == consensus::Fence::other_history
+                 ? absl::DataLossError(
+                       "holdfast: this member has a different history from its cluster; read the keys again")
+                 : fenced_watch_error());
     arm();
+  }
+
+  static void finish(grpc::StreamCallRef call, const absl::Status& status) {
+    net::IoThread& thread = call->executor();
+    thread.post([call = std::move(call), status] { call->finish(status); });
   }
 
   const consensus::MemberInfo& member_;
@@ -64,6 +82,7 @@ class LeaderMonitor::Core : public std::enable_shared_from_this<LeaderMonitor::C
   bool stopped_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t last_id_ ABSL_GUARDED_BY(mutex_) = 0;
   std::map<uint64_t, grpc::StreamCallRef> calls_ ABSL_GUARDED_BY(mutex_);
+  std::map<uint64_t, grpc::StreamCallRef> leaderless_calls_ ABSL_GUARDED_BY(mutex_);  // from watch_fence()
 };
 
 LeaderMonitor::LeaderMonitor(const consensus::MemberInfo& member, env::Executor& executor,
@@ -75,10 +94,11 @@ LeaderMonitor::~LeaderMonitor() { core_->stop(); }
 void LeaderMonitor::start() { core_->arm(); }
 
 LeaderMonitor::Ticket LeaderMonitor::watch(grpc::StreamCallRef call) {
-  Ticket ticket;
-  ticket.core_ = core_;
-  ticket.id_ = core_->add(std::move(call));
-  return ticket;
+  return {core_, core_->add(std::move(call), true)};
+}
+
+LeaderMonitor::Ticket LeaderMonitor::watch_fence(grpc::StreamCallRef call) {
+  return {core_, core_->add(std::move(call), false)};
 }
 
 LeaderMonitor::Ticket::Ticket(Ticket&& other) noexcept

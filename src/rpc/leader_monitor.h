@@ -1,9 +1,10 @@
 // Ends the streams of clients that require a leader, after three election timeouts without one (GEN-09; etcd
 // v3rpc/interceptor.go monitorLeader). New calls are rejected immediately; streams get more time, because reconnecting
-// costs more.
+// costs more. A fenced member also ends its other watch streams.
 #pragma once
 
 #include <memory>
+#include <utility>
 
 #include "consensus/member_info.h"
 #include "env/clock.h"
@@ -11,6 +12,10 @@
 #include "grpc/grpc_call.h"
 
 namespace holdfast::rpc {
+
+// The error for a watch stream on a fenced member. etcd's client resumes its watches elsewhere after this error, but
+// would close them after `no_leader`.
+absl::Status fenced_watch_error();
 
 class LeaderMonitor {
  public:
@@ -33,12 +38,15 @@ class LeaderMonitor {
 
    private:
     friend class LeaderMonitor;
+    Ticket(std::shared_ptr<Core> core, uint64_t id) : core_(std::move(core)), id_(id) {}
     std::shared_ptr<Core> core_;  // shared with the monitor, which may be destroyed first
     uint64_t id_ = 0;
   };
   // Monitors a stream while the returned ticket exists. After three election timeouts without a leader, the stream is
   // finished with the error `no_leader`, on the stream's own thread. Thread-safe.
   Ticket watch(grpc::StreamCallRef call);
+  // Like watch(), but ends the stream only if the member is also fenced.
+  Ticket watch_fence(grpc::StreamCallRef call);
 
  private:
   std::shared_ptr<Core> core_;  // shared with the timer and the tickets

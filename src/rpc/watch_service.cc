@@ -102,7 +102,7 @@ constexpr uint64_t kOverheadBytes = 512 * 1024;
 class WatchSession : public grpc::StreamSession, public watch::WatchSink {
  public:
   WatchSession(const Rpc& rpc, grpc::StreamCallRef call) : rpc_(rpc), call_(std::move(call)) {
-    if (CallGate::requires_leader(*call_)) ticket_ = rpc.leader.watch(call_);
+    ticket_ = CallGate::requires_leader(*call_) ? rpc.leader.watch(call_) : rpc.leader.watch_fence(call_);
   }
   void begin(std::unique_ptr<WatchRequests> requests) { requests_ = std::move(requests); }
 

@@ -1,4 +1,5 @@
 """Clones, rolls back and replaces the data directories of members (docs/volumes.md)."""
+import contextlib
 import glob
 import os
 import re
@@ -6,6 +7,7 @@ import shutil
 import subprocess
 
 import harness
+import rpc
 from auto_case import AutoCase, readiness, voters_of, wipe
 from corruption_test import WRITTEN, alter
 from monitor_case import TIMEOUT, ctl, post, put
@@ -88,6 +90,20 @@ class Identity(AutoCase):
         for member in removed:
             self.eventually(lambda: ctl(member, "get", "key", "--consistency=s", "--command-timeout=1s").returncode, bool)
         self.assertTrue(any(member.has_said("has removed it and moved on") for member in removed))
+
+    def test_a_fenced_member_ends_its_watches(self):
+        first, second, third, _ = self.roll_back_to_a_single_member()
+        second.pause(), third.pause()
+        first.bootstrap = None
+        first.start("--initial-cluster-state=new").wait_ready()
+        with contextlib.closing(rpc.Client(first.url.removeprefix("http://"))) as client:
+            request = rpc.pb.WatchRequest(create_request={"key": b"key"}).SerializeToString()
+            watch = client.channel.stream_stream("/etcdserverpb.Watch/Watch")
+            responses = watch(iter([request]), timeout=60)
+            next(responses)
+            second.resume(), third.resume()
+            self.assertRaisesRegex(rpc.grpc.RpcError, "read the keys again", next, responses)
+            self.assertRaisesRegex(rpc.grpc.RpcError, "try another member", next, watch(iter([request]), timeout=60))
 
     def test_both_sides_report_a_rolled_back_follower(self):
         cluster = self.auto_cluster(3).start()
