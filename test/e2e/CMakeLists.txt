@@ -14,6 +14,7 @@ holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates cer
 holdfast_e2e_tests(abandoned_requests auto backup identity quotas OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts scrub wal_corruption OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
+holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(disk_faults OPTIONS PARTS core threads SELECT "not endurance")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
