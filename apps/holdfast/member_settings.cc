@@ -140,7 +140,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.lease_checkpoints = config.feature_gates.enabled(config::Feature::lease_checkpoint);
   member.lease_checkpoint_persist = config.feature_gates.enabled(config::Feature::lease_checkpoint_persist);
   member.fast_lease_keep_alive = config.feature_gates.enabled(config::Feature::fast_lease_keep_alive);
-  member.is_on_volume = [path = member.data_dir] { return os::is_on_volume(path); };
+  member.mount_point = [path = member.data_dir] { return os::mount_point_of(path); };
   return member;
 }
 

@@ -58,8 +58,8 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
-  // Returns whether the data directory is outside the root file system, or nullopt if that is unknown. May block.
-  std::function<std::optional<bool>()> is_on_volume = [] { return std::nullopt; };
+  // Returns the mount point of the data directory's file system, such as "/var/", or "" if that is unknown. May block.
+  std::function<std::string()> mount_point = [] { return ""; };
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup

@@ -55,14 +55,14 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
-      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{}{}}})",
+      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoint":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
       s.has_corruption, s.is_stopping, s.is_detached, s.compacts_at_bytes, s.has_other_history, json_ids(s.duplicates),
-      static_cast<uint64_t>(s.incarnation), s.is_on_volume ? fmt::format(R"(,"onVolume":{})", *s.is_on_volume) : "");
+      static_cast<uint64_t>(s.incarnation), json_text(s.mount_point));
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -96,7 +96,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "otherHistory") return value.boolean(s.has_other_history);
     if (name == "duplicates") return read_ids(value, s.duplicates);
     if (name == "incarnation") return value.unsigned_number(incarnation);
-    if (name == "onVolume") return value.boolean(s.is_on_volume.emplace());
+    if (name == "mountPoint") return value.string(s.mount_point);
     if (name == "compactsAt") return value.unsigned_number(s.compacts_at_bytes);
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);

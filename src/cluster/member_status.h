@@ -50,7 +50,7 @@ struct MemberStatus {
   membership::InitialCluster wanted = {};  // the desired members, from --members-file or --initial-cluster
   std::string restores = {};               // --restore-from-backup, while it waits
   std::string waits_for = {};              // why it doesn't run, or why the cluster differs from `wanted`
-  std::optional<bool> is_on_volume = {};   // see MemberConfig
+  std::string mount_point = {};            // see MemberConfig
 
   // Only while it runs.
   Incarnation incarnation = Incarnation::unknown;

@@ -147,11 +147,13 @@ class Planner {
 
   // A member that rejoins in the bare mount point is lost when the volume returns, perhaps at a restart of all machines.
   bool lacks_its_volume(const MemberStatus& waiting) const {
-    const auto has_volume = [&](const Participant& other) {
-      return !runs_as_member(other) || other.status->is_on_volume != false;
+    const auto has_volume = [&](const MemberStatus& other) {
+      return other.mount_point != waiting.mount_point && other.mount_point.starts_with(waiting.mount_point);
     };
-    return waiting.state == MemberStatus::State::empty && waiting.is_on_volume == false && self_.is_on_volume == true &&
-           std::ranges::all_of(input_.participants, has_volume);
+    return waiting.state == MemberStatus::State::empty && !waiting.mount_point.empty() && has_volume(self_) &&
+           std::ranges::all_of(input_.participants, [&](const Participant& other) {
+             return !runs_as_member(other) || other.status->mount_point.empty() || has_volume(*other.status);
+           });
   }
 
   // The process at the member's URL has responded under another ID, so the member can never vote again.
@@ -164,9 +166,9 @@ class Planner {
     if (self_.connected.contains(each.member))
       return blocked(each, "has no data, but its former self is still connected");
     if (lacks_its_volume(*each.status))
-      return blocked(each,
-                     "has no data, and is the only member on its root file system. Mount its volume, or confirm the "
-                     "loss with `member remove`");
+      return blocked(each, fmt::format("has no data, and is on the file system {} while the others have volumes such "
+                                       "as {}. Mount its volume, or confirm the loss with `member remove`",
+                                       each.status->mount_point, self_.mount_point));
     if (votes(each) && !keeps_quorum_without(each))
       return blocked(each, "has no data, and the other voters have no quorum");
     return MembershipStep{Action::remove, *record(each.member),

@@ -78,7 +78,7 @@ AutoMembership::AutoMembership(Parts parts)
 
 void AutoMembership::describe(cluster::MemberStatus& status) const {
   status.is_auto = true;
-  status.is_on_volume = is_on_volume_;
+  status.mount_point = mount_point_;
   status.token = cluster::token_digest(parts_.config.initial_cluster_token);
   status.wanted = wanted_.list();
   if (parts_.config.read_members_file && !status.wanted.empty() && !status.wanted.contains(status.name))

@@ -90,7 +90,7 @@ class AutoMembership final : public PeriodicJob {
   bool is_in_doubt_ = false;
   std::string rival_;  // a member for which has_superseded() was true in the last round
   bool has_fenced_ = false;
-  const std::optional<bool> is_on_volume_ = parts_.config.is_on_volume();
+  const std::string mount_point_ = parts_.config.mount_point();
 
   mutable Mutex mutex_;
   std::string waits_for_ ABSL_GUARDED_BY(mutex_);

@@ -299,10 +299,16 @@ absl::Status PosixFileSystem::remove_all(const std::string& path) {
 }
 
 // A bind mount doesn't count, because systemd's StateDirectory= creates one.
-std::optional<bool> is_on_volume(const std::string& path) {
-  struct stat own{}, root{};
-  if (::stat(path.c_str(), &own) != 0 || ::stat("/", &root) != 0) return std::nullopt;
-  return own.st_dev != root.st_dev;
+std::string mount_point_of(const std::string& path) {
+  std::error_code error;
+  std::filesystem::path directory = std::filesystem::canonical(path, error);
+  struct stat own{}, parent{};
+  if (error || ::stat(directory.c_str(), &own) != 0) return "";
+  for (; directory.has_relative_path(); directory = directory.parent_path()) {
+    if (::stat(directory.parent_path().c_str(), &parent) != 0) return "";
+    if (parent.st_dev != own.st_dev) break;
+  }
+  return directory / "";
 }
 
 absl::Status write_private_file(const std::string& path, std::string_view bytes) {

@@ -71,12 +71,12 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
 
 TEST_F(MembershipPlanTest, WaitsForAVolumeIfAllOtherMembersHaveOne) {
   set_up("abc", "abc");
-  input.self.is_on_volume = true;
-  wipe('c').is_on_volume = statuses['b'].is_on_volume = false;
+  input.self.mount_point = "/var/lib/etcd/";
+  wipe('c').mount_point = statuses['b'].mount_point = "/var/";
   EXPECT_EQ(step(), "remove c");
-  statuses['b'].is_on_volume = true;
+  statuses['b'].mount_point = "/var/lib/";
   EXPECT_NE(step().find("Mount its volume"), std::string::npos);
-  wipe('c').is_on_volume = true;
+  wipe('c').mount_point = "/data/";
   EXPECT_EQ(step(), "remove c");
 }
 
