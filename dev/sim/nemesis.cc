@@ -253,6 +253,8 @@ env::Duration Nemesis::latency(Machine& machine, const DiskOperation& operation)
     later({}, [this, &machine] {
       if (may_corrupt(machine)) corrupt_other_file(machine);
     });
+  if (sync && !corruptions_.empty() && operation.path.find("/snap/tmp") != std::string_view::npos)
+    later({}, [this, &machine] { corrupt_download(machine); });
   int64_t took = p.latency.between(1'000, sync ? kSyncMax : kOtherMax);
   if (p.disk == Disk::slow) took *= kSlowFactor;
   if (p.disk == Disk::hung && sync) took = p.latency.between(0, kHangMax);

@@ -160,6 +160,7 @@ class Nemesis {
   void corrupt_sector(Machine& machine, const std::string& path, uint64_t offset);
   void corrupt_wal(Machine& machine);
   void corrupt_other_file(Machine& machine);
+  void corrupt_download(Machine& machine);
   void corrupt_value(Machine& machine);
   void corrupt_database(Machine& machine);
   void corrupt_leaves(Machine& machine, uint64_t pages, bool flips);

@@ -259,6 +259,19 @@ void Nemesis::corrupt_other_file(Machine& machine) {
   }
 }
 
+// Flips a bit in a value of a received snapshot, which leaves the file's structure valid.
+void Nemesis::corrupt_download(Machine& machine) {
+  if (!may_corrupt(machine) || disk_random_.chance(1, 2)) return;
+  for (const std::string& path : machine.disk().files_under(machine.snap_dir())) {
+    if (path.find("/snap/tmp") == std::string::npos && !path.ends_with(".snap.db")) continue;
+    const size_t padding = machine.disk().peek(path, 0, 1 << 20).rfind("....");
+    if (padding == std::string::npos) continue;
+    note(FaultKind::corrupt_other_file, "a download is corrupted", machine.name());
+    machine.expects_corruption = true;
+    machine.disk().flip_bit(path, padding, 0);
+  }
+}
+
 // Flips a bit in one record, wherever the file has it.
 void Nemesis::corrupt_value(Machine& machine) {
   const std::unique_ptr<SimDisk> copy = machine.disk().clone(0);
