@@ -13,6 +13,7 @@ namespace {
 
 constexpr std::string_view kIsNotFull = "no majority of the voters confirms that it is out of space";
 constexpr int64_t kDiskReliefBytesMin = 16 << 20;
+constexpr env::Duration kDiskStepInterval = std::chrono::seconds(5);
 // Writes must work again before Kubernetes' leaders give up their leases, which takes 10 s. So the steps don't wait for
 // the next period, or for a member that hangs.
 constexpr env::Duration kStepInterval = std::chrono::milliseconds(50), kStatusesMaxAge = std::chrono::seconds(2);
@@ -91,6 +92,9 @@ void EmergencyCompactor::decide() {
   }
   const int64_t oldest = store->compacted_revision().value, current = store->current_revision().value;
   if (oldest == current) return;
+  // A disk stays full until the defragmentation, so the steps for it wait for that.
+  const auto quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
+  const env::Duration pause = has_space_again(report.size, quota) ? kDiskStepInterval : kStepInterval;
   const int64_t revision = current - (current - oldest) / 2;
   logged_reason_ = kIsNotFull;  // the expected end
   parts_.log.warn(
@@ -103,9 +107,9 @@ void EmergencyCompactor::decide() {
   wire::Writer(request).put_nonzero_int64(etcdserverpb::CompactionRequest::kRevisionFieldNumber, revision);
   is_busy_ = true;
   parts_.proposer.propose({.reply_on = &parts_.executor}, api::Command::compaction, request,
-                          [this](std::unique_ptr<apply::Result> result) {
+                          [this, pause](std::unique_ptr<apply::Result> result) {
                             is_busy_ = false;
-                            run_after(result->status.ok() ? kStepInterval : kStatusesMaxAge);
+                            run_after(result->status.ok() ? pause : kStatusesMaxAge);
                             if (result->status.ok()) return compactions_.increment();
                             parts_.log.warn("failed to compact", {{"error", message(result->status)}});
                           });

@@ -44,11 +44,14 @@ std::string_view find_field(std::string_view message, uint32_t number) {
 // 20 bytes.
 bool is_being_deleted(std::string_view value) {
   constexpr std::string_view kProtobufMagic("k8s\0", 4);
-  constexpr uint32_t kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
+  constexpr uint32_t kTypeMeta = 1, kKind = 2, kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
   const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
   if (!value.starts_with(kProtobufMagic)) return value.find(field) != std::string_view::npos;
-  if (value.find("DisruptionTarget") != std::string_view::npos) return true;  // an eviction first sets this condition
   value.remove_prefix(kProtobufMagic.size());
+  // An eviction first sets this condition. Jobs name it in their failure policy.
+  if (find_field(find_field(value, kTypeMeta), kKind) == "Pod" &&
+      value.find("DisruptionTarget") != std::string_view::npos)
+    return true;
   return !find_field(find_field(find_field(value, kRaw), kMetadata), kDeletionTimestamp).empty();
 }
 
@@ -201,6 +204,8 @@ void PrefixRules::add_kubernetes_preset() {
   for (const auto& [name, limit_bytes] : kKubernetesPreset) {
     const std::string prefix(name);
     PrefixRule preset{.pattern = prefix, .parts = absl::StrSplit(prefix, "*/")};
+    // It would override the limit and weight of the operator's own rule for the parent.
+    if (preset.parts.size() > 1 && find(preset.parts.front())->line != 0) continue;
     const uint32_t node = node_of(preset);
     if (nodes_[node].rule == kNone) {
       nodes_[node].rule = static_cast<uint32_t>(rules_.size());
