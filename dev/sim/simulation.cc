@@ -92,8 +92,9 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
   if (options.auto_membership) draw_auto(random, knobs);
   if (options.prefix_rules) {
     knobs.config.first_prefix_rules = "k1 limit=5kB\nk2 weight=0.1\nk3 weight=10";
-    knobs.config.limits.proposed_bytes.value = 1 + random.below(3000);
   }
+  if (options.prefix_rules || (!options.production && random.chance(1, 4)))
+    knobs.config.limits.proposed_bytes.value = 1 + random.below(3000);
   return knobs;
 }
 

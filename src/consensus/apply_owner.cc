@@ -174,8 +174,10 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
   const api::ParsedRequest* request = parts_.machine.parse(entry);
   if (request == nullptr) return;
   const uint64_t id = request->id();
+  const bool has_waiter = parts_.waits.contains(id);
+  if (!has_waiter) parts_.waits.note_remote_entry();
   std::unique_ptr<apply::Result> result =
-      parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = parts_.waits.contains(id)});
+      parts_.machine.apply(*request, {.should_apply = should_apply, .has_waiter = has_waiter});
   if (result == nullptr) return;
   if (!is(result->status, EtcdError::no_space) || parts_.machine.no_space_alarm()) {
     responses_.push_back({id, std::move(result)});

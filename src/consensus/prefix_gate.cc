@@ -116,8 +116,30 @@ bool visit_changes(const Proposal& proposal, auto visit) {
 PrefixGate::PrefixGate(Parts parts, Options options)
     : parts_(std::move(parts)), options_(options), accounts_(parts_.rules->all().size()) {}
 
+// The usual case takes no lock. Small batches are merged, so that there are few to check later.
+bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, env::Instant now) {
+  constexpr size_t kBatchesMax = 16;
+  const size_t limit = options_.proposed_bytes.value;
+  if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
+  if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
+  Batch& batch = batches_.back();
+  batch.expires = now + options_.batch_timeout;
+  batch.last_id = proposals.back().id;
+  batch.bytes += bytes;
+  proposed_bytes_ += bytes;
+  return true;
+}
+
 void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
+  size_t bytes = 0;
+  for (const Proposal& proposal : proposals) {
+    bytes += cost_of(proposal);
+    if (!has_rules())
+      visit_changes(proposal, [&](const KeyChange& change) { bytes += change.keeps_value ? kCopyBytesMin : 0; });
+  }
+  if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
+  if (admit_unchecked(proposals, bytes, now)) return;
   const std::shared_ptr<mvcc::Store> store = parts_.store();
   index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
@@ -126,18 +148,17 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   compacted_ = store->compacted_revision();
   ++round_;
 
-  size_t bytes = proposed_bytes_;
-  for (const Proposal& proposal : proposals) bytes += cost_of(proposal);
-  const bool is_contended = is_holding() || bytes > options_.proposed_bytes.value;
+  const bool is_contended = is_holding() || proposed_bytes_ + bytes > options_.proposed_bytes.value;
+  flows_.advance(now, parts_.waits.take_remote_entries());
   std::vector<Proposal> admitted;
   admitted.reserve(proposals.size());
   Batch& batch = batches_.emplace_back(Batch{now + options_.batch_timeout});
   for (Account* account : blocked_)
-    if (account->may_retry) enqueue(account->undecided.front(), account);
+    if (account->may_retry) enqueue_undecided(account->undecided.front(), *account);
   std::erase_if(blocked_, [](const Account* account) { return account->may_retry; });
   for (Proposal& proposal : proposals) {
     if ((is_contended || !has_capacity()) && visit_changes(proposal, [](const KeyChange&) {}))
-      enqueue(std::move(proposal));
+      schedule(proposal, admitted);
     else
       admit(proposal, admitted);
   }
@@ -161,7 +182,11 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
 void PrefixGate::finish_batches(env::Instant now) {
   for (Batch& batch : batches_) {
     const bool has_response = !parts_.waits.contains(batch.last_id) && !parts_.waits.contains(batch.first_id);
-    if (has_response || now >= batch.expires) proposed_bytes_ -= std::exchange(batch.bytes, 0);
+    if (has_response) flows_.on_applied(batch.bytes);
+    if (has_response || now >= batch.expires) {
+      proposed_bytes_ -= std::exchange(batch.bytes, 0);
+      quiet_bytes_ -= std::exchange(batch.quiet_bytes, 0);
+    }
     if (has_response)
       for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
         account->proposed -= bytes;
@@ -184,12 +209,12 @@ void PrefixGate::retry_undecided(Account& account, std::vector<Proposal>& admitt
   std::list<Proposal> waiting = std::exchange(account.undecided, {});
   if (parts_.waits.contains(waiting.front().id)) admit(waiting.front(), admitted);
   waiting.pop_front();
-  if (account.undecided.empty() && !waiting.empty()) enqueue(waiting.front(), &account);
+  if (account.undecided.empty() && !waiting.empty()) enqueue_undecided(waiting.front(), account);
   account.undecided.splice(account.undecided.begin(), waiting);
 }
 
-// A transaction waits with the prefix of its largest change. Keys without a rule share one turn.
-void PrefixGate::enqueue(Proposal proposal, Account* account) {
+// A transaction waits with the prefix of its largest change.
+PrefixGate::Share PrefixGate::share_of(const Proposal& proposal) const {
   std::string_view key;
   int64_t largest = 0, copied = 0;
   visit_changes(proposal, [&](const KeyChange& change) {
@@ -198,14 +223,32 @@ void PrefixGate::enqueue(Proposal proposal, Account* account) {
     if (bytes > largest) key = change.key;
     largest = std::max(largest, bytes);
   });
-  uint64_t group = 0;
-  double turns = static_cast<double>(cost_of(proposal) + static_cast<size_t>(copied)) / kTurnBytes;
+  Share share{key, cost_of(proposal) + static_cast<size_t>(copied)};
   if (const auto matches = parts_.rules->match(key); !matches.empty()) {
     const auto [rule, prefix_bytes] = matches.back();
-    group = absl::Hash<std::string_view>()(key.substr(0, prefix_bytes));
-    turns /= parts_.rules->all()[rule].weight;
+    share.group = absl::Hash<std::string_view>()(key.substr(0, prefix_bytes));
+    share.weight = parts_.rules->all()[rule].weight;
   }
-  queue_.push({}, {std::move(proposal), turns, account}, group);
+  return share;
+}
+
+double PrefixGate::Share::turns() const { return static_cast<double>(bytes) / kTurnBytes / weight; }
+
+// With rules, the keys that match none share one turn, so that weights keep their meaning.
+void PrefixGate::schedule(Proposal& proposal, std::vector<Proposal>& admitted) {
+  const Share share = share_of(proposal);
+  const auto [flow, extra_bytes] = flows_.add(parts_.waits.client_of(proposal.id), share.key, share.bytes);
+  if (share.weight < 1 || quiet_bytes_ + share.bytes > extra_bytes)
+    return queue_.push({}, {std::move(proposal), share.turns(), nullptr}, has_rules() ? share.group : flow);
+  const size_t before = proposed_bytes_;
+  admit(proposal, admitted);
+  batches_.back().quiet_bytes += proposed_bytes_ - before;
+  quiet_bytes_ += proposed_bytes_ - before;
+}
+
+void PrefixGate::enqueue_undecided(const Proposal& proposal, Account& account) {
+  const Share share = share_of(proposal);
+  queue_.push({}, {proposal, share.turns(), &account}, share.group);
 }
 
 // Returns true if it has claimed more than `bytes`, because the value to keep may be that of a put in flight.

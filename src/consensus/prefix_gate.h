@@ -1,6 +1,6 @@
-// PrefixGate enforces the rules of --prefix-quotas-file on a member's writes, just before raft gets them
-// (docs/decisions/0109, 0118). It refuses a write that would exceed a prefix's quota. While too many bytes are proposed but
-// not yet applied, it queues writes and schedules them fairly between prefixes. Must be used on the raft executor.
+// PrefixGate schedules a member's writes and enforces --prefix-quotas-file, just before Raft gets them (docs/decisions/0109,
+// 0118, 0120). While too many bytes are proposed but not yet applied, it queues writes, and serves clients and prefixes
+// in turn. It refuses a write that would exceed a prefix's quota. Must be used on the raft executor.
 #pragma once
 
 #include <array>
@@ -15,6 +15,7 @@
 #include "limits/fair_queue.h"
 #include "limits/limit_table.h"
 #include "limits/prefix_rules.h"
+#include "limits/write_flows.h"
 #include "mvcc/store.h"
 #include "mvcc/usage.h"
 
@@ -46,6 +47,7 @@ class PrefixGate {
     // A batch (the writes that one filter() call lets through) counts towards `proposed_bytes` for at most this long,
     // because it may have been lost on its way to the leader.
     env::Duration batch_timeout;
+    env::Duration flow_period;  // see limits::WriteFlows
   };
   PrefixGate(Parts parts, Options options);
 
@@ -85,6 +87,7 @@ class PrefixGate {
     env::Instant expires;
     uint64_t first_id = 0, last_id = 0;
     size_t bytes = 0;
+    size_t quiet_bytes = 0;  // those of `bytes` that have skipped the queue
     std::vector<std::pair<Account*, int64_t>> charges = {};
   };
   struct Waiting {
@@ -92,11 +95,24 @@ class PrefixGate {
     double turns;
     Account* account;  // if the proposal stands for the first of its undecided writes
   };
+  struct Share {
+    std::string_view key;
+    size_t bytes = 0;
+    uint64_t group = 0;  // of its prefix, if that has a rule
+    double weight = 1;
+    double turns() const;
+  };
   enum class Verdict : uint8_t { fits, undecided, exceeds };
 
   void finish_batches(env::Instant now);
-  void enqueue(Proposal proposal, Account* account = nullptr);
-  bool has_capacity() const { return proposed_bytes_ < options_.proposed_bytes.value; }
+  bool admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, env::Instant now);
+  Share share_of(const Proposal& proposal) const;
+  void schedule(Proposal& proposal, std::vector<Proposal>& admitted);
+  void enqueue_undecided(const Proposal& proposal, Account& account);
+  bool has_rules() const { return !accounts_.empty(); }
+  bool has_capacity() const {
+    return proposed_bytes_ - quiet_bytes_ < (has_rules() ? options_.proposed_bytes.value : flows_.window());
+  }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
@@ -109,7 +125,8 @@ class PrefixGate {
   limits::FairQueue<Waiting> queue_;
   std::vector<Account*> blocked_;  // those with undecided writes, unless the first one waits in queue_
   std::vector<Batch> batches_;
-  size_t proposed_bytes_ = 0;
+  size_t proposed_bytes_ = 0, quiet_bytes_ = 0;
+  limits::WriteFlows flows_{options_.proposed_bytes.value, options_.flow_period};
 
   std::vector<Account> accounts_;  // by rule, for those without wildcards
   absl::node_hash_map<std::string, Account> wildcard_accounts_;

@@ -391,7 +391,7 @@ void RaftOwner::submit_proposals() {
   for (Proposal& p : proposals_) entries.push_back({.type = p.type, .data = p.data});
   if (node_.propose(raft::Entries(std::move(entries))) != raft::StepResult::ok) {
     const absl::Status dropped = make_status(absl::StatusCode::kUnknown, text(raft::StepResult::proposal_dropped));
-    for (const Proposal& p : proposals_) waits_.fail(p.id, dropped);
+    for (const Proposal& p : proposals_) waits_.fail_dropped(p.id, dropped);
   } else if (alone_since_ == Index(0)) {
     submitted_.push_back({node_.term(), std::move(proposals_)});
   }

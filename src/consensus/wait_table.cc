@@ -95,6 +95,12 @@ bool WaitTable::contains(uint64_t id) const {
   return waiters_.contains(id);
 }
 
+limits::ClientId WaitTable::client_of(uint64_t id) const {
+  const MutexLock lock(mutex_);
+  const auto it = waiters_.find(id);
+  return it == waiters_.end() ? limits::ClientId() : it->second.client->client_id();
+}
+
 void WaitTable::drop_if_abandoned(uint64_t id) {
   Waiter waiter;
   {

@@ -47,6 +47,7 @@ class RequestMetrics {
   explicit RequestMetrics(env::Metrics& metrics);
 
   void on_proposed() { pending_.add(1); }
+  void on_dropped() { failed_.increment(); }
   enum class Outcome : uint8_t { result, gave_up };
   // `gave_up` means that the client got an error before there was a result (timeout, stop). It counts as a failed
   // proposal.
@@ -127,11 +128,19 @@ class WaitTable {
   // close()'s status.
   void add(uint64_t id, Waiter waiter);
   bool contains(uint64_t id) const;
+  limits::ClientId client_of(uint64_t id) const;  // the default if there is no such waiter
+  // Notes that an entry without a waiter was applied, which another member has usually proposed.
+  void note_remote_entry() { has_remote_entries_.store(true, std::memory_order_relaxed); }
+  bool take_remote_entries() { return has_remote_entries_.exchange(false, std::memory_order_relaxed); }
   // Fails the waiter with `canceled` if its client has gone. Only for a proposal that isn't in Raft's log.
   void drop_if_abandoned(uint64_t id);
   // Passes the result to the waiter. Returns false if there is none.
   bool trigger(uint64_t id, std::unique_ptr<apply::Result> result);
   bool fail(uint64_t id, absl::Status status);
+  // For a proposal that Raft has dropped, which counts as failed.
+  void fail_dropped(uint64_t id, absl::Status status) {
+    if (fail(id, std::move(status))) metrics_.on_dropped();
+  }
   // Passes several results to their waiters, with one task per executor. Empties `responses`.
   void trigger_all(std::vector<Completion>& responses);
 
@@ -164,6 +173,7 @@ class WaitTable {
   std::deque<Due> rising_ ABSL_GUARDED_BY(mutex_);
   std::priority_queue<Due, std::vector<Due>, std::greater<>> others_ ABSL_GUARDED_BY(mutex_);
   absl::Status closed_ ABSL_GUARDED_BY(mutex_);
+  std::atomic<bool> has_remote_entries_ = false;
 };
 
 }  // namespace holdfast::consensus

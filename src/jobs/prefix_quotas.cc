@@ -12,7 +12,7 @@ namespace {
 constexpr env::Duration kReloadInterval = std::chrono::seconds(1), kMeasurementInterval = std::chrono::seconds(5);
 constexpr env::Duration kMeasurementTimeMax = std::chrono::milliseconds(100);  // further rules wait for the next one
 constexpr int kMeasurementPauseFactor = 100;  // so that millions of prefixes take 1 % of a core
-constexpr int kBatchTimeoutHeartbeats = 10;
+constexpr int kBatchTimeoutHeartbeats = 10, kFlowPeriodHeartbeats = 4;
 
 // Finds the fullest prefix of one rule.
 struct FullestPrefix {
@@ -48,6 +48,7 @@ PrefixQuotas::PrefixQuotas(Parts parts)
       parts_(parts),
       last_used_(parts.config.first_prefix_rules),
       state_{std::make_shared<limits::PrefixRules>()} {
+  install_gate(state_.rules);
   enforce(parts_.config.first_prefix_rules);
 }
 
@@ -85,15 +86,18 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
     state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;
   next_measurement_ = {};
   parts_.auth_precheck.set_checks_permissions(!state_.rules->all().empty());
-  std::unique_ptr<consensus::PrefixGate> gate;
-  if (!state_.rules->all().empty())
-    gate = std::make_unique<consensus::PrefixGate>(
-        consensus::PrefixGate::Parts{.rules = state_.rules,
-                                     .store = [this] { return parts_.member.store(); },
-                                     .waits = parts_.waits,
-                                     .on_refused = std::bind_front(&PrefixQuotas::on_refused, this)},
-        consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
-                                       kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval});
+  install_gate(state_.rules);
+}
+
+void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules) {
+  auto gate = std::make_unique<consensus::PrefixGate>(
+      consensus::PrefixGate::Parts{.rules = std::move(rules),
+                                   .store = [this] { return parts_.member.store(); },
+                                   .waits = parts_.waits,
+                                   .on_refused = std::bind_front(&PrefixQuotas::on_refused, this)},
+      consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
+                                     kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
+                                     kFlowPeriodHeartbeats * parts_.config.heartbeat_interval});
   parts_.raft.executor().post(
       [&raft = parts_.raft, gate = std::move(gate)]() mutable { raft.set_gate(std::move(gate)); });
 }

@@ -55,6 +55,7 @@ class PrefixQuotas final : public PeriodicJob {
   void run() override;
   void reload();
   void enforce(const absl::StatusOr<std::string>& text);
+  void install_gate(std::shared_ptr<const limits::PrefixRules> rules);
   void measure();
   std::string find_problem(const limits::PrefixRules& rules, const limits::PrefixRule& rule, int64_t used_bytes,
                            const mvcc::KeyIndex& index) const;

@@ -126,9 +126,9 @@ inline constexpr LimitRow kLimitTable[] = {
      "The call fails. It also does if its client reads nothing for a third of this time. A database that a snapshot "
      "has replaced is kept as long for its unread answers."},
     {&Limits::proposed_bytes, "limit-proposed-bytes", "bytes",
-     "With rules in --prefix-quotas-file: size of the writes that a member has proposed and not yet applied (0: 1 "
-     "MiB).",
-     "Further ones wait, and their prefixes take turns."},
+     "Size of the writes that a member has proposed and not yet applied (0: 1 MiB). Without prefix rules, a writer "
+     "that is alone may exceed it.",
+     "Further ones wait, and their clients and prefixes take turns."},
     {&Limits::value_copies, "limit-value-copies", "puts",
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",
      "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},

@@ -238,6 +238,35 @@ TEST_F(Prefixes, RulesFollowTheFileUnlessItIsWrong) {
   }
 }
 
+TEST_F(Prefixes, AQuietPrefixOvertakesWithoutAnyRule) {
+  w.config.limits.proposed_bytes.value = 50'000;
+  boot("");
+  for (int i = 0; i < 50; ++i) put("/registry/leases/n" + std::to_string(i) + "/key", 20'000, 1, 'a');
+  put("/registry/leases/kube-system/key", 200, 1, 'q');
+  const std::string order = in_order();
+  ASSERT_EQ(order.size(), 51u);
+  EXPECT_LT(order.find('q'), 3u);
+}
+
+TEST(WriteFlows, TheWindowGrowsOnlyForAWriterThatIsAlone) {
+  constexpr size_t kWindow = 1 << 20;
+  limits::WriteFlows flows(kWindow, 400ms);
+  env::Instant now = env::Instant() + 1h;
+  const auto write_for = [&](env::Duration time, bool has_remote_writes = false) {
+    for (const env::Instant end = now + time; now < end; now = now + 10ms) {
+      flows.advance(now, has_remote_writes);
+      for (const uint64_t connection : {1, 2}) EXPECT_EQ(flows.add({{}, connection}, "a/k", kWindow).extra_bytes, 0u);
+      flows.on_applied(2 * kWindow);
+    }
+    return flows.window() / kWindow;
+  };
+  EXPECT_EQ(write_for(1s), 81u);
+  EXPECT_GT(flows.add({{}, 3}, "a/k", 500).extra_bytes, flows.add({{}, 1}, "b/k", 500).extra_bytes);
+  EXPECT_EQ(write_for(10s), 1u);
+  EXPECT_EQ(write_for(10s), 81u);
+  EXPECT_EQ(write_for(10ms, true), 1u);
+}
+
 TEST_F(Prefixes, TakeTurnsByBytesAndWeight) {
   w.config.limits.proposed_bytes.value = 50'000;
   boot("*/ weight=1\nc/ weight=3");
