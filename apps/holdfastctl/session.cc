@@ -62,22 +62,23 @@ std::string advice(const absl::Status& status, const std::string& program, const
   return "";
 }
 
-constexpr std::string_view kPrefix = "ETCDCTL_";
+constexpr std::string_view kPrefix = "ETCDCTL_", kOwnPrefix = "HOLDFASTCTL_";
 // ETCDCTL_API chose between two versions until etcd 3.5, and many scripts still set it. The others belong to `watch`.
 constexpr std::string_view kNotFlags[] = {"ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END"};
 
-std::string variable_of(const cli::Flag& flag) {
-  return fmt::format("{}{}", kPrefix, absl::AsciiStrToUpper(absl::StrReplaceAll(flag.name, {{"-", "_"}})));
+std::string variable_of(const std::string& flag, std::string_view prefix = kPrefix) {
+  return fmt::format("{}{}", prefix, absl::AsciiStrToUpper(absl::StrReplaceAll(flag, {{"-", "_"}})));
 }
 
 void warn_of_unknown_variables(const cli::Flags& flags) {
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string_view text = *entry;
     const std::string_view name = text.substr(0, text.find('='));
-    if (!name.starts_with(kPrefix)) continue;
-    const bool known =
-        std::find(std::begin(kNotFlags), std::end(kNotFlags), name) != std::end(kNotFlags) ||
-        std::any_of(flags.begin(), flags.end(), [&](const auto* flag) { return variable_of(*flag) == name; });
+    const std::string_view prefix = name.starts_with(kPrefix) ? kPrefix : kOwnPrefix;
+    if (!name.starts_with(prefix)) continue;
+    const bool known = std::find(std::begin(kNotFlags), std::end(kNotFlags), name) != std::end(kNotFlags) ||
+                       std::any_of(flags.begin(), flags.end(),
+                                   [&](const auto* flag) { return variable_of(flag->name, prefix) == name; });
     if (!known) fmt::print(stderr, "Warning: unrecognized environment variable {}\n", name);
   }
 }
@@ -131,6 +132,13 @@ class HiddenInput {
 
 }  // namespace
 
+std::string variable_for(const std::string& flag) {
+  for (const std::string_view prefix : {kPrefix, kOwnPrefix})
+    if (const char* value = std::getenv(variable_of(flag, prefix).c_str()); value != nullptr && *value != '\0')
+      return variable_of(flag, prefix);
+  return "";
+}
+
 std::vector<cli::Flag> CommandContext::global_flags() {
   GlobalOptions& o = options_;
   std::vector<cli::Flag> flags = {
@@ -166,9 +174,11 @@ std::vector<cli::Flag> CommandContext::global_flags() {
 void CommandContext::read_environment() {
   environment_read_ = true;
   for (cli::Flag* flag : flags_) {
-    const std::string variable = variable_of(*flag);
+    const std::string variable = variable_for(flag->name), own = variable_of(flag->name, kOwnPrefix);
     const char* value = std::getenv(variable.c_str());
-    if (value == nullptr || *value == '\0') continue;
+    if (value == nullptr) continue;
+    if (variable != own && std::getenv(own.c_str()) != nullptr)
+      fmt::print(stderr, "Warning: {} overrides {}\n", variable, own);
     if (flag->changed)
       throw cli::Exit{cli::kExitError,
                       fmt::format("conflicting environment variable is shadowed by corresponding "
@@ -182,7 +192,7 @@ void CommandContext::read_environment() {
   for (const cli::Flag* flag : flags_) {
     if (options_.debug) {
       const bool secret = flag->name == "password" || flag->name == "user" || flag->name == "auth-jwt-token";
-      fmt::print(stderr, "{}={}\n", variable_of(*flag), secret && !flag->value().empty() ? "***" : flag->value());
+      fmt::print(stderr, "{}={}\n", variable_of(flag->name), secret && !flag->value().empty() ? "***" : flag->value());
     }
     if ((flag->name == "cert" || flag->name == "key" || flag->name == "cacert") && flag->changed &&
         flag->value().empty())
@@ -265,7 +275,7 @@ std::string CommandContext::connection_flags() {
   std::string text;
   for (const char* name : {"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "user"}) {
     const cli::Flag& flag = *cli::find_flag(flags_, name);
-    if (!is_set(name) || std::getenv(variable_of(flag).c_str()) != nullptr) continue;
+    if (!is_set(name) || !variable_for(name).empty()) continue;
     const std::string value = flag.value();
     text += fmt::format(" --{}={}", name, shell_word(flag.name == "user" ? value.substr(0, value.find(':')) : value));
   }

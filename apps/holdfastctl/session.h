@@ -142,4 +142,7 @@ std::string prompt_password(const std::string& prompt);
 int64_t parse_lease(std::string_view text, std::string_view what = "bad lease ID arg");
 uint64_t parse_member(std::string_view text);
 
+// Returns the name of the environment variable that sets a global flag, or "". ETCDCTL_* overrides HOLDFASTCTL_*.
+std::string variable_for(const std::string& flag);
+
 }  // namespace holdfast::ctl

@@ -78,7 +78,7 @@ cli::Command options_command(CommandContext& session) {
   command.summary = "Show the flags that all commands have";
   command.description =
       "Show the flags that all commands have. Each can also come from an environment variable: "
-      "--write-out\nfrom ETCDCTL_WRITE_OUT.";
+      "--write-out\nfrom ETCDCTL_WRITE_OUT or HOLDFASTCTL_WRITE_OUT.";
   command.group = kUtilityGroup;
   command.run = [&session](const cli::Arguments&) {
     for (cli::Flag* flag : session.flags()) flag->hidden = false;

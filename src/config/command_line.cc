@@ -131,12 +131,33 @@ std::string environment_value(const ProcessEnvironment& process_environment, std
   return "";
 }
 
-// Applies the ETCD_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
+constexpr std::string_view kEtcdPrefix = "ETCD_", kOwnPrefix = "HOLDFAST_";
+
+std::string own_environment_name(std::string_view flag) {
+  return environment_name(flag).replace(0, kEtcdPrefix.size(), kOwnPrefix);
+}
+
+// Kubernetes sets variables such as ETCD_SERVICE_HOST for each service, so only a near miss counts as an ignored setting.
+void note_unrecognized(const std::string& variable, std::vector<Notice>& notices) {
+  const bool is_own = variable.starts_with(kOwnPrefix);
+  const ServerFlag* nearest = nearest_flag(variable.substr(is_own ? kOwnPrefix.size() : 0));
+  const std::string meant =
+      nearest == nullptr ? variable : (is_own ? own_environment_name : environment_name)(nearest->name);
+  // Without the value, which may be a password for another program.
+  Notice notice{LogLevel::warn, "unrecognized environment variable", {{"environment-variable", variable}}};
+  if (meant != variable) notice.fields.emplace_back("hint", fmt::format("did you mean {}?", meant));
+  if (meant != variable && edit_distance(meant, variable) <= 2)
+    notice.ignored = fmt::format("{} (did you mean {}?)", variable, meant);
+  if (!is_own || meant != variable) notices.push_back(std::move(notice));
+}
+
+// Applies the ETCD_* and HOLDFAST_* variables (FLG-02). Returns an error if a flag and its variable are both given, even with the same
 // value.
 absl::Status apply_environment(const ProcessEnvironment& process_environment, ServerConfig& config,
                                std::vector<Notice>& notices) {
   std::map<std::string, const ServerFlag*> by_variable;
-  for (const ServerFlag& flag : flag_table()) by_variable[environment_name(flag.name)] = &flag;
+  for (const ServerFlag& flag : flag_table())
+    by_variable[environment_name(flag.name)] = by_variable[own_environment_name(flag.name)] = &flag;
   std::set<std::string> ignored;
   for (std::string_view name : ignored_flags()) ignored.insert(environment_name(name));
 
@@ -152,12 +173,16 @@ absl::Status apply_environment(const ProcessEnvironment& process_environment, Se
   absl::Status failure;
   std::vector<Notice> unrecognized;
   for (const auto& [variable, value] : variables) {
-    if (variable.rfind("ETCD_", 0) != 0) continue;
+    if (!variable.starts_with(kEtcdPrefix) && (!variable.starts_with(kOwnPrefix) || value.empty())) continue;
     const auto invalid_value = [&variable = variable, &value = value](const absl::Status& why) {
       return absl::InvalidArgumentError(
           fmt::format("invalid value {} for {}: {}", go_quote(value), variable, std::string(why.message())));
     };
     const auto known = by_variable.find(variable);
+    if (known != by_variable.end() && variable.starts_with(kOwnPrefix))
+      if (const std::string twin = environment_name(known->second->name);
+          !environment_value(process_environment, twin).empty())
+        return invalid_argument(fmt::format("both {} and {} are set; unset one of them", twin, variable));
     if (known != by_variable.end() && config.explicitly_set.count(std::string(known->second->name)) > 0)
       return absl::InvalidArgumentError(
           fmt::format("conflicting environment variable is shadowed by corresponding command-line flag (either "
@@ -170,12 +195,7 @@ absl::Status apply_environment(const ProcessEnvironment& process_environment, Se
       continue;
     }
     if (value.empty() || (known == by_variable.end() && ignored.count(variable) == 0)) {
-      // Without the value, which may be a password for another program.
-      unrecognized.push_back(
-          {LogLevel::warn, "unrecognized environment variable", {{"environment-variable", variable}}});
-      if (const ServerFlag* nearest = nearest_flag(variable); nearest != nullptr && known == by_variable.end())
-        unrecognized.back().fields.emplace_back("hint",
-                                                fmt::format("did you mean {}?", environment_name(nearest->name)));
+      note_unrecognized(variable, unrecognized);
       continue;
     }
     if (known == by_variable.end()) continue;
@@ -237,13 +257,16 @@ void note_ignored_settings(const ProcessEnvironment& process_environment, const 
   std::vector<std::string> ignored;
   for (const ServerFlag& flag : flag_table()) {
     if (flag.name == "config-file") continue;
-    const std::string variable = environment_name(flag.name);
+
     if (config.explicitly_set.contains(std::string(flag.name))) ignored.push_back(fmt::format("--{}", flag.name));
-    if (!environment_value(process_environment, variable).empty()) ignored.push_back(variable);
+    for (const std::string& variable : {environment_name(flag.name), own_environment_name(flag.name)})
+      if (!environment_value(process_environment, variable).empty()) ignored.push_back(variable);
   }
   if (!ignored.empty())
-    notices.push_back(
-        {LogLevel::warn, "these settings have no effect beside a configuration file", {{"settings", ignored}}});
+    notices.push_back({LogLevel::warn,
+                       "these settings have no effect beside a configuration file",
+                       {{"settings", ignored}},
+                       fmt::format("{} (--config-file replaces all flags and variables)", fmt::join(ignored, ", "))});
 }
 
 absl::Status read_file_settings(ProcessEnvironment& process_environment, const std::string& path, ServerConfig& config,
@@ -317,7 +340,8 @@ void settle_defaults(ServerConfig& config, const ProcessEnvironment& process_env
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
 absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome) {
   ServerConfig& config = outcome.config;
-  if (config.config_file.empty()) config.config_file = environment_value(process_environment, "ETCD_CONFIG_FILE");
+  for (const char* variable : {"ETCD_CONFIG_FILE", "HOLDFAST_CONFIG_FILE"})
+    if (config.config_file.empty()) config.config_file = environment_value(process_environment, variable);
   const bool from_file = !config.config_file.empty();
   absl::Status status;
   if (from_file) {
@@ -390,10 +414,13 @@ Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& proce
   }
   outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", command}}});
   if (!status.ok()) {
-    outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", std::string(status.message())}}});
+    outcome.error = message(status);
+    outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", outcome.error}}});
     return leave(std::move(outcome), 1);
   }
   settle_defaults(outcome.config, process_environment, outcome.notices);
+  for (const Notice& notice : outcome.notices)
+    if (!notice.ignored.empty()) outcome.config.ignored_settings.push_back(notice.ignored);
   return outcome;
 }
 

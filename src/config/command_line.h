@@ -1,4 +1,4 @@
-// Reads the configuration from the arguments, the ETCD_* environment variables and --config-file, as etcd does
+// Reads the configuration from the arguments, the ETCD_* or HOLDFAST_* variables and --config-file, as etcd does
 // (FLG-01..FLG-11). It neither prints nor exits; the outcome contains the texts to print and the exit code. The only
 // I/O is through ProcessEnvironment::read_file.
 //
@@ -33,6 +33,7 @@ struct Notice {
   LogLevel level;
   std::string message;
   std::vector<LogField> fields;
+  std::string ignored = {};  // if it is about a setting that has no effect: which one, and why
 };
 
 // Returns the warning that a setting of an older etcd was given, with what to write instead.
@@ -44,6 +45,7 @@ struct Outcome {
   enum class Next : uint8_t { run, leave };
   Next next = Next::run;
   int exit_code = 0;  // if next is leave
+  std::string error;  // why the settings are invalid; also in `notices`
   std::string to_stdout;
   std::string to_stderr;
   std::vector<Notice> notices;  // in order; must be logged in both cases

@@ -191,7 +191,8 @@ struct ServerConfig {
 
   // Source of the settings
   std::string config_file;
-  std::set<std::string> explicitly_set;  // flag names given by flag, environment or file
+  std::set<std::string> explicitly_set;       // flag names given by flag, environment or file
+  std::vector<std::string> ignored_settings;  // given, but without effect; each with the reason
 
   Resolved resolved;
 

@@ -370,8 +370,11 @@ class FileReader {
     return invalid_argument(fmt::format("the key `{}` would have no effect; write {}", path, place_in_file(flag)));
   }
 
-  void warn(std::string message, const std::string& path, const std::string& hint) {
-    notices_.push_back({LogLevel::warn, std::move(message), {{"key", path}, {"hint", hint}}});
+  void warn(const std::string& message, const std::string& path, const std::string& hint) {
+    notices_.push_back({LogLevel::warn,
+                        message,
+                        {{"key", path}, {"hint", hint}, {"line", line_}},
+                        fmt::format("`{}` in {}, line {} ({}; {})", path, config_.config_file, line_, message, hint)});
   }
 
   const Outline& outline_;
