@@ -175,7 +175,8 @@ Prober::Prober(const TransportEnvironment& environment, MemberId remote, UrlPick
                std::string_view name)
     : environment_(environment), remote_(remote), picker_(std::move(picker)), series_(series), name_(name) {
   report_timer_ = environment_.thread.post_after(kReportUnwell, [this] { report(); });
-  probe();
+  // Not at once, because the wait for a peer that is still starting would distort the average for minutes.
+  probe_timer_ = environment_.thread.post_after(kReportUnwell - std::chrono::seconds(1), [this] { probe(); });
 }
 
 Prober::~Prober() {
