@@ -1,19 +1,18 @@
 #include "apps/holdfast/inspection.h"
 
-#include <openssl/err.h>
-#include <openssl/pem.h>
-
 #include <algorithm>
-#include <ctime>
-#include <memory>
 
 #include "absl/strings/str_split.h"
+#include "api/quota.h"
+#include "apply/alarm_store.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/flag_table.h"
 #include "config/settings_report.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
+#include "rpc/monitor_service.h"
 #include "wal/wal.h"
 
 namespace holdfast::app {
@@ -60,49 +59,106 @@ std::string log_without_secrets(const std::string& log, const config::ServerConf
   return text;
 }
 
-// Returns when each certificate of a PEM file expires, in Unix seconds.
-std::vector<int64_t> expiry_times(const std::string& path) {
-  std::vector<int64_t> times;
-  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
-  while (X509* certificate = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr) {
-    std::tm time{};
-    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &time) == 1) times.push_back(timegm(&time));
-    X509_free(certificate);
-  }
-  ERR_clear_error();
-  return times;
-}
+constexpr char kSyncMetric[] = "etcd_disk_wal_fsync_duration_seconds",
+               kSlowWatchersMetric[] = "etcd_debugging_mvcc_slow_watcher_total";
+// Those that doctor::diagnose() reads.
+constexpr const char* kCheckedMetrics[] = {kSyncMetric,
+                                           kSlowWatchersMetric,
+                                           "etcd_debugging_mvcc_pending_events_total",
+                                           "etcd_debugging_mvcc_current_revision",
+                                           "etcd_debugging_mvcc_compact_revision",
+                                           "etcd_debugging_mvcc_keys_total",
+                                           "etcd_server_proposals_pending",
+                                           "holdfast_server_quota_used_ratio",
+                                           "holdfast_backend_damaged_records",
+                                           "holdfast_backend_damaged_structure",
+                                           "holdfast_backend_repairs_total",
+                                           "holdfast_wal_corrupt",
+                                           "holdfast_scrub_last_completed_timestamp_seconds"};
+constexpr env::Duration kSampleSpan = std::chrono::minutes(5), kSampleDistance = std::chrono::seconds(10);
+// A new member needs time for its first scrub.
+constexpr env::Duration kFirstScrubTime = std::chrono::hours(6);
 
 }  // namespace
 
-void Inspection::describe(holdfastpb::InspectResponse& response) {
+void Inspection::observe(doctor::MemberReport& report) const {
+  const consensus::MemberInfo& info = parts_.member.info();
+  report.status.set_raftindex(info.committed().value);  // before the applied index, so that load doesn't look like lag
+  report.status.mutable_header()->set_revision(info.store()->current_revision().value);
+  report.status.set_dbsize(info.db_size());
+  report.status.set_dbsizeinuse(info.db_size_in_use());
+  report.status.set_dbsizequota(api::Quota(parts_.config.quota_backend_bytes).limit_bytes());
+  const cluster::MemberStatus& self = report.view.emplace(parts_.member.status());
+  const auto own = std::ranges::find(self.members, self.id, &membership::MemberRecord::id);
+  report.member = doctor::to_message(own != self.members.end() ? *own : membership::MemberRecord{.id = self.id});
+  report.member.set_name(self.name);
+  if (!report.member.clienturls().empty()) report.endpoint = report.member.clienturls(0);
+  etcdserverpb::AlarmResponse alarms;
+  for (const apply::Alarm& alarm : info.alarms()) {
+    etcdserverpb::AlarmMember& to = *alarms.add_alarms();
+    to.set_memberid(alarm.member.value);
+    to.set_alarm(static_cast<etcdserverpb::AlarmType>(alarm.type));
+  }
+  report.alarms = std::move(alarms);
+}
+
+// The fsync histogram covers only the last minutes.
+void Inspection::read_metrics(doctor::MemberReport& report) {
+  for (const char* name : kCheckedMetrics) report.metrics.merge(doctor::parse_metrics(parts_.metrics.render(name)));
+  const env::Instant now = parts_.clock.now();
+  if (samples_.empty() || now - samples_.back().time >= kSampleDistance) samples_.push_back({now, report.metrics});
+  while (now - samples_.front().time > kSampleSpan) samples_.pop_front();
+  for (auto& [name, value] : report.metrics)
+    if (name.starts_with(kSyncMetric) && now - started_ > kSampleSpan) value -= samples_.front().metrics[name];
+  if (samples_.size() > 1)
+    report.lagging_watchers =
+        std::min(report.metrics[kSlowWatchersMetric], samples_[samples_.size() - 2].metrics[kSlowWatchersMetric]);
+  const os::ProcessUsage usage = os::read_process_usage();
+  report.metrics["process_open_fds"] = static_cast<double>(usage.open_descriptors);
+  report.metrics["process_max_fds"] = static_cast<double>(usage.descriptors_max);
+}
+
+doctor::MemberReport Inspection::inspect() {
+  doctor::MemberReport report;
+  observe(report);
+  read_metrics(report);
+  cluster::MemberStatus self = parts_.member.status();
+  std::vector<cluster::Finding>& findings = report.findings.emplace(parts_.settings_watch.check(self.members.size()));
+  if (const auto finding = check_stored_peer_url(parts_.config, self.id, self.members)) findings.push_back(*finding);
+  const double interval = env::in_seconds(parts_.config.scrub_interval);
+  const double unscrubbed =
+      static_cast<double>(self.unix_ms) / 1e3 - report.metrics["holdfast_scrub_last_completed_timestamp_seconds"];
+  if (interval > 0 && unscrubbed > std::max(2 * interval, env::in_seconds(kFirstScrubTime)) &&
+      parts_.clock.now() - started_ > kFirstScrubTime)
+    findings.push_back({cluster::Severity::unknown, "not-examined",
+                        fmt::format("{} has completed no scrub for twice its --scrub-interval.", self.name),
+                        "Corruption may go unnoticed.",
+                        "Run `holdfastctl scrub` on this member, which reports what stops the scrub."});
+
+  holdfastpb::InspectResponse& response = report.inspection;
   response.set_version(std::string(config::kHoldfastVersion));
-  response.set_settings(settings_without_secrets(config_));
-  response.set_log(log_without_secrets(log_.tail(), config_));
-  add_certificates(response);
-  if (!wal::exists(files_, wal_directory_).value_or(true)) response.add_missing_files(wal_directory_ + "/*.wal");
-  if (!files_.exists(database_).value_or(true)) response.add_missing_files(database_);
-  if (!measured_at_ || clock_.now() - *measured_at_ > kMeasurementAgeMax) {
-    const std::string path = wal_directory_ + "/doctor.tmp";
-    files_.remove(path).IgnoreError();  // a crash may have left it
-    syncs_ = measure_syncs(files_, clock_, path, kMeasuredSyncs, kMeasurementTime);
-    measured_at_ = clock_.now();
+  parts_.settings_watch.add_certificates(response);
+  parts_.describe_backup(response);
+  rpc::describe_rules(parts_.member.prefix_quotas().state(), parts_.clock.now(), response);
+  const std::string wal = parts_.settings.wal_path(), database = parts_.settings.backend_path();
+  if (!wal::exists(parts_.files, wal).value_or(true)) response.add_missing_files(wal + "/*.wal");
+  if (!parts_.files.exists(database).value_or(true)) response.add_missing_files(database);
+  self.health = {response.version(), response.rules_digest(), parts_.settings_watch.shared_settings(), {}};
+  report.view = std::move(self);
+  return report;
+}
+
+void Inspection::add_details(holdfastpb::InspectResponse& response) {
+  response.set_settings(settings_without_secrets(parts_.config));
+  response.set_log(log_without_secrets(parts_.log.tail(), parts_.config));
+  if (!measured_at_ || parts_.clock.now() - *measured_at_ > kMeasurementAgeMax) {
+    const std::string path = parts_.settings.wal_path() + "/doctor.tmp";
+    parts_.files.remove(path).IgnoreError();  // a crash may have left it
+    syncs_ = measure_syncs(parts_.files, parts_.clock, path, kMeasuredSyncs, kMeasurementTime);
+    measured_at_ = parts_.clock.now();
   }
   if (!syncs_.ok()) return response.set_sync_error(std::string(message(syncs_.status())));
   for (const env::Duration sync : *syncs_) response.add_sync_us(sync / std::chrono::microseconds(1));
-}
-
-void Inspection::add_certificates(holdfastpb::InspectResponse& response) const {
-  for (const std::string_view flag : {"cert-file", "client-cert-file", "trusted-ca-file", "peer-cert-file",
-                                      "peer-client-cert-file", "peer-trusted-ca-file"}) {
-    const std::vector<int64_t> times = expiry_times(config::value_text(*config::find_flag(flag), config_));
-    if (times.empty()) continue;
-    // A chain needs all its certificates, but a CA bundle may keep an old CA along with its successor.
-    const int64_t expiry = flag.ends_with("ca-file") ? std::ranges::max(times) : std::ranges::min(times);
-    auto& certificate = *response.add_certificates();
-    certificate.set_flag(std::string(flag));
-    certificate.set_expires_in_s(expiry - clock_.unix_nanoseconds() / 1'000'000'000);
-  }
 }
 
 absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files, const env::Clock& clock,

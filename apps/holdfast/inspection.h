@@ -1,21 +1,23 @@
-// Inspection collects diagnostics about the server process and its host for `holdfastctl doctor`: the settings and the
-// server log (both redacted), certificate expiry, missing files, and fsync latency. Not thread-safe. Its arguments must
-// outlive it.
+// Inspection observes a running member, its process and its host, for the member's own checks and for `holdfastctl
+// doctor`. Except for observe(), it may block, and must be used on one thread. Its parts must outlive it.
 #pragma once
 
+#include <deque>
+#include <functional>
+#include <map>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "apps/holdfast/settings_check.h"
 #include "config/config.h"
+#include "doctor/report.h"
 #include "env/clock.h"
 #include "env/file_system.h"
+#include "member/member.h"
+#include "os/prometheus_metrics.h"
 #include "os/zap_logger.h"
-
-namespace holdfastpb {
-class InspectResponse;
-}
 
 namespace holdfast::app {
 
@@ -26,28 +28,36 @@ absl::StatusOr<std::vector<env::Duration>> measure_syncs(env::FileSystem& files,
 
 class Inspection {
  public:
-  Inspection(const config::ServerConfig& config, std::string wal_directory, std::string database, os::ZapLogger& log,
-             env::FileSystem& files, const env::Clock& clock)
-      : config_(config),
-        wal_directory_(std::move(wal_directory)),
-        database_(std::move(database)),
-        log_(log),
-        files_(files),
-        clock_(clock) {}
+  struct Parts {
+    const config::ServerConfig& config;
+    const cluster::MemberConfig& settings;
+    SettingsWatch& settings_watch;
+    const member::Member& member;
+    os::PrometheusMetrics& metrics;
+    os::ZapLogger& log;
+    env::FileSystem& files;
+    const env::Clock& clock;
+    std::function<void(holdfastpb::InspectResponse&)> describe_backup;
+  };
+  explicit Inspection(Parts parts) : parts_(std::move(parts)) {}
 
-  // Fills `response` with the diagnostics. Unless it has a recent measurement of the fsync latency, it blocks to take
-  // one, for at most half a second plus one fsync.
-  void describe(holdfastpb::InspectResponse& response);
+  // See doctor::FindingMonitor::Parts.
+  doctor::MemberReport inspect();
+  void observe(doctor::MemberReport& report) const;
+  // Adds the settings and the server log, both redacted, and the fsync latency. Unless it has a recent measurement of
+  // that, it takes one, for at most half a second plus one fsync.
+  void add_details(holdfastpb::InspectResponse& response);
 
  private:
-  void add_certificates(holdfastpb::InspectResponse& response) const;
+  void read_metrics(doctor::MemberReport& report);
 
-  const config::ServerConfig& config_;
-  const std::string wal_directory_, database_;
-  os::ZapLogger& log_;
-  env::FileSystem& files_;
-  const env::Clock& clock_;
-
+  const Parts parts_;
+  const env::Instant started_ = parts_.clock.now();
+  struct Sample {
+    env::Instant time;
+    std::map<std::string, double> metrics;
+  };
+  std::deque<Sample> samples_;  // of the last minutes
   std::optional<env::Instant> measured_at_;
   absl::StatusOr<std::vector<env::Duration>> syncs_;
 };

@@ -124,7 +124,7 @@ std::string start_error(const absl::Status& status, const config::ServerConfig& 
   return text;
 }
 
-int serve(const config::Outcome& outcome, const sigset_t& signals) {
+int serve(const config::Outcome& outcome, const std::function<config::Outcome()>& read_again, const sigset_t& signals) {
   os::SystemClock clock;
   auto opened = os::open_zap_logger(log_destinations(outcome.config), log_options(outcome.config), clock);
   if (!opened.ok()) {
@@ -147,10 +147,11 @@ int serve(const config::Outcome& outcome, const sigset_t& signals) {
   handle_database_crashes(
       backend::suspect_path(cluster::MemberConfig{.data_dir = outcome.config.data_dir}.backend_path()));
   std::atomic<bool> removed{false};
-  RunningServer server(outcome.config, clock, log, process, [&removed] {
+  const auto request_stop = [&removed] {
     removed = true;
     kill(getpid(), SIGTERM);  // wakes sigwait()
-  });
+  };
+  RunningServer server(outcome.config, clock, log, process, request_stop, read_again);
   const auto interrupted = [] {
     sigset_t pending;
     sigpending(&pending);
@@ -207,16 +208,20 @@ int main(int argc, char** argv) {
 
   os::PosixFileSystem files;
   config::ProcessEnvironment process_environment;
-  process_environment.environment = app::environment();
+
   process_environment.architecture = config::built_for();
   process_environment.read_file = [&files](const std::string& path) {
     return env::read_file(files, path, config::kConfigFileBytesMax);
   };
   process_environment.default_host = os::find_default_host();
-  const config::Outcome outcome = config::read_configuration(arguments, process_environment);
+  const auto read_configuration = [&, variables = app::environment()] {
+    process_environment.environment = variables;
+    return config::read_configuration(arguments, process_environment);
+  };
+  const config::Outcome outcome = read_configuration();
   if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);
   if (outcome.next == config::Outcome::Next::leave) return app::leave(outcome);
-  return app::serve(outcome, signals);
+  return app::serve(outcome, read_configuration, signals);
 }

@@ -21,7 +21,6 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
 
 absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::ServerConfig& config,
                                                                  const cluster::Environment& environment) {
-  RETURN_IF_ERROR(check_backup_settings(config, environment.files, environment.clock));
   std::unique_ptr<MemberBackup> self(new MemberBackup(config, environment));
   auto key = backup::EncryptionKey::load(environment.files, config.backup_key_file);
   RETURN_IF_ERROR(key.status());

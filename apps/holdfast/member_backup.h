@@ -16,7 +16,7 @@ absl::Status check_backup_settings(const config::ServerConfig& config, env::File
 
 class MemberBackup {
  public:
-  // Errors: those of check_backup_settings(). `config` must outlive the result.
+  // `config` must have passed check_backup_settings(), and outlive the result.
   static absl::StatusOr<std::unique_ptr<MemberBackup>> open(const config::ServerConfig& config,
                                                             const cluster::Environment& environment);
 

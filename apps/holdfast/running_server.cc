@@ -23,6 +23,7 @@
 #include "client_grpc/network_transport.h"
 #include "config/config.h"
 #include "config/settings_report.h"
+#include "doctor/finding_monitor.h"
 #include "gateway/gateway.h"
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
@@ -179,6 +180,9 @@ struct RunningServer::Parts {
   // Both are null without --enable-distributed-tracing.
   std::unique_ptr<SpanOutput> spans;
   std::unique_ptr<tracing::CallTracer> tracer;
+  std::unique_ptr<SettingsWatch> settings_watch;
+  std::unique_ptr<Inspection> inspection;
+  std::unique_ptr<doctor::FindingMonitor> findings;
   std::unique_ptr<monitor::ClusterHistory> history;
   std::unique_ptr<rpc::MonitorService> monitor;
   std::unique_ptr<grpc::GrpcServer> grpc;
@@ -194,12 +198,13 @@ struct RunningServer::Parts {
 };
 
 RunningServer::RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log,
-                             os::ProcessExit& process, Task request_stop)
+                             os::ProcessExit& process, Task request_stop, std::function<config::Outcome()> read_again)
     : config_(config),
       clock_(clock),
       log_(log),
       process_(process),
       request_stop_(std::move(request_stop)),
+      read_again_(std::move(read_again)),
       parts_(std::make_unique<Parts>(config, clock)) {
   if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
     parts_->profiles = std::make_unique<ProfileEndpoints>(clock);
@@ -221,8 +226,8 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
     report_closed_connections(w.timers, w.peer_memory, "--limit-peer-memory", log_);
   });
   RETURN_IF_ERROR(open_span_output());
-  RETURN_IF_ERROR(open_backup());
   RETURN_IF_ERROR(find_names(interrupted));
+  RETURN_IF_ERROR(open_backup());
   RETURN_IF_ERROR(open_peer_server());
   RETURN_IF_ERROR(bind_client_ports());
   RETURN_IF_ERROR(bind_metrics_ports());
@@ -230,6 +235,7 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(open_audit_log());
   create_boot();
   RETURN_IF_ERROR(open_member(interrupted));
+  open_findings();
   // The probes on these ports report "starting" until a restored member has a second voter.
   if (!parts_->boot->is_restored_alone()) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
@@ -244,12 +250,12 @@ constexpr auto kQueryInterval = std::chrono::milliseconds(100);
 
 absl::Status RunningServer::find_names(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
-  auto settings = member_settings(config_);
+  auto settings = validate_settings(config_, w.files, clock_, log_);
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
   w.settings.client_memory = &w.client_memory;
-  RETURN_IF_ERROR(read_auth_settings(config_, w.files, log_, w.settings));
+  w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.files, clock_);
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   if (config_.discovery.srv_domain.empty()) return absl::OkStatus();
   // The SRV records stand in for --initial-cluster, which only a new member needs.
@@ -499,7 +505,9 @@ void RunningServer::open_services() {
   grpc::GrpcOptions grpc_options = grpc_settings(config_, w.limits);
   grpc_options.read_ahead_bytes = [&w] {
     const bool has_shares = !w.member->prefix_quotas().rules()->all().empty();
-    return has_shares ? std::min(w.limits.client_memory.value / 8, w.limits.connection_memory.value / 2) : 0;
+    return has_shares || w.client_memory.plentiful()
+               ? std::min(w.limits.client_memory.value / 8, w.limits.connection_memory.value / 2)
+               : 0;
   };
   w.grpc =
       std::make_unique<grpc::GrpcServer>(std::move(grpc_options), w.tracer ? w.tracer.get() : &w.services->observer());
@@ -536,13 +544,39 @@ void RunningServer::open_services() {
       std::move(http));
 }
 
+void RunningServer::open_findings() {
+  Parts& w = *parts_;
+  const auto describe_backup = [&w](holdfastpb::InspectResponse& response) {
+    if (w.backup) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
+  };
+  w.inspection = std::make_unique<Inspection>(Inspection::Parts{.config = config_,
+                                                                .settings = w.settings,
+                                                                .settings_watch = *w.settings_watch,
+                                                                .member = *w.member,
+                                                                .metrics = w.metrics,
+                                                                .log = log_,
+                                                                .files = w.files,
+                                                                .clock = clock_,
+                                                                .describe_backup = describe_backup});
+  w.member->publish_health({.settings = w.settings_watch->shared_settings()});
+  w.findings = std::make_unique<doctor::FindingMonitor>(doctor::FindingMonitor::Parts{
+      .executor = w.timers,
+      .inspector = w.inspector,
+      .remote = w.peers->remote(),
+      .log = log_,
+      .inspect = [&w] { return w.inspection->inspect(); },
+      .observe = [&w](doctor::MemberReport& report) { w.inspection->observe(report); },
+      .publish = [&w](cluster::MemberHealth health) { w.member->publish_health(std::move(health)); }});
+}
+
 void RunningServer::open_monitor() {
   Parts& w = *parts_;
-  auto inspect = [inspection =
-                      Inspection(config_, w.settings.wal_path(), w.settings.backend_path(), log_, w.files, clock_),
-                  &w, this](holdfastpb::InspectResponse& response) mutable {
-    inspection.describe(response);
-    if (w.backup) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
+  const auto inspect = [&w, this](holdfastpb::InspectResponse& response) {
+    const doctor::MemberReport report = w.inspection->inspect();
+    response = report.inspection;
+    for (const cluster::Finding& each : w.findings->check_locally(report))
+      rpc::encode_finding(each, *response.add_findings());
+    w.inspection->add_details(response);
     response.set_protection(describe_security(config_, users_and_roles(w.member->authenticator()), w.files).text);
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
@@ -582,7 +616,7 @@ void RunningServer::open_monitor() {
       .first_thread = w.io.at(0),
       .remote = w.peers->remote(),
       .log = log_,
-      .inspect = std::move(inspect),
+      .inspect = inspect,
       .inspector = w.inspector,
       .reader = w.member->proposer(),
       .operations = w.member->operations(),
@@ -595,6 +629,7 @@ void RunningServer::open_monitor() {
       .console_metrics = console_metrics,
       .scrubber = [&w] { return w.member->scrubber(); },
       .read_metric = read_metric,
+      .findings = [&w] { return w.findings->findings(); },
       .auditor = w.audit.get()});
   w.monitor->register_on(*w.grpc);
 }
@@ -610,6 +645,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
       config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public);
   if (names_prefixes) rpc::export_traffic(w.traffic->report(), traffic);
   w.member->prefix_quotas().export_to(traffic, names_prefixes);
+  w.findings->export_to(traffic);
   return w.metrics.render() + traffic.render();
 }
 
@@ -654,6 +690,7 @@ void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
   w.boot->cancel();
+  w.findings->stop();
   w.member->announce_stop();
   {
     MutexLock lock(w.serving);

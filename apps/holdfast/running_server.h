@@ -9,6 +9,7 @@
 #include "absl/status/status.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "config/command_line.h"
 #include "config/config.h"
 #include "env/metrics.h"
 #include "member/boot.h"
@@ -23,9 +24,9 @@ namespace holdfast::app {
 class RunningServer {
  public:
   // `request_stop` is called once, on any thread, when the member was removed from its cluster. The caller should then
-  // call stop().
+  // call stop(). `read_again` reads the configuration as a restart would.
   RunningServer(const config::ServerConfig& config, const env::Clock& clock, os::ZapLogger& log,
-                os::ProcessExit& process, Task request_stop);
+                os::ProcessExit& process, Task request_stop, std::function<config::Outcome()> read_again);
   ~RunningServer();
 
   // Opens the data directory, binds the ports and starts the member. Returns when the member runs; it may not be ready
@@ -53,6 +54,7 @@ class RunningServer {
   absl::Status open_span_output();
   absl::Status open_metrics_ports();
   void open_services();
+  void open_findings();
   void open_monitor();
   enum class MetricsPort : uint8_t { client, separate };
   std::string metrics_page(MetricsPort port);
@@ -63,6 +65,7 @@ class RunningServer {
   os::ZapLogger& log_;
   os::ProcessExit& process_;
   Task request_stop_;
+  const std::function<config::Outcome()> read_again_;
   std::unique_ptr<Parts> parts_;
 };
 

@@ -14,10 +14,10 @@
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
-#include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_check.h"
 #include "apps/holdfast/security_summary.h"
+#include "apps/holdfast/settings_check.h"
 #include "backend/lmdb_file.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -88,14 +88,12 @@ class StartCheck {
 
  private:
   bool check_settings() {
-    auto settings = member_settings(config_);
+    auto settings = validate_settings(config_, files_, clock_, report_);
     if (!report_.expect(settings.status())) return false;
     settings_ = *std::move(settings);
-    if (report_.expect(read_auth_settings(config_, files_, report_, settings_)) && settings_.auth_token_type == "jwt")
-      report_.expect(auth::JsonWebTokens::create(settings_.jwt, clock_).status());
     report_.expect(check_descriptor_limit(config_.io_threads));
     if (config_.memory_mlock) report_.expect(lock_memory());
-    if (!config_.backup_url.empty()) report_.expect(check_backup_settings(config_, files_, clock_));
+
     if (!config_.audit_log.empty()) report_.expect(check_writable(config_.audit_log));
     for (const std::string& output : config_.log_outputs)
       if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")
@@ -337,6 +335,8 @@ class StartCheck {
     report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
     report_version(*data);
+    if (const auto finding = check_stored_peer_url(config_, data->identity.node_id, data->members))
+      report_.warning(finding->problem + " " + finding->advice);
     PeerCheckTask peers{.self = data->identity.node_id, .cluster = data->identity.cluster_id, .has_run = true};
     if (!settings_.force_new_cluster) peers.members = data->members;
     const bool has_majority = check_peers(

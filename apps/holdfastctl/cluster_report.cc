@@ -13,8 +13,6 @@
 #include <thread>
 
 #include "absl/strings/ascii.h"
-#include "absl/strings/numbers.h"
-#include "absl/strings/str_split.h"
 #include "apps/holdfastctl/http_page.h"
 #include "apps/offline/du_command.h"
 #include "base/errors.h"
@@ -27,12 +25,8 @@ namespace holdfast::ctl {
 
 namespace {
 
-// The server's clock read a time in [earliest, latest] at some point between the request and the response. Returns the
-// smallest clock offset consistent with that.
-double least_difference(double earliest, double latest, double requested_at, double responded_at) {
-  if (earliest > responded_at) return earliest - responded_at;
-  return latest < requested_at ? latest - requested_at : 0;
-}
+using doctor::least_difference;
+using doctor::parse_metrics;
 
 // Returns how far the server's clock is ahead. Its response has the time in full seconds.
 std::optional<double> clock_ahead(const http::HttpResponse& response, double requested_at, double responded_at) {
@@ -157,6 +151,10 @@ absl::Status inspect_member(CommandContext& session, doctor::MemberReport& repor
   auto inspection = session.client().call(holdfastpb::InspectRequest(), call);
   if (!inspection.ok()) return inspection.status();
   report.inspection = *std::move(inspection);
+  auto& findings = report.findings.emplace();
+  for (const holdfastpb::Finding& each : report.inspection.findings())
+    findings.push_back(
+        {cluster::parse_severity(each.severity()), each.id(), each.problem(), each.meaning(), each.advice()});
   if (report.status.errors().empty() &&
       (report.status.dbsizequota() <= 0 || report.status.dbsize() < report.status.dbsizequota() / 2))
     return absl::OkStatus();
@@ -251,14 +249,7 @@ absl::StatusOr<pb::MemberListResponse> list_members(CommandContext& session, std
     if (!view) continue;
     pb::MemberListResponse told;
     *told.mutable_header() = each.status.header();
-    for (const membership::MemberRecord& record : view->members) {
-      pb::Member& member = *told.add_members();
-      member.set_id(record.id.value);
-      member.set_name(record.name);
-      member.set_islearner(record.is_learner);
-      member.mutable_peerurls()->Add(record.peer_urls.begin(), record.peer_urls.end());
-      member.mutable_clienturls()->Add(record.client_urls.begin(), record.client_urls.end());
-    }
+    for (const membership::MemberRecord& record : view->members) *told.add_members() = doctor::to_message(record);
     return told;
   }
   return failure.ok() ? absl::UnavailableError("no endpoint was given") : failure;
@@ -418,17 +409,6 @@ void compare_data(CommandContext& session, doctor::ClusterReport& report) {
 }
 
 }  // namespace
-
-std::map<std::string, double> parse_metrics(std::string_view page) {
-  std::map<std::string, double> metrics;
-  for (const absl::string_view line : absl::StrSplit(absl::string_view(page.data(), page.size()), '\n')) {
-    const size_t space = line.rfind(' ');
-    double value = 0;
-    if (line.empty() || line[0] == '#' || space == absl::string_view::npos) continue;
-    if (absl::SimpleAtod(line.substr(space + 1), &value)) metrics[std::string(line.substr(0, space))] = value;
-  }
-  return metrics;
-}
 
 doctor::ClusterReport survey_members(CommandContext& session) {
   session.client();

@@ -57,7 +57,4 @@ doctor::ClusterReport inspect_members(CommandContext& session);
 // Finds out only which members run, make progress and reach each other. It reads none of their data.
 doctor::ClusterReport survey_members(CommandContext& session);
 
-// Parses the text format of Prometheus. Leaves out lines that it doesn't understand.
-std::map<std::string, double> parse_metrics(std::string_view page);
-
 }  // namespace holdfast::ctl

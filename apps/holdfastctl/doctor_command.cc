@@ -2,6 +2,7 @@
 #include <ctime>
 #include <map>
 #include <memory>
+#include <set>
 
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
@@ -17,18 +18,6 @@
 namespace holdfast::ctl {
 
 namespace {
-
-std::string_view name_of(doctor::Severity severity) {
-  switch (severity) {
-    case doctor::Severity::critical:
-      return "critical";
-    case doctor::Severity::warning:
-      return "warning";
-    case doctor::Severity::note:
-      return "note";
-  }
-  return "";
-}
 
 // Returns what is protected and what is open: one line, unless the members differ. etcd members don't report this.
 std::vector<std::string> protection_lines(const doctor::ClusterReport& report) {
@@ -57,6 +46,7 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
     for (const auto& [name, value] :
          {std::pair<std::string_view, std::string_view>{"severity", name_of(finding.severity)},
           {"id", finding.id},
+          {"member", finding.member},
           {"problem", finding.problem},
           {"meaning", finding.meaning},
           {"advice", finding.advice}}) {
@@ -73,9 +63,11 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
 
 std::string to_text(const doctor::ClusterReport& report, const std::vector<doctor::Finding>& findings) {
   std::string text;
+  std::set<std::string_view> shown;  // all members may have the same problem with a prefix
   for (const doctor::Finding& finding : findings)
-    text += fmt::format("{}: {}\n  {}\n  {}\n", name_of(finding.severity), finding.problem, finding.meaning,
-                        finding.advice);
+    if (shown.insert(finding.problem).second)
+      text += fmt::format("{}: {} [{}]\n  {}\n  {}\n", name_of(finding.severity), finding.problem, finding.id,
+                          finding.meaning, finding.advice);
   if (findings.empty())
     text = fmt::format("Checked {} and found no problem.\n",
                        report.members.size() == 1 ? "1 member" : fmt::format("{} members", report.members.size()));
@@ -149,9 +141,9 @@ doctor::AdviceCommand advice_command_of(CommandContext& session, const doctor::C
   for (const doctor::MemberReport& member : report.members)
     if (member.responds() && !member.member.islearner() && (member.serves() || !has_service))
       endpoints.push_back(member.endpoint);
-  const char* variable = std::getenv("ETCDCTL_ENDPOINTS");
+
   return {session.program(), session.connection_flags(), fmt::format("{}", fmt::join(endpoints, ",")),
-          variable != nullptr && *variable != '\0'};
+          !variable_for("endpoints").empty()};
 }
 
 void examine_cluster(CommandContext& session, const std::string& bundle, uint64_t flood_rate) {
@@ -162,7 +154,7 @@ void examine_cluster(CommandContext& session, const std::string& bundle, uint64_
       doctor::diagnose(report, advice_command_of(session, report), flood_rate);
   write(format == Format::json ? to_json(report, findings) : to_text(report, findings));
   if (!bundle.empty()) write_bundle(bundle, report, findings);
-  if (!findings.empty() && findings.front().severity != doctor::Severity::note)
+  if (!findings.empty() && findings.front().severity <= doctor::Severity::warning)
     throw cli::Exit{cli::kExitError, "", ""};
 }
 
@@ -182,7 +174,7 @@ cli::Command doctor_command(CommandContext& session) {
       .description =
           R"(Ask all members for their state, and show what is wrong, what it means and what helps, the worst first.
 This changes no data; members of Holdfast measure their disk with a temporary file of 80 KiB.
-The exit code is 0 if there is nothing but notes. --write-out=json serves scripts.)",
+The exit code is 1 for a critical finding or a warning. --write-out=json serves scripts.)",
       .group = kClusterGroup,
       .flags = {{"bundle", bundle.get(),
                  "also write versions, settings, metrics and logs to `FILE` (.tar.gz), for support"},

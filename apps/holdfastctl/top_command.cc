@@ -90,8 +90,35 @@ struct TopFrame {
   std::set<uint64_t> members;
   std::string endpoint;                        // one that has responded
   std::map<std::string, absl::Status> errors;  // by endpoint
+  std::vector<holdfastpb::Finding> findings;   // the worst first
   TopTable prefixes{TopIn::prefixes}, clients{TopIn::clients};
 };
+
+// Adds one member's findings. For each ID and member, the first response counts that has the evidence.
+void add_findings(std::vector<holdfastpb::Finding>& findings, const holdfastpb::TopResponse& response) {
+  const auto severity = [](const holdfastpb::Finding& each) { return cluster::parse_severity(each.severity()); };
+  std::vector<holdfastpb::Finding> added;
+  for (const holdfastpb::Finding& finding : response.findings()) {
+    const std::string redacted = cluster::redacted_finding({}, finding.id(), finding.member()).problem;
+    std::erase_if(findings, [&](const auto& each) { return each.problem() == redacted; });
+    if (std::ranges::none_of(
+            findings, [&](const auto& each) { return each.id() == finding.id() && each.member() == finding.member(); }))
+      added.push_back(finding);
+  }
+  for (const holdfastpb::Finding& finding : added)
+    findings.insert(std::ranges::upper_bound(findings, severity(finding), {}, severity), finding);
+}
+
+std::string findings_text(const std::vector<holdfastpb::Finding>& findings, size_t width) {
+  constexpr size_t kLinesMax = 5;
+  std::string text;
+  for (size_t line = 0; line < findings.size() && findings[line].severity() != "note"; ++line) {
+    if (line == kLinesMax) return text + "holdfastctl doctor shows further findings.\n";
+    const holdfastpb::Finding& each = findings[line];
+    text += fmt::format("{:.{}}\n", fmt::format("{} {}: {}", each.severity(), each.id(), each.problem()), width);
+  }
+  return text;
+}
 
 TopFrame request_frame(CommandContext& session, const std::vector<std::string>& endpoints, env::Duration timeout) {
   std::vector<std::future<absl::StatusOr<holdfastpb::TopResponse>>> responses;
@@ -110,6 +137,7 @@ TopFrame request_frame(CommandContext& session, const std::vector<std::string>& 
     const double seconds = response->window_ms() / 1e3;
     for (const TopRow& row : response->prefixes()) frame.prefixes.add(row, seconds);
     for (const TopRow& row : response->clients()) frame.clients.add(row, seconds);
+    add_findings(frame.findings, *response);
   }
   return frame;
 }
@@ -194,6 +222,7 @@ std::string top_text(const TopFrame& frame, const TopLayout& layout) {
                                  frame.members.size() == 1 ? "member" : "members", kTopColumns[layout.order].name);
   for (const auto& [endpoint, status] : frame.errors)
     text += fmt::format("{:.{}}\n", top_error(endpoint, status), layout.width);
+  text += findings_text(frame.findings, layout.width);
   size_t name_width = std::string_view("PREFIX").size();
   for (const TopTable* table : {&frame.prefixes, &frame.clients})
     for (const TopLine& line : table->lines) name_width = std::max(name_width, line.name.size());
@@ -207,6 +236,9 @@ std::string top_json(const TopFrame& frame) {
     if (text.back() != '[') text += ',';
     json::append_string(text, top_error(endpoint, status));
   }
+  text += R"(],"findings":[)";
+  for (const holdfastpb::Finding& finding : frame.findings)
+    text += (text.back() == '[' ? "" : ",") + json_text(finding, false);
   for (const TopTable* table : {&frame.prefixes, &frame.clients}) {
     text += table->kind == TopIn::clients ? R"(],"clients":[)" : R"(],"prefixes":[)";
     for (const TopLine& line : table->lines) {
@@ -317,7 +349,8 @@ class TopScreen {
 
   std::string traffic_text(const winsize& size) {
     TopFrame frame = sorted_frame(frame_, order_, options_.limit);
-    const size_t headings = 6 + frame.errors.size();
+    const size_t headings = 6 + frame.errors.size() +
+                            static_cast<size_t>(std::ranges::count(findings_text(frame.findings, size.ws_col), '\n'));
     auto &prefixes = frame.prefixes.lines, &clients = frame.clients.lines;
     while (prefixes.size() + clients.size() > 2 && prefixes.size() + clients.size() + headings > size.ws_row)
       (prefixes.size() > clients.size() ? prefixes : clients).pop_back();

@@ -96,6 +96,12 @@ std::string usage_text(const holdfastpb::UsageResponse& usage) {
   }
   if (usage.other_rows() > 0) text += usage_line(rest, fmt::format("({} more)", usage.other_rows()));
   text += usage_line(usage.total(), "(total)");
+  std::string full;
+  for (const auto& rule : usage.rules())
+    if (rule.refuses() || rule.is_nearly_full())
+      full += fmt::format("{:>7} {:>7} {:>7}  {}\n", human_bytes(rule.bytes()), human_bytes(rule.limit_bytes()),
+                          rule.refusals(), printable_key(rule.fullest_prefix()));
+  if (!full.empty()) text += "\n   USED   LIMIT REFUSED  FULL OR NEARLY FULL\n" + full;
   if (!usage.most_revised().empty()) text += "\n" + usage_titles("KEYS WITH MOST REVISIONS");
   for (const UsageRow& key : usage.most_revised()) text += usage_line(key, printable_key(key.name()));
   return text;

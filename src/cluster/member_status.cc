@@ -43,6 +43,44 @@ bool read_members(json::JsonReader& reader, std::vector<membership::MemberRecord
   return true;
 }
 
+std::string health_json(const MemberHealth& health) {
+  std::vector<std::string> settings, findings;
+  settings.reserve(health.settings.size());
+  findings.reserve(health.findings.size());
+  for (const auto& [flag, value] : health.settings) settings.push_back(json_text(flag) + ":" + json_text(value));
+  for (const auto& [id, severity] : health.findings)
+    findings.push_back(json_text(id) + ":" + json_text(name_of(severity)));
+  return fmt::format(R"({{"release":{},"rules":{},"settings":{{{}}},"findings":{{{}}}}})", json_text(health.release),
+                     json_text(health.rules_digest), fmt::join(settings, ","), fmt::join(findings, ","));
+}
+
+// The texts end up in metrics and on terminals.
+bool is_plain(std::string_view text) {
+  return text.size() <= 100 && std::ranges::all_of(text, [](char c) { return c >= ' ' && c <= '~'; });
+}
+
+bool read_health_texts(json::JsonReader& reader, std::map<std::string, std::string>& texts) {
+  constexpr size_t kTextsMax = 64;
+  return reader.object([&](std::string_view name, json::JsonReader& value) {
+    std::string text;
+    if (!value.string(text)) return false;
+    if (texts.size() < kTextsMax && is_plain(name) && is_plain(text)) texts.emplace(name, text);
+    return true;
+  });
+}
+
+bool read_health(json::JsonReader& reader, MemberHealth& health) {
+  std::map<std::string, std::string> findings;
+  const bool is_whole = reader.object([&](std::string_view name, json::JsonReader& value) {
+    if (name == "release") return value.string(health.release);
+    if (name == "rules") return value.string(health.rules_digest);
+    if (name == "settings") return read_health_texts(value, health.settings);
+    return name == "findings" ? read_health_texts(value, findings) : value.skip();
+  });
+  for (const auto& [id, severity] : findings) health.findings[id] = parse_severity(severity);
+  return is_whole && is_plain(health.release + health.rules_digest);
+}
+
 }  // namespace
 
 std::string token_digest(std::string_view token) { return fmt::format("{:x}", membership::member_id({}, token).value); }
@@ -55,14 +93,14 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
-      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoint":{}}})",
+      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoint":{},"health":{},"unixMs":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
       s.has_corruption, s.is_stopping, s.is_detached, s.compacts_at_bytes, s.has_other_history, json_ids(s.duplicates),
-      static_cast<uint64_t>(s.incarnation), json_text(s.mount_point));
+      static_cast<uint64_t>(s.incarnation), json_text(s.mount_point), health_json(s.health), s.unix_ms);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -97,6 +135,8 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "duplicates") return read_ids(value, s.duplicates);
     if (name == "incarnation") return value.unsigned_number(incarnation);
     if (name == "mountPoint") return value.string(s.mount_point);
+    if (name == "health") return read_health(value, s.health);
+    if (name == "unixMs") return value.number(s.unix_ms);
     if (name == "compactsAt") return value.unsigned_number(s.compacts_at_bytes);
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);

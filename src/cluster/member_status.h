@@ -3,6 +3,7 @@
 // (docs/decisions/0100).
 #pragma once
 
+#include <map>
 #include <optional>
 #include <set>
 #include <string>
@@ -11,6 +12,7 @@
 
 #include "absl/status/statusor.h"
 #include "base/types.h"
+#include "cluster/finding.h"
 #include "cluster/incarnations.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
@@ -25,6 +27,15 @@ struct MemberLoad {
   uint64_t p99_us = 0;   // request latency in the worst second
   uint64_t sync_us = 0;  // mean WAL fsync latency; 0: there was none
   bool operator==(const MemberLoad&) const = default;
+};
+
+// What a member tells its peers for their diagnosis (docs/decisions/0119). It contains no keys or secrets.
+struct MemberHealth {
+  std::string release;                          // of Holdfast; empty until its first diagnosis
+  std::string rules_digest;                     // of its prefix rules
+  std::map<std::string, std::string> settings;  // those that must agree, by flag
+  std::map<std::string, Severity> findings;     // of its local checks, by ID
+  bool operator==(const MemberHealth&) const = default;
 };
 
 struct MemberStatus {
@@ -78,6 +89,8 @@ struct MemberStatus {
   uint64_t compacts_at_bytes = 0;
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
+  MemberHealth health = {};
+  int64_t unix_ms = 0;  // its clock; 0: unknown
 };
 
 // True if the response to a status request shows an etcd member, which doesn't have that endpoint.

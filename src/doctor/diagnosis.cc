@@ -6,6 +6,7 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_split.h"
 #include "api/etcd_rules.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -42,27 +43,52 @@ class ClusterChecks {
       check_old_etcds();
       check_clocks();
       check_voters();
-      check_rules();
+      compare_rules();
+      compare_settings();
     }
     for (const MemberReport& member : cluster_.members) {
-      check_certificates(member);  // may be why it doesn't respond
-      check_hanging_disk(member);
-      if (!member.responds() || !cluster_.error.ok()) continue;
-      check_database(member);
-      check_corruption(member);
-      check_disk(member);
-      check_backup(member);
-      check_progress(member);
-      check_watchers(member);
-      check_clients(member);
-      check_inspection(member);
+      const size_t first = findings_.size();
+      const bool is_examined = member.responds() && cluster_.error.ok();
+      check_locally(member);
+      check_disk_status(member);
+      if (is_examined) check_progress(member);
+      for (size_t i = first; i < findings_.size(); ++i) findings_[i].member = member.name();
+      if (is_examined) check_inspection(member);
     }
     std::stable_sort(findings_.begin(), findings_.end(),
                      [](const Finding& a, const Finding& b) { return a.severity < b.severity; });
     return std::move(findings_);
   }
 
+  std::vector<Finding> run_locally(const MemberReport& member) {
+    check_locally(member);
+    return std::move(findings_);
+  }
+
  private:
+  // Doctor repeats the checks for which it has the input, because its advice can then contain the user's flags.
+  void check_locally(const MemberReport& member) {
+    const size_t first = findings_.size();
+    check_certificates(member);  // may be why it doesn't respond
+    if (member.responds() && cluster_.error.ok()) {
+      check_database(member);
+      check_corruption(member);
+      check_disk(member);
+      check_backup(member);
+      check_rules(member);
+      check_watchers(member);
+      check_clients(member);
+    }
+    std::set<std::string> known;
+    for (size_t i = first; i < findings_.size(); ++i) known.insert(findings_[i].id);
+    std::vector<Finding> reported = member.findings.value_or(std::vector<Finding>());
+    if (!member.findings && member.view && member.is_own_view)
+      for (const auto& [id, severity] : member.view->health.findings)
+        reported.push_back(cluster::redacted_finding(severity, id, member.name()));
+    for (Finding& finding : reported)
+      if (!known.contains(finding.id)) findings_.push_back(std::move(finding));
+  }
+
   template <class Condition>
   std::vector<const MemberReport*> members(Condition condition) const {
     std::vector<const MemberReport*> found;
@@ -81,7 +107,7 @@ class ClusterChecks {
   std::string advice_to_make_space() const {
     int64_t revision = INT64_MAX;
     for (const MemberReport& member : cluster_.members)
-      if (member.responds()) revision = std::min(revision, member.status.header().revision());
+      if (member.status.has_header()) revision = std::min(revision, member.status.header().revision());
     return fmt::format("Raise the members' --quota-backend-bytes. Or, if no client needs the history, run {} and {}.",
                        command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
@@ -101,52 +127,84 @@ class ClusterChecks {
     return fmt::format("{} {} shows more.", text, command_("du", told.front()->endpoint));
   }
 
-  void check_rules() {
-    std::map<std::string, std::vector<std::string>> by_digest;
-    std::map<std::string, const holdfastpb::InspectResponse::Rule*> full, suspicious;
-    constexpr size_t kFindingsMax = 50;  // of each kind
+  using NamesByValue = std::map<std::string, std::vector<std::string>>;
+  static std::string list_values(const NamesByValue& values) {
+    std::vector<std::string> groups;
+    groups.reserve(values.size());
+    for (const auto& [value, names] : values)
+      groups.push_back(fmt::format("{} on {}", value.empty() ? "none" : value, fmt::join(names, ", ")));
+    return absl::StrJoin(groups, "; ");
+  }
+
+  void compare_rules() {
+    NamesByValue digests;
     for (const MemberReport* member :
          members([](const MemberReport& m) { return m.responds() && m.inspection_error.ok(); })) {
-      const holdfastpb::InspectResponse& told = member->inspection;
-      by_digest[told.rules_digest()].push_back(member->name() + (told.version().empty() ? " (etcd)" : ""));
-      if (!told.rules_error().empty())
-        add(Severity::warning, "rules-invalid",
-            fmt::format("{} can't use its --prefix-quotas-file: {}.", member->name(), told.rules_error()),
-            "Its last valid rules stay, but it wouldn't start again.", "Correct the file. That needs no restart.");
-      for (const auto& rule : told.rules()) {
-        if (!rule.problem().empty() && suspicious.size() < kFindingsMax) suspicious[rule.pattern()] = &rule;
-        if (full.size() < kFindingsMax && (rule.refuses() || (rule.is_nearly_full() && !full.contains(rule.pattern()))))
-          full[rule.pattern()] = &rule;
-      }
+      const std::string& digest = member->inspection.rules_digest();
+      digests[digest.empty() ? "" : "digest " + digest].push_back(
+          member->name() + (member->inspection.version().empty() ? " (etcd)" : ""));
     }
-    for (const auto& [pattern, rule] : suspicious)  // a prefix without keys may just be new
-      add(rule->bytes() > 0 ? Severity::warning : Severity::note, "rule-suspicious",
-          fmt::format("The rule {} {}.", pattern, rule->problem()), "It may not protect the cluster as intended.",
-          fmt::format("Compare {} with {}, and correct --prefix-quotas-file.", command_("quota list"), command_("du")));
-    std::vector<std::string> groups;
-    groups.reserve(by_digest.size());
-    for (const auto& [digest, names] : by_digest)
-      groups.push_back(fmt::format("{} on {}", digest.empty() ? "none" : "digest " + digest, fmt::join(names, ", ")));
-    if (groups.size() > 1)
+    if (digests.size() > 1)
       add(Severity::warning, "rules-differ",
-          fmt::format("The members have different rules for prefixes: {}.", fmt::join(groups, "; ")),
+          fmt::format("The members have different rules for prefixes: {}.", list_values(digests)),
           "A write is checked only by the member that gets it from the client.",
           "Give all members the same --prefix-quotas-file, and keep clients away from members of etcd.");
-    for (const auto& [pattern, rule] : full) {
-      const std::string& prefix = rule->fullest_prefix().empty() ? pattern : rule->fullest_prefix();
-      const bool is_plain = go_quote(prefix) == '"' + prefix + '"' && !prefix.starts_with('-') &&
-                            prefix.find_first_of("`*") == std::string::npos;
-      add(Severity::warning, "prefix-full",
-          fmt::format("{} uses {} of its limit of {}.", go_quote(abbreviate(prefix, 100)), human_bytes(rule->bytes()),
-                      human_bytes(rule->limit_bytes())),
-          fmt::format("The rule {} {}.", pattern,
-                      rule->only_warns() ? "only warns"
-                      : rule->refuses()  ? "has refused writes in the last two minutes"
-                                         : "will refuse writes that don't fit"),
-          fmt::format("See what fills it with {}, and raise the limit. History and deleted keys count until they are "
-                      "compacted.",
-                      command_(is_plain ? "du " + shell_word(prefix) : "du")));
+  }
+
+  // A setting is compared only among the members that report it.
+  void compare_settings() {
+    std::map<std::string, NamesByValue> settings;
+    for (const MemberReport& member : cluster_.members) {
+      if (!member.view || !member.is_own_view) continue;
+      for (const auto& [flag, value] : member.view->health.settings) settings[flag][value].push_back(member.name());
+      settings["--initial-cluster-state"][member.view->is_auto ? "auto" : "new or existing"].push_back(member.name());
+      if (!member.view->is_auto) continue;
+      settings["--initial-cluster-token"]["fingerprint " + member.view->token].push_back(member.name());
+      settings["the member list"][membership::to_string(member.view->wanted)].push_back(member.name());
     }
+    for (const auto& [flag, values] : settings)
+      if (values.size() > 1)
+        add(Severity::warning, "settings-differ",
+            fmt::format("The members differ in {}: {}.", flag, list_values(values)),
+            "The cluster's behaviour depends on which member leads, or which one a client reaches.",
+            "Give all members the same setting. A difference is normal while you change them one at a time.");
+  }
+
+  void check_rules(const MemberReport& member) {
+    const holdfastpb::InspectResponse& told = member.inspection;
+    if (!told.rules_error().empty())
+      add(Severity::warning, "rules-invalid",
+          fmt::format("{} can't use its --prefix-quotas-file: {}.", member.name(), told.rules_error()),
+          "Its last valid rules stay, but it wouldn't start again.", "Correct the file. That needs no restart.");
+    constexpr size_t kFindingsMax = 20;  // of each kind
+    std::map<bool, size_t> suspicious, full;
+    for (const auto& rule : told.rules()) {
+      if (rule.refuses() || rule.is_nearly_full())
+        if (++full[rule.refuses()] <= kFindingsMax) add_full_prefix(member, rule);
+      if (rule.problem().empty()) continue;
+      if (++suspicious[rule.bytes() > 0] <= kFindingsMax)  // a prefix without keys may just be new
+        add(rule.bytes() > 0 ? Severity::warning : Severity::note, "rule-suspicious",
+            fmt::format("The rule {} {}.", rule.pattern(), rule.problem()),
+            "It may not protect the cluster as intended.",
+            fmt::format("Compare {} with {}, and correct --prefix-quotas-file.", command_("quota list"),
+                        command_("du")));
+    }
+  }
+
+  void add_full_prefix(const MemberReport& member, const holdfastpb::InspectResponse::Rule& rule) {
+    const std::string& prefix = rule.fullest_prefix().empty() ? rule.pattern() : rule.fullest_prefix();
+    const bool is_plain = go_quote(prefix) == '"' + prefix + '"' && !prefix.starts_with('-') &&
+                          prefix.find_first_of("`*") == std::string::npos;
+    add(rule.refuses() ? Severity::critical : Severity::warning, "prefix-full",
+        fmt::format("{} uses {} of its limit of {}.", go_quote(abbreviate(prefix, 100)), human_bytes(rule.bytes()),
+                    human_bytes(rule.limit_bytes())),
+        fmt::format("The rule {} on {} {}.", rule.pattern(), member.name(),
+                    rule.only_warns() ? "only warns"
+                    : rule.refuses()  ? "has refused writes in the last two minutes"
+                                      : "will refuse writes that don't fit"),
+        fmt::format("See what fills it with {}, and raise the limit. History and deleted keys count until they are "
+                    "compacted.",
+                    command_(is_plain ? "du " + shell_word(prefix) : "du")));
   }
 
   void check_alarms() {
@@ -155,7 +213,7 @@ class ClusterChecks {
       if (member.alarms && !listed.ok()) listed = *member.alarms;
     const bool has_leader = !members([](const MemberReport& m) { return m.status.leader() != 0; }).empty();
     if (!listed.ok() && has_leader)
-      add(Severity::note, "not-examined", fmt::format("The alarms weren't checked: {}.", cause_of(listed.status())),
+      add(Severity::unknown, "not-examined", fmt::format("The alarms weren't checked: {}.", cause_of(listed.status())),
           "A full or corrupt database may have gone unnoticed.", fmt::format("Run {}.", command_("alarm list")));
     if (!listed.ok()) return;
     for (const pb::AlarmMember& alarm : listed->alarms()) {
@@ -222,7 +280,7 @@ class ClusterChecks {
       });
       const bool was_queried = member->hash || !member->hash_error.ok();  // not by the console
       if (was_queried && comparable.size() < 2)
-        add(Severity::note, "not-examined",
+        add(Severity::unknown, "not-examined",
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
                         member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
             "A difference between members may have gone unnoticed.",
@@ -243,7 +301,7 @@ class ClusterChecks {
           "That is harmless for passwords that were set under etcd 3.4. Otherwise, logins depend on the member.",
           fmt::format("Set the password of each user again, with the command `{} user passwd`.", command_.program));
     if (!state.left_out.empty() || !state.unsettled.empty())
-      add(Severity::note, "not-examined",
+      add(Severity::unknown, "not-examined",
           "Users, roles, leases, members and alarms couldn't be compared on all members.",
           "A difference between members may have gone unnoticed.",
           fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare")));
@@ -261,7 +319,7 @@ class ClusterChecks {
   void check_versions() {
     std::map<std::string, std::vector<std::string>> versions;
     for (const MemberReport& member : cluster_.members)
-      if (member.responds()) versions[member.status.version()].push_back(member.name());
+      if (!member.status.version().empty()) versions[member.status.version()].push_back(member.name());
     if (versions.size() < 2) {  // releases of Holdfast may follow the same version of etcd
       versions.clear();
       for (const MemberReport& member : cluster_.members)
@@ -325,8 +383,10 @@ class ClusterChecks {
     const double compacted = std::max(0.0, metric(member, "etcd_debugging_mvcc_compact_revision"));
     const double kept = revision - compacted;
     const double keys = metric(member, "etcd_debugging_mvcc_keys_total");
+    auto settings = member.view.value_or(cluster::MemberStatus()).health.settings;
+    const bool is_compacted = compacted > 0 || !settings["--auto-compaction-retention"].empty();
     if (kept > (compacted > 0 ? kRevisionsKept : kRevisionsNeverCompacted) && kept > keys * kRevisionsPerKey)
-      add(Severity::warning, "many-revisions",
+      add(is_compacted ? Severity::note : Severity::warning, "many-revisions",
           fmt::format("{} keeps {:.0f} old revisions of {:.0f} keys.", member.name(), kept, keys),
           "They fill the database and make the start slower.",
           fmt::format("Run {} if no client needs the history, and set --auto-compaction-retention "
@@ -367,16 +427,22 @@ class ClusterChecks {
   void check_certificates(const MemberReport& member) {
     std::map<std::string, int> days_by_flag;
     if (member.certificate_days) days_by_flag["cert-file"] = *member.certificate_days;
-    for (const auto& certificate : member.inspection.certificates())
+    std::set<std::string> short_lived;  // tools such as cert-manager renew them after two thirds of their lifetime
+    for (const auto& certificate : member.inspection.certificates()) {
       days_by_flag[certificate.flag()] =
           static_cast<int>(std::floor(static_cast<double>(certificate.expires_in_s()) / (24 * 3600)));
+      if (certificate.lifetime_s() > 0 && certificate.expires_in_s() > certificate.lifetime_s() / 4)
+        short_lived.insert(certificate.flag());
+    }
     for (const auto& [flag, days] : days_by_flag) {
       if (days > kCertificateDaysWarning) continue;
       const std::string when = days < 0   ? "has expired"
                                : days < 2 ? "expires within two days"
                                           : fmt::format("expires in {} days", days);
-      add(days <= kCertificateDaysCritical ? Severity::critical : Severity::warning, "certificate-expires",
-          fmt::format("The certificate in --{} of {} {}.", flag, member.name(), when),
+      add(short_lived.contains(flag)         ? Severity::note
+          : days <= kCertificateDaysCritical ? Severity::critical
+                                             : Severity::warning,
+          "certificate-expires", fmt::format("The certificate in --{} of {} {}.", flag, member.name(), when),
           flag.starts_with("peer-") ? "Without it, the members can't connect to each other."
                                     : "Without it, no client can connect.",
           "Replace the file (with kubeadm: `kubeadm certs renew all`). Holdfast reads it again without a restart.");
@@ -390,7 +456,10 @@ class ClusterChecks {
   }
 
   // The member monitors both of its disks, while an inspection measures only the WAL disk.
-  void check_hanging_disk(const MemberReport& member) {
+  void check_disk_status(const MemberReport& member) {
+    if (member.is_own_view && member.view && member.view->has_full_disk)
+      add(Severity::critical, "disk-full", fmt::format("The disk of {} is full, or nearly so.", member.name()),
+          "The member doesn't lead, and stops when its reserve is used up.", "Free space on that disk (`df`, `du`).");
     if (member.is_own_view && member.view && member.view->has_slow_disk)
       add_slow_disk(
           fmt::format("A disk of {} hangs, or has just done so: its log or its database has waited for more than an "
@@ -447,7 +516,9 @@ class ClusterChecks {
   void check_past_syncs(const MemberReport& member) {
     constexpr std::string_view kBucket = "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"";
     const double total = metric(member, "etcd_disk_wal_fsync_duration_seconds_count");
-    if (total < kSyncsMin) return;
+    // A member reports on its recent fsyncs itself, while its /metrics page counts all since its start.
+    const bool reports_itself = !cluster_.is_from_member && member.view && !member.view->health.release.empty();
+    if (total < kSyncsMin || reports_itself) return;
     double exceeded = 0;  // by more than 1 % of the fsyncs
     std::map<double, double> buckets;
     for (auto i = member.metrics.lower_bound(std::string(kBucket));
@@ -499,9 +570,13 @@ class ClusterChecks {
   }
 
   void check_inspection(const MemberReport& member) {
+    if (member.metrics.empty() && !member.view)
+      add(Severity::unknown, "not-examined", fmt::format("The metrics of {} weren't read.", member.name()),
+          "Its disk, database and watchers weren't checked.",
+          "Run the doctor with a client URL of that member that serves /metrics.");
     if (member.inspection_error.ok()) return;
     const bool refused = is_refusal(member.inspection_error), hangs = absl::IsDeadlineExceeded(member.inspection_error);
-    add(refused ? Severity::note : Severity::warning, "not-examined",
+    add(refused || cluster_.is_from_member ? Severity::unknown : Severity::warning, "not-examined",
         fmt::format("{} wasn't examined completely: {}.", member.name(), cause_of(member.inspection_error)),
         fmt::format("Its data, disk, clients and peer certificates weren't checked.{}",
                     hangs ? " Its disk may hang." : ""),
@@ -516,10 +591,11 @@ class ClusterChecks {
       const auto requests = static_cast<double>(client.requests());
       const double rate = requests * 1e3 / member.top.window_ms();
       if (rate < flood_rate_ || requests <= all / 2 || client.name() == "(other)") continue;
-      add(Severity::warning, "client-floods",
+      add(Severity::note, "client-floods",
           fmt::format("Client {} sends {:.0f} requests a second to {}, {:.0f} % of all. One came from {}.",
                       client.name(), rate, member.name(), requests / all * 100, client.example()),
-          "Other clients wait longer. The usual causes are polling instead of a watch, and retries without a pause.",
+          "That is normal for kube-apiserver. Otherwise the usual causes are polling instead of a watch, and retries "
+          "without a pause.",
           fmt::format("Run {} to see the keys. If this load is normal, raise --flood-rate.",
                       command_("top", member.endpoint)));
     }
@@ -541,6 +617,26 @@ class ClusterChecks {
 
 std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command, uint64_t flood_rate) {
   return ClusterChecks(report, command, flood_rate).run();
+}
+
+std::vector<Finding> diagnose_locally(const ClusterReport& report, const MemberReport& member) {
+  return ClusterChecks(report, {}, kDefaultFloodRate).run_locally(member);
+}
+
+std::map<std::string, double> parse_metrics(std::string_view page) {
+  std::map<std::string, double> metrics;
+  for (const absl::string_view line : absl::StrSplit(absl::string_view(page.data(), page.size()), '\n')) {
+    const size_t space = line.rfind(' ');
+    double value = 0;
+    if (line.empty() || line[0] == '#' || space == absl::string_view::npos) continue;
+    if (absl::SimpleAtod(line.substr(space + 1), &value)) metrics[std::string(line.substr(0, space))] = value;
+  }
+  return metrics;
+}
+
+double least_difference(double earliest, double latest, double requested_at, double responded_at) {
+  if (earliest > responded_at) return earliest - responded_at;
+  return latest < requested_at ? latest - requested_at : 0;
 }
 
 }  // namespace holdfast::doctor

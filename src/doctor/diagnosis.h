@@ -2,6 +2,7 @@
 // functions.
 #pragma once
 
+#include <map>
 #include <string>
 #include <vector>
 
@@ -9,19 +10,8 @@
 
 namespace holdfast::doctor {
 
-enum class Severity : uint8_t {
-  critical,  // the cluster doesn't work, or will lose data
-  warning,   // it works, but is degraded or will soon fail
-  note       // worth knowing
-};
-
-struct Finding {
-  Severity severity;
-  std::string id;  // stable name for scripts: "no-majority"
-  std::string problem;
-  std::string meaning;
-  std::string advice;
-};
+using cluster::Finding;
+using cluster::Severity;
 
 // A client is reported as flooding a member if it sends at least this many requests per second, and more than all other
 // clients together.
@@ -43,11 +33,19 @@ struct AdviceCommand {
 std::vector<Finding> diagnose(const ClusterReport& report, const AdviceCommand& command,
                               uint64_t flood_rate = kDefaultFloodRate);
 
+// The checks of diagnose() that need only the state of one member, which must be in `report`.
+std::vector<Finding> diagnose_locally(const ClusterReport& report, const MemberReport& member);
+
 // The liveness and connectivity checks of diagnose(). They rely on what the members report, and fall back to this
 // machine's own observations.
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command);
 // Returns the steps to rebuild a member with lost or inconsistent data from the other members.
 std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command);
+// Returns the samples of a /metrics page, by name with labels.
+std::map<std::string, double> parse_metrics(std::string_view page);
+// A server's clock has read a time in [earliest, latest] between a request and its response. Returns the smallest clock
+// offset that is consistent with that.
+double least_difference(double earliest, double latest, double requested_at, double responded_at);
 // Returns the error's message without its status code, or "no answer in time" for DeadlineExceeded.
 std::string cause_of(const absl::Status& status);
 // Returns true for authentication and authorization errors.

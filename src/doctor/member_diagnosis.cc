@@ -102,7 +102,7 @@ bool abstains(const MemberReport& m) { return tells(m) && !view_of(m).can_vote()
 // Returns nothing if the member doesn't say.
 std::optional<uint64_t> leader_of(const MemberReport& m) {
   if (tells(m)) return view_of(m).leader.value;
-  if (m.responds()) return m.status.leader();
+  if (m.responds() && !m.status.version().empty()) return m.status.leader();
   return m.has_own_metrics() && m.metrics_show_leader() == false ? std::optional<uint64_t>(0) : std::nullopt;
 }
 
@@ -117,7 +117,9 @@ bool runs(const ClusterReport& cluster, const MemberReport& m) {
   if (m.responds() || tells(m) || (!m.view && m.has_own_metrics())) return true;
   return !m.view && std::ranges::any_of(cluster.members, [&](const MemberReport& other) {
     const bool follows = other.serves() && other.is_etcd() && other.status.leader() == m.member.id();
-    return follows || (reaches(other, m) == true && !other.dial_errors.contains(m.id()));
+    const auto error = other.dial_errors.find(m.id());
+    return follows || (reaches(other, m) == true &&
+                       (error == other.dial_errors.end() || mentions(error->second, {"x509", "tls:"})));
   });
 }
 
@@ -144,7 +146,11 @@ class MemberChecks {
       voters_up_ += (has_leader_ ? takes_part(cluster_, member) : runs(member) && !abstains(member)) ? 1 : 0;
     }
     check_non_members();
-    for (const MemberReport& member : cluster_.members) check_member(member);
+    for (const MemberReport& member : cluster_.members) {
+      const size_t first = findings_.size();
+      check_member(member);
+      if (findings_.size() > first) findings_.back().member = member.name();
+    }
     check_majority();
     check_links();
     check_wanted();
@@ -296,7 +302,8 @@ class MemberChecks {
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
                  "It runs, and other members reach it. Its data, disk and clients weren't checked.",
-                 advice_to_connect(member.error));
+                 cluster_.is_from_member ? "Check its peer URL, its peer certificate and the firewall."
+                                         : advice_to_connect(member.error));
     if (member.responds()) return;
     const auto is_in_same_cluster = [&](const MemberReport& m) {
       return tells(m) && m.view->cluster == member.view->cluster;
@@ -371,7 +378,7 @@ class MemberChecks {
       for (size_t j = i + 1; j < running.size(); ++j) check_link(*running[i], *running[j]);
     const Reports unsure = having([&](const MemberReport& m) { return runs(m) && (m.is_etcd() || !m.connected); });
     if (unsure.size() > 1)
-      add(Severity::note, "not-examined",
+      add(Severity::unknown, "not-examined",
           fmt::format("The links between {} weren't checked completely.", names_of(unsure)),
           "Only a member of Holdfast reports a peer that has fallen silent.",
           "Request /version at each peer URL from each of these machines.");
@@ -423,9 +430,14 @@ class MemberChecks {
 
   void check_wanted() {
     const Reports telling = having(tells);
-    for (const auto& [name, status] : cluster_.outsiders)
-      if (status.is_running() && !telling.empty() && status.cluster != view_of(*telling.front()).cluster)
+    for (const auto& [name, status] : cluster_.outsiders) {
+      if (!status.is_running() || telling.empty()) continue;
+      const cluster::MemberStatus& own = view_of(*telling.front());
+      if (status.cluster != own.cluster)
         add_other_cluster(fmt::format("{} is a wanted member, but runs in cluster {:x}.", name, status.cluster.value));
+      else if (status.leads() && own.removed.contains(status.id))
+        add_other_cluster(fmt::format("{} was removed, but still leads, as after --force-new-cluster.", name));
+    }
     for (const MemberReport* each :
          having([](const MemberReport& m) { return tells(m) && !view_of(m).waits_for.empty(); }))
       add(Severity::warning, "members-differ",
@@ -462,6 +474,8 @@ bool is_refusal(const absl::Status& status) {
 }
 
 std::string advice_to_replace(const ClusterReport& report, const MemberReport& member, const AdviceCommand& command) {
+  if (report.is_from_member)
+    return fmt::format("Run {}, which checks whether {} can be replaced safely.", command("doctor"), member.name());
   size_t voters = 0, others = 0;
   for (const MemberReport& each : report.members) {
     if (each.member.islearner()) continue;

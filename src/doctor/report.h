@@ -1,4 +1,4 @@
-// ClusterReport holds what `holdfastctl doctor` has collected from the members. It is the input of diagnose().
+// ClusterReport holds what doctor or a FindingMonitor has collected from the members. It is the input of diagnose().
 #pragma once
 
 #include <map>
@@ -53,6 +53,16 @@ inline std::string list_groups(const StateComparison::Groups& groups) {
 // Returns the name and label of the metric that identifies a /metrics page as this member's.
 inline std::string id_metric(uint64_t member) { return fmt::format("etcd_server_id{{server_id=\"{:x}\"}}", member); }
 
+inline pb::Member to_message(const membership::MemberRecord& record) {
+  pb::Member member;
+  member.set_id(record.id.value);
+  member.set_name(record.name);
+  member.set_islearner(record.is_learner);
+  member.mutable_peerurls()->Add(record.peer_urls.begin(), record.peer_urls.end());
+  member.mutable_clienturls()->Add(record.client_urls.begin(), record.client_urls.end());
+  return member;
+}
+
 struct MemberReport {
   pb::Member member;
   std::string endpoint;       // the client URL that responded, or the first one; empty if the member was never started
@@ -76,6 +86,8 @@ struct MemberReport {
   holdfastpb::TopResponse top;
   holdfastpb::UsageResponse usage;  // the largest prefixes, if the database may be full
   absl::Status inspection_error;
+  // The findings of its own local checks, with their evidence. If nullopt, `view` may have their IDs.
+  std::optional<std::vector<cluster::Finding>> findings;
 
   // What a member that is still starting waits for, according to its /readyz page. Empty once it serves clients.
   std::string starting;
@@ -114,6 +126,7 @@ struct ClusterReport {
   std::map<std::string, cluster::MemberStatus> outsiders;
   CommonRevision common;
   StateComparison state;
+  bool is_from_member = false;  // collected through the peer ports
 };
 
 }  // namespace holdfast::doctor

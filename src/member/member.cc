@@ -164,6 +164,7 @@ consensus::BackupSource Member::backup_source() {
           p.dependencies.log.wal->last_index()};
 }
 
+void Member::publish_health(cluster::MemberHealth health) { parts_->jobs->publish_health(std::move(health)); }
 void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publish_load(load); }
 const jobs::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 

@@ -103,6 +103,7 @@ class Member final : public consensus::PeerListener {
   cluster::Incarnation incarnation() const;            // identifies this process to its peers
   cluster::MemberStatus status() const;                // thread-safe
   void publish_load(const cluster::MemberLoad& load);  // for status(); thread-safe
+  void publish_health(cluster::MemberHealth health);   // likewise
   const jobs::PrefixQuotas& prefix_quotas() const;
   jobs::Scrubber* scrubber();  // null before start(), and without MemberConfig::maintains_database
   // The feed of all changes to the store, shared with the watch hubs.

@@ -255,12 +255,19 @@ cluster::MemberStatus MemberJobs::status() const {
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
   const MutexLock lock(mutex_);
   status.load = load_;
+  status.health = health_;
+  status.unix_ms = dependencies_.environment.clock.unix_nanoseconds() / 1'000'000;
   return status;
 }
 
 void MemberJobs::publish_load(const cluster::MemberLoad& load) {
   const MutexLock lock(mutex_);
   load_ = load;
+}
+
+void MemberJobs::publish_health(cluster::MemberHealth health) {
+  const MutexLock lock(mutex_);
+  health_ = std::move(health);
 }
 
 void MemberJobs::on_removed_by_peers() {

@@ -51,6 +51,7 @@ class MemberJobs {
   const jobs::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
+  void publish_health(cluster::MemberHealth health);
 
   const cluster::Incarnation incarnation;
   cluster::DuplicateReports duplicates;
@@ -83,6 +84,7 @@ class MemberJobs {
   std::atomic<bool> is_stopping_ = false;
   mutable Mutex mutex_;
   cluster::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
+  cluster::MemberHealth health_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace holdfast::member

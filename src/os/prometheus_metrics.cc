@@ -257,6 +257,7 @@ uint64_t count_descriptors() {
   for (auto entry = std::filesystem::directory_iterator("/proc/self/fd", error);
        !error && entry != std::filesystem::directory_iterator(); entry.increment(error))
     ++count;
+  if (error == std::errc::too_many_files_open) return descriptor_limit();
   return count > 0 ? count - 1 : 0;  // without the descriptor that reads the directory
 }
 

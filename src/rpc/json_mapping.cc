@@ -383,6 +383,9 @@ class Writer {
       case FieldDescriptor::CPPTYPE_UINT64:
         out_ += fmt::format("\"{}\"", one ? r.GetUInt64(m, f) : r.GetRepeatedUInt64(m, f, index));
         return;
+      case FieldDescriptor::CPPTYPE_DOUBLE:
+        out_ += fmt::format("{}", one ? r.GetDouble(m, f) : r.GetRepeatedDouble(m, f, index));
+        return;
       case FieldDescriptor::CPPTYPE_ENUM:
         return append_json_enum(out_, field, one ? r.GetEnumValue(m, f) : r.GetRepeatedEnumValue(m, f, index));
       case FieldDescriptor::CPPTYPE_STRING: {

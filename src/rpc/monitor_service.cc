@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/text.h"
 #include "cluster/membership_plan.h"
 #include "membership/cluster.h"
 #include "monitor.pb.h"
@@ -84,27 +85,41 @@ absl::StatusOr<holdfastpb::DecodeResponse> handle_decode(const holdfastpb::Decod
   return response;
 }
 
+void describe_rule(const jobs::PrefixQuotas::State& quotas, const limits::PrefixRule& rule, env::Instant now,
+                   holdfastpb::InspectResponse::Rule& to) {
+  const jobs::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
+  to.set_pattern(rule.pattern);
+  to.set_fullest_prefix(state.fullest);
+  to.set_bytes(state.bytes);
+  to.set_limit_bytes(rule.limit_bytes == limits::PrefixRule::kNoLimit ? -1 : rule.limit_bytes);
+  to.set_only_warns(rule.only_warns);
+  to.set_refuses(state.warned_at && now - *state.warned_at < std::chrono::minutes(2));
+  to.set_is_nearly_full(rule.is_nearly_full(state.bytes));
+  to.set_is_reserved(rule.is_reserved);
+  to.set_weight(rule.weight);
+  to.set_refusals(state.refusals);
+  to.set_problem(state.problem);
+}
+
+// Paths and errors may contain bytes that protobuf refuses in a string.
+std::string valid_text(const std::string& text) { return is_valid_utf8(text) ? text : go_quote(text); }
+
+}  // namespace
+
+void encode_finding(const cluster::Finding& finding, holdfastpb::Finding& to) {
+  to.set_severity(std::string(name_of(finding.severity)));
+  to.set_id(finding.id);
+  to.set_problem(valid_text(finding.problem));
+  to.set_meaning(valid_text(finding.meaning));
+  to.set_advice(valid_text(finding.advice));
+  to.set_member(valid_text(finding.member));
+}
+
 void describe_rules(const jobs::PrefixQuotas::State& quotas, env::Instant now, holdfastpb::InspectResponse& response) {
   response.set_rules_digest(quotas.rules->digest());
   response.set_rules_error(quotas.file_error);
-  for (const limits::PrefixRule& rule : quotas.rules->all()) {
-    const jobs::PrefixQuotas::RuleState& state = quotas.by_pattern.at(rule.pattern);
-    holdfastpb::InspectResponse::Rule& to = *response.add_rules();
-    to.set_pattern(rule.pattern);
-    to.set_fullest_prefix(state.fullest);
-    to.set_bytes(state.bytes);
-    to.set_limit_bytes(rule.limit_bytes == limits::PrefixRule::kNoLimit ? -1 : rule.limit_bytes);
-    to.set_only_warns(rule.only_warns);
-    to.set_refuses(state.warned_at && now - *state.warned_at < std::chrono::minutes(2));
-    to.set_is_nearly_full(rule.is_nearly_full(state.bytes));
-    to.set_is_reserved(rule.is_reserved);
-    to.set_weight(rule.weight);
-    to.set_refusals(state.refusals);
-    to.set_problem(state.problem);
-  }
+  for (const limits::PrefixRule& rule : quotas.rules->all()) describe_rule(quotas, rule, now, *response.add_rules());
 }
-
-}  // namespace
 
 void export_traffic(const monitor::Traffic::Report& report, env::Metrics& metrics) {
   for (const monitor::Traffic::Row& row : report.clients) export_row(row, "client", metrics);
@@ -166,7 +181,13 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
             !status.ok())
           return parts_.rpc.replies.respond(*call, status);
         respond_via_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
-          return monitor::build_usage_response(parts_.member.store()->index(), *parts_.quotas.rules(), asked, stop);
+          const jobs::PrefixQuotas::State quotas = parts_.quotas.state();
+          auto usage = monitor::build_usage_response(parts_.member.store()->index(), *quotas.rules, asked, stop);
+          for (const limits::PrefixRule& rule : quotas.rules->all())
+            if (usage.ok() && (rule.parts.front().starts_with(asked.prefix()) ||
+                               quotas.by_pattern.at(rule.pattern).fullest.starts_with(asked.prefix())))
+              describe_rule(quotas, rule, parts_.first_thread.now(), *usage->add_rules());
+          return usage;
         });
       });
   register_unary<holdfastpb::DecodeRequest>(
@@ -194,7 +215,7 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
   register_unary<holdfastpb::OverviewRequest>(
       server, rpc, "/holdfastpb.Monitor/Overview", OnLearner::served,
       [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-        if (permitted(*call, permissions.require_user(context.caller))) overview(*call);
+        if (permitted(*call, permissions.require_user(context.caller))) overview(*call, context);
       });
   register_unary<holdfastpb::HistoryRequest>(
       server, rpc, "/holdfastpb.Monitor/History", OnLearner::served,
@@ -280,8 +301,12 @@ void MonitorService::hash_state(grpc::UnaryCallRef call, const api::CallContext&
   });
 }
 
-void MonitorService::overview(grpc::UnaryCall& call) {
+void MonitorService::overview(grpc::UnaryCall& call, const api::CallContext& context) {
   holdfastpb::OverviewResponse response;
+  const bool is_root = parts_.permissions.require_admin(context.caller).ok();
+  for (const cluster::Finding& each : parts_.findings())
+    encode_finding(is_root ? each : cluster::redacted_finding(each.severity, each.id, each.member),
+                   *response.add_findings());
   add_members(response);
   response.set_metrics(parts_.console_metrics());
   const std::vector<monitor::Traffic::Sample> history = parts_.traffic.history();
@@ -391,6 +416,7 @@ void MonitorService::top(grpc::UnaryCall& call) {
   response.set_window_ms(whole_ms(report.window));
   add_rows(report.prefixes, *response.mutable_prefixes());
   add_rows(report.clients, *response.mutable_clients());
+  for (const cluster::Finding& each : parts_.findings()) encode_finding(each, *response.add_findings());
   parts_.rpc.replies.respond(call, response);
 }
 
@@ -402,7 +428,7 @@ void MonitorService::inspect(grpc::UnaryCallRef call) {
   parts_.inspector.post([this, call = std::move(call)]() mutable {
     holdfastpb::InspectResponse response;
     if (!call->cancelled()) parts_.inspect(response);
-    describe_rules(parts_.quotas.state(), parts_.inspector.now(), response);
+
     response.set_unix_time_ns(parts_.inspector.clock().unix_nanoseconds());
     --inspections_;
     grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{apply::serialize_small(response), {}});

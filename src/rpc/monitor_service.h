@@ -27,6 +27,7 @@
 #include "server/single_flight.h"
 
 namespace holdfastpb {
+class Finding;
 class InspectResponse;
 class OverviewResponse;
 }  // namespace holdfastpb
@@ -68,6 +69,8 @@ class MonitorService {
     std::function<jobs::Scrubber*()> scrubber;
     // Returns the value of a series, such as `name{label="value"}`.
     std::function<uint64_t(const std::string& series)> read_metric;
+    // Returns the current findings, the worst first.
+    std::function<std::vector<cluster::Finding>()> findings;
     api::Auditor* auditor;  // may be null
   };
   // Starts `traffic`.
@@ -89,7 +92,7 @@ class MonitorService {
   void respond_via_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
                           std::unique_ptr<Request> request, Read read);
   void survey(env::Executor& thread, monitor::Traffic::Found found);
-  void overview(grpc::UnaryCall& call);
+  void overview(grpc::UnaryCall& call, const api::CallContext& context);
   void add_members(holdfastpb::OverviewResponse& response);
   Contacts contacts();
   void refresh_contacts();
@@ -112,6 +115,10 @@ class MonitorService {
   std::optional<Contacts> contacts_ ABSL_GUARDED_BY(mutex_);
   bool querying_ ABSL_GUARDED_BY(mutex_) = false;
 };
+
+void encode_finding(const cluster::Finding& finding, holdfastpb::Finding& to);
+// Fills the fields rules, rules_digest and rules_error.
+void describe_rules(const jobs::PrefixQuotas::State& quotas, env::Instant now, holdfastpb::InspectResponse& response);
 
 // Writes a report as the metrics holdfast_prefix_* and holdfast_client_*. The reported prefixes and clients change over
 // time, so `metrics` must be a new registry for each scrape.

@@ -233,6 +233,11 @@ bool TlsContext::allows_names_of(X509* certificate) const {
          (hosts.empty() || std::ranges::any_of(hosts, is_carried));
 }
 
+absl::Status check_revocation_file(const std::string& path) {
+  return path.empty() || read_revocation_list(path) != nullptr ? absl::OkStatus()
+                                                               : unusable("cannot use revocation list", path);
+}
+
 absl::Status TlsContext::check_revocation(SSL* ssl) const {
   if (restrictions_.revocation_file.empty()) return absl::OkStatus();
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl), X509_free);

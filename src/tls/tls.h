@@ -66,6 +66,9 @@ struct TlsClientOptions {
   TlsRestrictions restrictions;
 };
 
+// Fails if `path` is neither empty nor a usable CRL, because each handshake would then fail.
+absl::Status check_revocation_file(const std::string& path);
+
 // Certificates and verification rules that the connections of a listener or client share. Thread-safe.
 class TlsContext {
  public:

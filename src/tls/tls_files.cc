@@ -220,10 +220,10 @@ absl::Status load_authorities(SSL_CTX* context, const std::string& file) {
 TlsFileCache::TlsFileCache(std::vector<std::string> files, Logger* log) : files_(std::move(files)), log_(log) {}
 TlsFileCache::~TlsFileCache() { SSL_CTX_free(context_); }
 
-std::vector<TlsFileCache::Stamp> TlsFileCache::stamps() const {
+std::vector<FileStamp> stamps_of(const std::vector<std::string>& files) {
   const auto nanoseconds = [](const timespec& t) { return t.tv_sec * 1'000'000'000 + t.tv_nsec; };
-  std::vector<Stamp> stamps;
-  for (const std::string& file : files_) {
+  std::vector<FileStamp> stamps;
+  for (const std::string& file : files) {
     struct stat s{};
     if (file.empty() || ::stat(file.c_str(), &s) != 0) {
       stamps.emplace_back();
@@ -237,7 +237,7 @@ std::vector<TlsFileCache::Stamp> TlsFileCache::stamps() const {
 TlsFileCache::Made TlsFileCache::get(absl::FunctionRef<Made()> make) {
   MutexLock lock(mutex_);
   // Read before the files, so that a change while they are read is noticed next time.
-  std::vector<Stamp> now = stamps();
+  std::vector<FileStamp> now = stamps_of(files_);
   if (context_ == nullptr || now != seen_) {
     const Made made = make();
     if (made.status.ok()) {

@@ -43,6 +43,15 @@ absl::Status load_authorities(SSL_CTX* context, const std::string& file);
 // a system error Go's text, such as "open FILE: no such file or directory".
 absl::Status unusable(std::string_view what, const std::string& file);
 
+// Changes whenever a file is written or replaced.
+struct FileStamp {
+  uint64_t device = 0, inode = 0;
+  int64_t size = -1;                  // -1: the file doesn't exist
+  int64_t modified = 0, changed = 0;  // nanoseconds
+  bool operator==(const FileStamp&) const = default;
+};
+std::vector<FileStamp> stamps_of(const std::vector<std::string>& files);
+
 // Caches an OpenSSL context that was made from files, until one of the files changes. If the changed files can't be
 // used, the earlier context stays in use. Thread-safe.
 class TlsFileCache {
@@ -64,19 +73,11 @@ class TlsFileCache {
   uint64_t times_made() const;  // for tests
 
  private:
-  struct Stamp {
-    uint64_t device = 0, inode = 0;
-    int64_t size = -1;                  // -1: the file doesn't exist
-    int64_t modified = 0, changed = 0;  // nanoseconds
-    bool operator==(const Stamp&) const = default;
-  };
-  std::vector<Stamp> stamps() const;
-
   const std::vector<std::string> files_;
   Logger* const log_;
   mutable Mutex mutex_;
-  std::vector<Stamp> seen_ ABSL_GUARDED_BY(mutex_);
-  std::vector<Stamp> reported_ ABSL_GUARDED_BY(mutex_);  // the files that the last warning was about
+  std::vector<FileStamp> seen_ ABSL_GUARDED_BY(mutex_);
+  std::vector<FileStamp> reported_ ABSL_GUARDED_BY(mutex_);  // the files that the last warning was about
   SSL_CTX* context_ ABSL_GUARDED_BY(mutex_) = nullptr;
   uint64_t times_made_ ABSL_GUARDED_BY(mutex_) = 0;
 };

@@ -44,7 +44,7 @@ ClusterReport healthy() {
 std::string summary(const ClusterReport& cluster) {
   std::string text;
   for (const Finding& finding : diagnose(cluster, {})) {
-    constexpr const char* kNames[] = {"critical ", "warning ", "note "};
+    constexpr const char* kNames[] = {"critical ", "warning ", "unknown ", "note "};
     text += (text.empty() ? "" : ", ") + std::string(kNames[static_cast<int>(finding.severity)]) + finding.id;
     EXPECT_FALSE(finding.problem.empty() || finding.meaning.empty() || finding.advice.empty()) << finding.id;
   }
@@ -68,7 +68,7 @@ TEST(Diagnosis, MembersThatDoNotRespond) {
   stop(cluster, 1);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down") << "it still has a leader";
   cluster.members[0].connected = {MemberId(2), MemberId(3)};
-  EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable, note not-examined");
+  EXPECT_EQ(summary(cluster), "warning member-unreachable, warning member-unreachable, unknown not-examined");
   cluster.members[0].connected.emplace();
   cluster.members[0].status.set_leader(0);
   EXPECT_EQ(summary(cluster), "critical member-down, critical member-down, critical no-majority");
@@ -79,10 +79,10 @@ TEST(Diagnosis, MembersThatDoNotRespond) {
 TEST(Diagnosis, EtcdsConnectionsProveNothing) {
   ClusterReport cluster = healthy();
   for (MemberReport& member : cluster.members) member.metrics["go_memstats_next_gc_bytes"] = 100;
-  EXPECT_EQ(summary(cluster), "note not-examined");
+  EXPECT_EQ(summary(cluster), "unknown not-examined");
   stop(cluster, 2);
   cluster.members[0].connected = cluster.members[1].connected = healthy().members[0].connected;
-  EXPECT_EQ(summary(cluster), "critical member-down, note not-examined");
+  EXPECT_EQ(summary(cluster), "critical member-down, unknown not-examined");
   EXPECT_EQ(removal_rejection_reason(cluster, MemberId(3)), "");
   EXPECT_NE(removal_rejection_reason(cluster, MemberId(2)), "");
 }
@@ -92,7 +92,7 @@ TEST(Diagnosis, AnEtcdRunsIfItsFollowersServe) {
   for (MemberReport& member : cluster.members) member.metrics["go_memstats_next_gc_bytes"] = 100;
   stop(cluster, 0);
   cluster.members[1].connected = cluster.members[2].connected = healthy().members[0].connected;
-  EXPECT_EQ(summary(cluster), "warning member-unreachable, note not-examined");
+  EXPECT_EQ(summary(cluster), "warning member-unreachable, unknown not-examined");
 }
 
 TEST(Diagnosis, AStalledMemberDoesNotCountForTheQuorum) {
@@ -134,7 +134,7 @@ TEST(Diagnosis, AlarmsAndDifferentData) {
   cluster = healthy();
   cluster.members[1].hash->set_hash(8);
   cluster.members[1].hash->set_compact_revision(5);  // hashes after different compactions differ
-  EXPECT_EQ(summary(cluster), "note not-examined");
+  EXPECT_EQ(summary(cluster), "unknown not-examined");
 }
 
 TEST(Diagnosis, NoAdviceGivesUpTheQuorum) {
@@ -226,7 +226,7 @@ TEST(Diagnosis, ClientFloodsOnlyIfItIsFastAndAheadOfAllOthers) {
     for (const uint64_t count : counts) cluster.members[0].top.add_clients()->set_requests(count);
     return summary(cluster);
   };
-  EXPECT_EQ(with_requests({30'000, 100}), "warning client-floods");
+  EXPECT_EQ(with_requests({30'000, 100}), "note client-floods");
   EXPECT_EQ(with_requests({19'000, 100}), "");
   EXPECT_EQ(with_requests({30'000, 29'000, 28'000}), "");
 }

@@ -27,8 +27,8 @@ class Diagnoses(MonitorCase):
         result = ctl(member, "doctor", "-w", "json", *flags)
         findings = json.loads(result.stdout)["findings"]
         severities = [finding["severity"] for finding in findings]
-        self.assertEqual(severities, sorted(severities, key=["critical", "warning", "note"].index))
-        self.assertEqual(result.returncode, 1 if set(severities) - {"note"} else 0)
+        self.assertEqual(severities, sorted(severities, key=["critical", "warning", "unknown", "note"].index))
+        self.assertEqual(result.returncode, 1 if set(severities) - {"unknown", "note"} else 0)
         return findings
 
     def expect(self, member, wanted, *flags, load=lambda: None):
@@ -49,13 +49,13 @@ class Diagnoses(MonitorCase):
                         "--key-space=10", "--value-size=1"], capture_output=True, timeout=TIMEOUT)
 
     def test_each_finding_has_a_case_and_is_documented(self):
-        source = "".join(path.read_text() for path in (HERE / "../../src/doctor").glob("*diagnosis.cc"))
+        source = "".join(path.read_text() for path in (*(HERE / "../../src/doctor").glob("*.cc"), HERE / "../../apps/holdfast/settings_check.cc"))
         names = re.findall(r'(?:Severity::\w+|severity),\s+"([a-z-]+)"', source)
         self.assertGreater(len(names), 20)
         cases = pathlib.Path(__file__).read_text() + "".join((HERE / f"{name}_test.py").read_text() for name in ("corruption", "disk_faults", "mixed"))
         for name in names:
             self.assertTrue(f'"{name}": ' in cases or f'("{name}", ' in (HERE / "doctor_random_test.py").read_text()
-                            or f'"{name}"' in (HERE / "scrub_test.py").read_text(), name)
+                            or any(f'"{name}"' in (HERE / f"{file}_test.py").read_text() for file in ("scrub", "findings")), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
 
     def test_backup(self):

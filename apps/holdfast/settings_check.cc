@@ -1,0 +1,302 @@
+#include "apps/holdfast/settings_check.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+
+#include <algorithm>
+#include <ctime>
+#include <filesystem>
+#include <memory>
+#include <set>
+
+#include "api/quota.h"
+#include "apps/holdfast/member_backup.h"
+#include "apps/holdfast/member_settings.h"
+#include "auth/tokens.h"
+#include "base/errors.h"
+#include "base/text.h"
+#include "cluster/desired_members.h"
+#include "cluster/member_status.h"
+#include "config/flag_table.h"
+#include "fmt/format.h"
+#include "monitor.pb.h"
+#include "tls/tls.h"
+
+namespace holdfast::app {
+
+namespace {
+
+using cluster::Finding;
+using cluster::Severity;
+
+std::string flag_text(const config::ServerConfig& config, std::string_view flag) {
+  return config::value_text(*config::find_flag(flag), config);
+}
+
+std::string fingerprint(std::string_view secret) {
+  return secret.empty() ? "" : "fingerprint " + cluster::token_digest(secret).substr(0, 8);
+}
+
+std::string describe_tls(const std::vector<Url>& listened, const config::TlsFiles& tls) {
+  if (std::ranges::none_of(listened, &Url::is_tls)) return "";
+  return tls.requires_certificates() && !tls.empty() ? "TLS with client certificates"
+                                                     : "TLS without client certificates";
+}
+
+std::string describe_compaction(const cluster::AutoCompaction& compaction) {
+  const auto& [mode, period, revisions] = compaction;
+  if (mode == cluster::AutoCompaction::Mode::off) return "";
+  return mode == cluster::AutoCompaction::Mode::periodic ? go_duration(period) : fmt::format("{} revisions", revisions);
+}
+
+// Those that only a restart changes.
+std::map<std::string, std::string> fixed_settings(const config::ServerConfig& config,
+                                                  const cluster::MemberConfig& member, env::FileSystem& files) {
+  std::map<std::string, std::string> settings = {
+      {"client TLS", describe_tls(config.listen_client_urls, config.client_tls)},
+      {"peer TLS", describe_tls(config.listen_peer_urls, config.peer_tls)},
+      {"--auth-token", member.auth_token_type == "jwt" ? "jwt " + member.jwt.sign_method : member.auth_token_type},
+      {"--quota-backend-bytes", std::to_string(api::Quota(config.quota_backend_bytes).limit_bytes())},
+      {"--auto-compaction-retention", describe_compaction(member.auto_compaction)},
+      {"--backup-url", fingerprint(trim(config.backup_url, "/"))}};
+  for (const std::string flag : {"quota-like-etcd", "max-request-bytes", "max-txn-ops"})
+    settings["--" + flag] = flag_text(config, flag);
+  if (!member.jwt.public_key.empty())
+    settings["the pub-key of --auth-token"] = fingerprint(trim(member.jwt.public_key, "\n"));
+  if (!member.jwt.private_key.empty()) settings["the priv-key of --auth-token"] = fingerprint(member.jwt.private_key);
+  if (config.backup_url.empty()) return settings;
+  settings["--backup-retention"] = flag_text(config, "backup-retention");
+  if (const auto key = backup::EncryptionKey::load(files, config.backup_key_file); key.ok())
+    settings["--backup-key-file"] = fingerprint(key->derive("fingerprint"));
+  return settings;
+}
+
+std::vector<std::string> named_files(const config::ServerConfig& config) {
+  std::vector<std::string> paths = {config.config_file, config.backup_key_file};
+  for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
+    paths.insert(paths.end(), {tls.cert_file, tls.key_file, tls.client_cert_file, tls.client_key_file,
+                               tls.trusted_ca_file, tls.crl_file});
+  if (const auto token = auth::parse_token_settings(config.auth_token); token.ok())
+    for (const auto& [name, value] : token->options)
+      if (name.ends_with("-key")) paths.push_back(value);
+  std::erase(paths, "");
+  return paths;
+}
+
+// Returns the files of the ports that use TLS, by the prefix of their flags. Startup ignores the others.
+std::map<std::string, config::TlsFiles> tls_in_use(const config::ServerConfig& config) {
+  std::map<std::string, config::TlsFiles> used;
+  for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls, &config.listen_metrics_urls})
+    if (std::ranges::any_of(*urls, &Url::is_tls)) used[""] = config.client_tls;
+  if (std::ranges::any_of(config.listen_peer_urls, &Url::is_tls)) used["peer-"] = config.peer_tls;
+  return used;
+}
+
+absl::Status validate_tls(const config::TlsFiles& tls) {
+  using Verify = tls::TlsClientOptions::Verify;
+  for (const auto& [certificate, key] :
+       {std::pair(tls.cert_file, tls.key_file), {tls.client_cert_file, tls.client_key_file}})
+    if (!certificate.empty())
+      RETURN_IF_ERROR(
+          tls::TlsContext::for_client({.trusted_ca_file = tls.trusted_ca_file,
+                                       .certificate_file = certificate,
+                                       .key_file = key,
+                                       .verify = tls.trusted_ca_file.empty() ? Verify::nothing : Verify::peer})
+              .status());
+  return absl::OkStatus();
+}
+
+using Certificates = std::vector<std::unique_ptr<X509, decltype(&X509_free)>>;
+
+Certificates read_certificates(const std::string& path) {
+  Certificates certificates;
+  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
+  while (X509* certificate = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr)
+    certificates.emplace_back(certificate, X509_free);
+  ERR_clear_error();
+  return certificates;
+}
+
+std::string fingerprint(const Certificates& certificates) {
+  std::set<std::string> keys;
+  for (const auto& certificate : certificates)
+    if (const ASN1_BIT_STRING* key = X509_get0_pubkey_bitstr(certificate.get()))
+      keys.emplace(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)), ASN1_STRING_length(key));
+  return fingerprint(fmt::format("{}", fmt::join(keys, "")));
+}
+
+int64_t unix_time_of(const ASN1_TIME* time) {
+  std::tm parts{};
+  return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0;
+}
+
+}  // namespace
+
+absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
+                                                        const env::Clock& clock, Logger& log) {
+  absl::StatusOr<cluster::MemberConfig> settings = member_settings(config);
+  RETURN_IF_ERROR(settings.status());
+  RETURN_IF_ERROR(read_auth_settings(config, files, log, *settings));
+  if (settings->auth_token_type == "jwt") RETURN_IF_ERROR(auth::JsonWebTokens::create(settings->jwt, clock).status());
+  if (!config.backup_url.empty()) RETURN_IF_ERROR(check_backup_settings(config, files, clock));
+  return settings;
+}
+
+std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
+                                             const std::vector<membership::MemberRecord>& members) {
+  const auto own = std::ranges::find(members, self, &membership::MemberRecord::id);
+  const std::vector<std::string> advertised = url_texts(config.initial_advertise_peer_urls);
+  if (own == members.end()) return std::nullopt;
+  const bool has_scheme = std::ranges::any_of(own->peer_urls, [&](const std::string& url) {
+    return std::ranges::count(config.listen_peer_urls, split_url(url).is_tls(), &Url::is_tls) != 0;
+  });
+  const bool is_advertised = cluster::overlap(own->peer_urls, advertised);
+  if (has_scheme && (is_advertised || !config.explicitly_set.contains("initial-advertise-peer-urls")))
+    return std::nullopt;
+  // Otherwise the flag may just be stale, or a proxy may terminate TLS.
+  const bool is_unreachable =
+      !has_scheme && members.size() > 1 && (!is_advertised || config.listen_peer_urls.front().is_tls());
+  return Finding{
+      is_unreachable ? Severity::critical : Severity::note, "peer-url-differs",
+      fmt::format("The stored peer URL of {} is {}, but it advertises {} and listens on {}.", config.name,
+                  fmt::join(own->peer_urls, ","), fmt::join(advertised, ","),
+                  fmt::join(url_texts(config.listen_peer_urls), ",")),
+      "Its peers use the stored URL. If that is wrong for all members, the cluster loses its quorum.",
+      fmt::format("If the stored URL is right, correct the flags. Otherwise run `holdfastctl member update {:x} "
+                  "--peer-urls=URL`, which needs a quorum, before you change another member.",
+                  self.value)};
+}
+
+SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
+                             std::function<config::Outcome()> read_again, env::FileSystem& files,
+                             const env::Clock& clock)
+    : config_(config),
+      read_again_(std::move(read_again)),
+      files_(files),
+      clock_(clock),
+      shared_(fixed_settings(config, member, files)),
+      paths_(named_files(config)) {
+  std::error_code ignored;
+  // A pipe can be read only once.
+  can_read_again_ =
+      std::ranges::none_of(paths_, [&](const std::string& path) { return std::filesystem::is_other(path, ignored); });
+  check(0);
+}
+
+absl::Status SettingsWatch::load_certificates(const config::TlsFiles& tls, const std::string& prefix) {
+  RETURN_IF_ERROR(validate_tls(tls));
+  const Certificates chain = read_certificates(tls.cert_file);
+  if (chain.empty()) return absl::OkStatus();
+  const auto validities = [](const Certificates& certificates) {
+    std::set<Validity> all;
+    for (const auto& each : certificates)
+      all.insert({unix_time_of(X509_get0_notAfter(each.get())), unix_time_of(X509_get0_notBefore(each.get()))});
+    return all;
+  };
+  certificates_[prefix + "cert-file"] = *validities(chain).begin();
+  if (const auto all = validities(read_certificates(tls.client_cert_file)); !all.empty())
+    certificates_[prefix + "client-cert-file"] = *all.begin();
+  if (Certificates bundle = read_certificates(tls.trusted_ca_file); !bundle.empty()) {
+    shared_["--" + prefix + "trusted-ca-file"] = fingerprint(bundle);
+    // During a rotation, the bundle has two CAs. The one that has signed this member's certificate counts.
+    const auto is_other = [&](const auto& ca) {
+      return X509_verify(chain.back().get(), X509_get0_pubkey(ca.get())) != 1;
+    };
+    if (!std::ranges::all_of(bundle, is_other)) std::erase_if(bundle, is_other);
+    ERR_clear_error();
+    certificates_[prefix + "trusted-ca-file"] = *validities(bundle).rbegin();
+  }
+  // A wrong name in a peer certificate makes the status requests fail.
+  const auto is_accepted = [&](const Url& url) {
+    return !url.is_tls() || url.is_unix() || tls::carries_name(chain.front().get(), url.hostname());
+  };
+  if (prefix.empty()) is_misnamed_ = std::ranges::none_of(config_.advertise_client_urls, is_accepted);
+  return absl::OkStatus();
+}
+
+void SettingsWatch::check_handshakes(std::vector<Finding>& findings) const {
+  const auto add = [&](Severity severity, std::string_view reason) {
+    findings.push_back({severity, "tls-fails",
+                        fmt::format("New TLS connections to {} may fail: {}.", config_.name, reason),
+                        "Existing connections continue.", "Replace the file. That needs no restart."});
+  };
+  for (const auto& [flag, validity] : certificates_)
+    if (validity.begin > clock_.unix_nanoseconds() / 1'000'000'000)
+      add(Severity::critical, fmt::format("by its clock, the certificate in --{} isn't valid yet", flag));
+  if (!revocation_error_.ok()) add(Severity::critical, message(revocation_error_));
+  if (is_misnamed_) add(Severity::warning, "the certificate in --cert-file names none of its --advertise-client-urls");
+}
+
+absl::Status SettingsWatch::predict_restart() {
+  pending_.clear();
+  config::Outcome next = read_again_();
+  if (next.next != config::Outcome::Next::run) return invalid_argument(next.error);
+  for (const std::string& path : named_files(next.config))
+    if (std::ranges::count(paths_, path) == 0) paths_.push_back(path);
+  for (const config::ServerFlag& flag : config::flag_table())
+    if (config::value_text(flag, next.config) != config::value_text(flag, config_) &&
+        !flag.name.starts_with("initial-") && flag.name != "force-new-cluster")
+      pending_.push_back(fmt::format("--{}", flag.name));
+  ignored_ = next.config.ignored_settings;
+  forces_new_cluster_ = next.config.force_new_cluster;
+  if (next.config.prefix_quotas_file == config_.prefix_quotas_file)
+    next.config.prefix_quotas_file.clear();  // has its own finding
+  NullLogger quiet;
+  const auto member = validate_settings(next.config, files_, clock_, quiet);
+  RETURN_IF_ERROR(member.status());
+  for (const auto& [name, value] : fixed_settings(next.config, *member, files_))
+    if (shared_.contains(name) && shared_[name] != value && std::ranges::count(pending_, name) == 0)
+      pending_.push_back(name);
+  for (const auto& [prefix, tls] : tls_in_use(next.config)) RETURN_IF_ERROR(validate_tls(tls));
+  return absl::OkStatus();
+}
+
+std::vector<Finding> SettingsWatch::check(size_t member_count) {
+  if (const auto stamps = tls::stamps_of(paths_); stamps != stamps_ || !error_.ok() || !revocation_error_.ok()) {
+    stamps_ = stamps;
+    error_ = revocation_error_ = absl::OkStatus();
+    for (const auto& [prefix, files] : tls_in_use(config_)) {
+      error_.Update(load_certificates(files, prefix));
+      if (files.requires_certificates()) revocation_error_.Update(tls::check_revocation_file(files.crl_file));
+    }
+    if (can_read_again_) error_.Update(predict_restart());
+  }
+  std::vector<Finding> findings;
+  findings.reserve(ignored_.size());
+  for (const std::string& setting : ignored_)
+    findings.push_back({Severity::warning, "setting-ignored", fmt::format("{} ignores {}.", config_.name, setting),
+                        "The member doesn't behave as configured.",
+                        "Correct or remove the setting, and restart the member."});
+  check_handshakes(findings);
+  if (forces_new_cluster_)
+    findings.push_back({member_count > 1 ? Severity::critical : Severity::note, "one-off-flag",
+                        fmt::format("{} has --force-new-cluster in its configuration.", config_.name),
+                        "Each start with this flag removes all other members.",
+                        "Remove the flag before the member restarts."});
+  if (config_.unsafe_no_fsync)
+    findings.push_back({Severity::warning, "no-fsync", fmt::format("{} runs with --unsafe-no-fsync.", config_.name),
+                        "A power failure can lose acknowledged writes.",
+                        "Remove the flag, unless the data is disposable."});
+  if (!error_.ok())
+    findings.push_back({Severity::critical, "config-invalid",
+                        fmt::format("{} can't load its configuration again: {}.", config_.name, message(error_)),
+                        "It keeps its previous settings and certificates, but may not survive a restart.",
+                        "Correct the file before you restart the member."});
+  else if (!pending_.empty() && !forces_new_cluster_)
+    findings.push_back(
+        {Severity::warning, "restart-needed",
+         fmt::format("The files of {} have changed {} since its start.", config_.name, fmt::join(pending_, ", ")),
+         "The previous values stay in effect until its next start.", "Restart the member, or undo the change."});
+  return findings;
+}
+
+void SettingsWatch::add_certificates(holdfastpb::InspectResponse& response) const {
+  for (const auto& [flag, validity] : certificates_) {
+    auto& certificate = *response.add_certificates();
+    certificate.set_flag(flag);
+    certificate.set_expires_in_s(validity.end - clock_.unix_nanoseconds() / 1'000'000'000);
+    certificate.set_lifetime_s(validity.end - validity.begin);
+  }
+}
+
+}  // namespace holdfast::app

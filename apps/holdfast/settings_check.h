@@ -1,0 +1,71 @@
+// validate_settings() checks a configuration and the files that it names, for startup and `holdfast check`.
+// SettingsWatch repeats that when one of those files changes, and keeps what is in effect (docs/decisions/0119).
+#pragma once
+
+#include <functional>
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "cluster/finding.h"
+#include "cluster/member_config.h"
+#include "config/command_line.h"
+#include "membership/cluster.h"
+#include "tls/tls_files.h"
+
+namespace holdfastpb {
+class InspectResponse;
+}
+
+namespace holdfast::app {
+
+// Reads the keys and the prefix rules. Certificates are validated where they are loaded. Blocks.
+absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
+                                                        const env::Clock& clock, Logger& log);
+
+// Returns a finding if the flags contradict the peer URLs that are stored for the member `self`.
+std::optional<cluster::Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
+                                                      const std::vector<membership::MemberRecord>& members);
+
+// Not thread-safe. Its arguments must outlive it.
+class SettingsWatch {
+ public:
+  // `read_again` reads the configuration as a restart would. `member` is what validate_settings() has just returned.
+  SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
+                std::function<config::Outcome()> read_again, env::FileSystem& files, const env::Clock& clock);
+
+  // Looks for changed files, and returns the findings about them and about ignored settings. Blocks.
+  std::vector<cluster::Finding> check(size_t member_count);
+  // The settings in effect that must agree on all members, by flag. Secrets appear as fingerprints.
+  const std::map<std::string, std::string>& shared_settings() const { return shared_; }
+  // Adds the certificates in use, which are the last ones that could be loaded.
+  void add_certificates(holdfastpb::InspectResponse& response) const;
+
+ private:
+  struct Validity {
+    int64_t end, begin;  // Unix seconds
+    auto operator<=>(const Validity&) const = default;
+  };
+  absl::Status load_certificates(const config::TlsFiles& tls, const std::string& prefix);
+  absl::Status predict_restart();
+  void check_handshakes(std::vector<cluster::Finding>& findings) const;
+
+  const config::ServerConfig& config_;
+  const std::function<config::Outcome()> read_again_;
+  env::FileSystem& files_;
+  const env::Clock& clock_;
+  std::map<std::string, std::string> shared_;
+  std::map<std::string, Validity> certificates_;  // by flag
+  std::vector<std::string> paths_;
+  std::vector<tls::FileStamp> stamps_;
+  bool can_read_again_ = true;
+  bool is_misnamed_ = false;
+  bool forces_new_cluster_ = config_.force_new_cluster;  // at the next start
+  absl::Status error_, revocation_error_;
+  std::vector<std::string> ignored_ = config_.ignored_settings;
+  std::vector<std::string> pending_;  // the flags that a restart would change
+};
+
+}  // namespace holdfast::app

@@ -1,0 +1,321 @@
+"""Injects faults into real clusters. Each must raise its finding in all views, and its remedy must clear it.
+
+To cover another fault, add a method with @fault. It injects the fault into self.victim, yields, and applies the remedy."""
+import functools
+import json
+import os
+import pathlib
+import re
+import resource
+import shutil
+import subprocess
+import time
+import urllib.request
+
+import harness
+from authority import Authority
+from bench_case import BENCH
+from disk_faults_test import overwrite
+from monitor_case import MonitorCase, ctl, enable_auth, encoded, post, put
+
+HERE = pathlib.Path(__file__).resolve().parent
+
+
+def in_metrics(member, severity=r"\w+"):
+    with urllib.request.urlopen(member.url + "/metrics", timeout=20) as page:
+        lines = re.findall(rf'(?m)^holdfast_finding{{.*severity="(?:{severity})".*', page.read().decode())
+    return {re.search(r'id="(.*?)"', line)[1] for line in lines}
+
+
+def in_log(member):
+    current = set()
+    for line in re.findall(r'.*"(?:finding raised|finding cleared|starting an etcd server)".*}', pathlib.Path(member.log_path).read_text()):
+        entry = json.loads(line)
+        if "id" not in entry:
+            current.clear()
+        else:
+            (current.add if entry["msg"] == "finding raised" else current.discard)((entry["id"], entry["member"]))
+    return {name for name, _ in current}
+
+
+def ids_of(response):
+    return {finding["id"] for finding in response.get("findings", [])}
+
+
+VIEWS = {"metrics": in_metrics, "log": in_log, "console": lambda member: ids_of(post(member, "holdfast/overview")),
+         "top": lambda member: ids_of(json.loads(ctl(member, "top", "-w", "json").stdout)),
+         "doctor": lambda member: ids_of(json.loads(ctl(member, "doctor", "-w", "json", "--command-timeout=2s").stdout))}
+
+
+def fault(*names):
+    """Makes a test of a generator. The views are those of self.observer, which is another member than the victim."""
+    def decorate(steps):
+        @functools.wraps(steps)
+        def test(self):
+            for _ in steps(self):
+                self.wait_for_views(lambda ids: ids >= set(names))
+            self.wait_for_views(lambda ids: not ids & {*names, "not-examined"})  # a member that has just started is unknown
+        del test.__wrapped__  # pytest refuses generators
+        return test
+    return decorate
+
+
+class Findings(MonitorCase):
+    def setUp(self):
+        self.cluster = self.new_cluster(3)
+        self.observer, self.third, self.victim = self.cluster.members
+        self.folder = pathlib.Path(self.cluster.folder)
+
+    def start(self, *flags):
+        self.cluster.flags += flags
+        self.cluster.start()
+
+    def restart(self, *flags):
+        self.victim.kill()
+        self.victim.start(*flags)
+
+    def wait_for_views(self, accept):
+        for name, view in VIEWS.items():
+            self.eventually(lambda: (time.sleep(0.2), name, view(self.observer)), lambda result: accept(result[2]))
+
+    def make_sick(self, member, *variables):
+        library = self.folder / "sick_machine.so"
+        subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, HERE / "sick_machine.c"], check=True)
+        member.binary = harness.PRELOADABLE
+        member.prefix = ["env", f"LD_PRELOAD={library}", f"MACHINE={member.data_dir}", *variables]
+
+    # --- machines and volumes ---
+
+    @fault("member-down")
+    def test_paused_process(self):
+        self.start()
+        yield self.victim.pause()
+        self.victim.resume()
+
+    @fault("no-majority")
+    def test_no_quorum(self):
+        self.start()
+        yield self.victim.kill(), self.third.kill()
+        self.victim.start()
+
+    @fault("directory-replaced")
+    def test_unmounted_volume(self):
+        self.start()
+        yield os.rename(self.victim.data_dir, self.folder / "hidden")
+        os.rename(self.folder / "hidden", self.victim.data_dir)
+        self.restart()
+
+    @fault("member-waits")
+    def test_wiped_volume_and_wrong_token(self):
+        self.start("--initial-cluster-state=auto")
+        self.victim.kill()
+        shutil.rmtree(self.victim.data_dir)
+        yield self.victim.start("--initial-cluster-token=typo")
+        self.restart()
+
+    @fault("lost-entries")
+    def test_rolled_back_disk(self):
+        self.start()
+        self.cluster.leader().etcdctl("move-leader", self.observer.hex_id())
+        snapshot = self.victim.copy_data(self.victim.data_dir + ".snapshot")
+        for _ in range(5):
+            put(self.victim, "key")
+        yield self.victim.roll_back(snapshot).start()
+        self.observer.etcdctl("move-leader", self.third.hex_id())
+
+    @fault("duplicate-member")
+    def test_clone(self):
+        self.start()
+        clone = self.victim.start_clone()
+        yield self.addCleanup(clone.kill)
+        clone.kill()
+
+    @fault("separate-clusters")
+    def test_peer_url_leads_to_another_cluster(self):
+        self.start()
+        yield self.restart(f"--data-dir={self.folder}/other", f"--initial-cluster={self.victim.name}={self.victim.peer_url}")
+        self.restart()
+
+    # --- disks and clocks ---
+
+    @fault("damaged-database")
+    def test_corruption_on_all_members(self):
+        self.start()
+        put(self.observer, "key", "precious" * 10)
+        for member in self.cluster.members:
+            member.get("key"), member.etcdctl("defrag")
+        for member in self.cluster.members:
+            member.pause(), overwrite(member, b"precious", b"!")
+        for member in self.cluster.members:
+            member.resume()
+        yield post(self.victim, "kv/range", key=encoded("key"))
+        self.observer.etcdctl_when_healthy("put", "key", "new")
+        self.observer.etcdctl("compaction", "--physical", str(put(self.observer, "other")))
+
+    @fault("slow-disk", "member-stalled")
+    def test_hanging_disk(self):
+        self.make_sick(self.victim)
+        self.start()
+        self.cluster.leader().etcdctl("move-leader", self.observer.hex_id())
+        stuck = pathlib.Path(self.victim.data_dir + ".stuck")
+        stuck.touch()
+        yield self.observer.etcdctl_when_healthy("put", "key", "value")
+        stuck.unlink()
+        self.restart()
+
+    @fault("disk-full")
+    def test_full_disk(self):
+        os.mkdir(self.victim.data_dir)
+        mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200m", "tmpfs", self.victim.data_dir], capture_output=True)
+        harness.require(mounted.returncode == 0, "can't mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", self.victim.data_dir])
+        self.start()
+        filler = pathlib.Path(self.victim.data_dir, "filler")
+        yield filler.write_bytes(bytes(shutil.disk_usage(self.victim.data_dir).free - (5 << 20)))
+        filler.unlink()
+
+    @fault("clocks-differ")
+    def test_clock_a_month_ahead(self):
+        self.make_sick(self.victim, f"CLOCK_AHEAD={30 * 24 * 3600}")
+        yield self.start()
+        self.victim.prefix = []
+        self.restart()
+
+    # --- configuration ---
+
+    @fault("settings-differ")
+    def test_one_member_lacks_the_backup_key(self):
+        (self.folder / "key").write_text(os.urandom(32).hex())
+        self.observer.flags = self.third.flags = [f"--backup-key-file={self.folder}/key"]
+        yield self.start(f"--backup-url={self.folder}/backup")
+        self.assertRegex(self.observer.log(), "--backup-key-file: none on m3; fingerprint")
+        self.restart(*self.observer.flags)
+
+    @fault("setting-ignored", "settings-differ")
+    def test_misspelt_variable(self):
+        self.observer.flags = self.third.flags = ["--quota-backend-bytes=100000000"]
+        self.victim.prefix = ["env", "HOLDFAST_QUOTA_BACKEND_BYTE=100000000"]
+        yield self.start()
+        self.victim.prefix = ["env", "HOLDFAST_QUOTA_BACKEND_BYTES=100000000", "HOLDFAST_PORT=1", "ETCD_SERVICE_HOST=a"]
+        self.restart()
+
+    @fault("config-invalid")
+    def test_half_of_a_pair_is_replaced(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        old, new = authority.issue("old"), authority.issue("new")
+        self.victim.flags = [f"--cert-file={old[0]}", f"--key-file={old[1]}",
+                             f"--listen-metrics-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"]
+        self.start()
+        yield shutil.copy(new[0], old[0])
+        shutil.copy(new[1], old[1])
+
+    @fault("tls-fails")
+    def test_truncated_revocation_list(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        certificate, key = authority.issue("m3")
+        self.victim.flags = [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={authority.certificate}",
+                             f"--listen-metrics-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"]
+        self.start()
+        (self.folder / "crl").touch()
+        yield self.restart(f"--client-crl-file={self.folder}/crl")
+        self.restart()
+
+    @fault("restart-needed")
+    def test_key_is_replaced_while_running(self):
+        key, text = self.folder / "key", os.urandom(32).hex()
+        key.write_text(text)
+        self.start(f"--auth-token=jwt,sign-method=HS256,priv-key={key}")
+        yield key.write_text(text[::-1])
+        key.write_text(text)
+
+    @fault("peer-url-differs")
+    def test_tls_without_member_update(self):
+        self.start()
+        self.observer, self.victim.scheme = self.victim, "https"  # its peers can't ask it
+        self.restart("--peer-auto-tls")
+        yield self.victim.wait_ready()
+        self.victim.scheme = "http"
+        self.restart()
+        self.victim.wait_ready()
+
+    @fault("one-off-flag", "no-fsync")
+    def test_flag_left_in_place(self):
+        self.observer = self.victim = self.single()
+        self.restart("--force-new-cluster", "--unsafe-no-fsync")
+        yield self.victim.wait_ready()
+        self.restart()
+        self.victim.wait_ready()
+
+    # --- hosts, object stores and clients ---
+
+    @fault("few-descriptors")
+    def test_limit_on_files(self):
+        self.start()
+        pid = self.victim.process.pid
+        limits = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (300, limits[1]))
+        yield [self.watch(self.victim, "key") for _ in range(260 - len(os.listdir(f"/proc/{pid}/fd")))]
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+
+    @fault("backup-ambiguous")
+    def test_staging_uses_productions_backup(self):
+        flags = f"--backup-url={self.folder}/backup", "--backup-interval=1s"
+        production = self.single(*flags)
+        self.eventually(lambda: production.metric("holdfast_backup_restorable"), bool)
+        self.observer = self.victim = self.single(*flags)
+        yield
+        self.restart(f"--backup-url={self.folder}/staging")
+        self.victim.wait_ready()
+
+    @fault("backup-fails")
+    def test_unusable_backup_store(self):
+        (self.folder / "backup").write_text("no directory")
+        yield self.start(f"--backup-url={self.folder}/backup", "--backup-interval=1s")
+        (self.folder / "backup").unlink()
+
+    @fault("prefix-full")
+    def test_full_prefix(self):
+        (self.folder / "rules").write_text("/registry/pods/*/ limit=1kB")
+        self.start(f"--prefix-quotas-file={self.folder}/rules")
+        put(self.victim, "/registry/pods/shop/small")
+        yield post(self.victim, "kv/put", key=encoded("/registry/pods/shop/large"), value=encoded("v" * 2000))
+        self.assertRegex(ctl(self.victim, "du").stdout, r"1.0 kB +1  /registry/pods/shop/")
+        self.assertIn('critical prefix-full: "/registry/pods/shop/"', ctl(self.observer, "top", "--cluster").stdout)
+        (self.folder / "rules").write_text("/registry/pods/*/ limit=1MB")
+
+    @fault("no-space", "nearly-full")
+    def test_full_database(self):
+        self.start("--quota-backend-bytes=2000000")
+        yield self.eventually(lambda: post(self.observer, "kv/put", key="aw==", value="x" * 20_000), lambda result: "code" in result)
+        self.observer.etcdctl("compaction", "--physical", str(self.observer.status()["header"]["revision"]))
+
+    # --- what must not appear ---
+
+    def test_only_root_sees_the_evidence(self):
+        (self.folder / "rules").write_text("/private/ limit=1kB warn")
+        member = self.single(f"--prefix-quotas-file={self.folder}/rules")
+        put(member, "/private/key", "v" * 2000)
+        enable_auth(member)
+        self.eventually(lambda: in_metrics(member), lambda ids: "prefix-full" in ids)
+        for user in "root", "alice":
+            overview = post(member, "holdfast/overview", token=post(member, "auth/authenticate", name=user, password="pw")["token"])
+            self.assertIn("prefix-full", ids_of(overview))
+            self.assertEqual("/private/" in str(overview), user == "root")
+        self.assertNotIn("private", ctl(member, "du", "/alice/", "--user=alice:pw").stdout)
+
+    def test_no_finding_outlasts_a_rolling_restart_under_load(self):
+        """The alerts need a finding that lasts for minutes, which alerts_test.yaml checks."""
+        self.start("--initial-cluster-state=auto", f"--backup-url={self.folder}/backup")
+        for member, loaded in zip(self.cluster.members, (self.third, self.victim, self.observer)):
+            with subprocess.Popen([BENCH, "put", f"--endpoint={loaded.url}", "--duration=10m", "--key-space=1000000000", "--value-size=8"],
+                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
+                try:
+                    member.stop()
+                    member.start().wait_ready()
+                    for each in self.cluster.members:  # the disk of a busy test machine may really be slow
+                        self.eventually(lambda: in_metrics(each, "critical|warning|unknown"), lambda ids: ids <= {"slow-disk"})
+                    self.assertIsNone(load.poll())
+                finally:
+                    load.kill()
