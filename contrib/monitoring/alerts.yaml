@@ -9,6 +9,26 @@
 groups:
   - name: etcd
     rules:
+      # --- the findings of Holdfast members; the delays are longer than a restart ---
+      - alert: HoldfastCriticalFinding
+        expr: max by (job, id, member) (holdfast_finding{severity="critical"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.id }} {{ $labels.member }}"
+          description: Run `holdfastctl doctor` for the evidence and the remedy.
+
+      - alert: HoldfastFinding
+        # The ID repaired-* lasts until a restart, and has an alert of its own. Members that run etcd are always unknown.
+        expr: >-
+          max by (job, id, member) (holdfast_finding{severity="warning", id!~"repaired-.*"}
+          or holdfast_finding{severity="unknown", member!=""})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.id }} {{ $labels.member }}"
+          description: Run `holdfastctl doctor` for the evidence and the remedy.
+
       # --- the cluster can't accept writes, or soon won't ---
       - alert: EtcdNoLeader
         expr: max by (job) (etcd_server_has_leader) == 0
@@ -121,16 +141,6 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} watchers of {{ $labels.instance }} stay behind"
           description: Their clients see changes late. `holdfastctl top --cluster --sort=slow` names them.
-
-      - alert: HoldfastClientFloods
-        expr: >-
-          sum by (job, instance, client) (rate(holdfast_client_requests_total{client!="(other)"}[5m])) > 2000
-          > on (job, instance) group_left sum by (job, instance) (rate(holdfast_client_requests_total[5m])) / 2
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.job }}: {{ $labels.client }} sends {{ $value | humanize }} requests a second to {{ $labels.instance }}"
-          description: That is more than all other clients together. `holdfastctl top` shows the keys. If this load is normal, raise the limit in this rule.
 
       - alert: HoldfastFailedLogins
         expr: rate(holdfast_auth_failed_logins_total[5m]) * 60 > 30

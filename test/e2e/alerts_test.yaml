@@ -58,12 +58,9 @@ tests:
           - {labels: 'ALERTS{alertname="EtcdAlarm", alertstate="firing", job="etcd", alarm_type="NOSPACE", severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdDatabaseNearlyFull", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
 
-  - name: a client floods a, b has equally busy ones and slow watchers, and only etcd counts free pages
+  - name: b has slow watchers, and only etcd counts free pages
     interval: 1m
     input_series:
-      - {series: 'holdfast_client_requests_total{job="etcd", instance="a", client="x"}', values: '0+180000x20'}
-      - {series: 'holdfast_client_requests_total{job="etcd", instance="b", client="x"}', values: '0+180000x20'}
-      - {series: 'holdfast_client_requests_total{job="etcd", instance="b", client="y"}', values: '0+180000x20'}
       - {series: 'etcd_debugging_mvcc_slow_watcher_total{job="etcd", instance="b"}', values: '3x20'}
       - {series: 'holdfast_server_quota_used_ratio{job="etcd", instance="a"}', values: '0.1x20'}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="etcd", instance="a"}', values: '90x20'}
@@ -74,7 +71,6 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 18m
         exp_samples:
-          - {labels: 'ALERTS{alertname="HoldfastClientFloods", alertstate="firing", job="etcd", instance="a", client="x", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdSlowWatchers", alertstate="firing", job="etcd", instance="b", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdDatabaseNearlyFull", alertstate="firing", job="etcd", instance="c", severity="warning"}', value: 1}
 
@@ -128,3 +124,21 @@ tests:
           - {labels: 'ALERTS{alertname="HoldfastPrefixNearlyFull", alertstate="firing", job="etcd", rule="x", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="HoldfastPrefixRefusesWrites", alertstate="firing", job="etcd", rule="x", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="HoldfastPrefixRulesInvalid", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
+
+  - name: lasting findings fire, but not notes, etcd members or a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_finding{job="etcd", id="disk-full", member="a", severity="critical"}', values: '1x20'}
+      - {series: 'holdfast_finding{job="etcd", id="settings-differ", severity="warning"}', values: '1x20'}
+      - {series: 'holdfast_finding{job="etcd", id="not-examined", member="a", severity="unknown"}', values: '1x20'}
+      - {series: 'holdfast_finding{job="etcd", id="not-examined", severity="unknown"}', values: '1x20'}
+      - {series: 'holdfast_finding{job="etcd", id="learner", member="d", severity="note"}', values: '1x20'}
+      - {series: 'holdfast_finding{job="etcd", id="member-down", member="b", severity="critical"}', values: '_x12 1x3 stale'}
+      - {series: 'holdfast_finding{job="etcd", id="member-down", member="c", severity="critical"}', values: '_x16 1x3 stale'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 19m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="HoldfastCriticalFinding", alertstate="firing", job="etcd", id="disk-full", member="a", severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastFinding", alertstate="firing", job="etcd", id="settings-differ", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="HoldfastFinding", alertstate="firing", job="etcd", id="not-examined", member="a", severity="warning"}', value: 1}

@@ -82,7 +82,7 @@ class InBrowser(BrowserCase):
                         lambda answer: "alarms" in answer)
         for victim in set(cluster.members) - {member}:
             victim.kill()
-        self.open(member, "overview", f"Alarm CORRUPT on {other.name}", f"{other.name} is disconnected", "No leader",
+        self.open(member, "overview", "Critical", "has other data than the others", f"{other.name} is disconnected", "no-majority",
                   "1 of 3", f"{other.name} No answer down since", "CORRUPT was raised")
         self.check_layout("alarms")
         member.kill()
@@ -104,6 +104,17 @@ class InBrowser(BrowserCase):
         self.check_layout("keys")
         self.click("Show earlier versions")
         self.assertNotIn("value-1", self.see("value-2", "Earlier versions were compacted"))
+
+    def test_a_full_prefix(self):
+        member, = self.new_cluster(1).members
+        with open(member.data_dir + ".rules", "w") as rules:
+            rules.write("/app/*/ limit=1kB weight=0.5\n/other/ weight=2")
+        put(member.start(f"--prefix-quotas-file={rules.name}").wait_ready(), "/app/a/small")
+        self.assertNotEqual(ctl(member, "put", "/app/a/large", "v" * 2000).returncode, 0)
+        self.open(member, "overview", "Critical", '"/app/a/" uses', "prefix-full")
+        self.check_layout("findings")
+        self.open(member, "space", "Quotas", "/app/*/", "0.5", "Refuses writes")
+        self.check_layout("quotas")
 
     def test_space_and_values(self):
         member = self.single()

@@ -1,6 +1,6 @@
 // The Overview and Traffic pages. They work without a leader.
 import {call, callIfPermitted, localSession, unescapeKey} from './api.js';
-import {Doctor, downSince, LastHour} from './history.js';
+import {Doctor, downSince, findingNotice, LastHour} from './history.js';
 import {
   address,
   badge,
@@ -14,7 +14,6 @@ import {
   heading,
   hexId,
   latency,
-  notice,
   Plot,
   plural,
   rate,
@@ -22,78 +21,20 @@ import {
   table,
 } from './ui.js';
 
-// The same limits as in `holdfastctl doctor`.
-const ENTRIES_BEHIND = 5000;
-const QUOTA_WARNING = 0.8;
 const ONLY_ROOT = 'Only users with the role root see prefixes and clients.';
 const doctor = new Doctor();
 
 const nameOf = member => member.name ?? hexId(member.id);
 const byName = members => [...members].sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-const spaceLink = () => h('a', {href: address('space')}, 'See what fills it');
 
-// Yields the notice() arguments for each problem, worst first. The suggested commands are harmless: only the doctor
-// suggests destructive ones, after more thorough checks.
-function* problemsOf(status, members, quotaUsed) {
-  if (!status.leader) {
-    const silent = members
-      .filter(member => member.contact === 'SILENT')
-      .map(nameOf)
-      .sort();
-    yield [
-      'bad',
-      'No leader',
-      'Writes fail until a majority of the members can reach each other. ' +
-        `${silent.length > 0 ? `Start ${silent.join(' and ')}, or check` : 'Check'} the network.`,
-      'holdfastctl doctor',
-    ];
-  }
-  // Status has the alarms as text. The Alarm RPC would need a leader, and would write to the Raft log.
-  for (const [, id = '0', alarm] of (status.errors ?? []).join('\n').matchAll(/(?:memberID:(\d+) )?alarm:(\w+)/g)) {
-    const member = members.find(candidate => candidate.id === id) ?? {id};
-    const title = id === '0' ? `Alarm ${alarm}` : `Alarm ${alarm} on ${nameOf(member)}`;
-    if (alarm === 'NOSPACE') {
-      yield [
-        'bad',
-        title,
-        ['The database or its disk is full, so writes fail. ', spaceLink(), ', and then how to make room:'],
-        'holdfastctl doctor',
-      ];
-    } else {
-      yield ['bad', title, "The members' data differ, so writes fail. Compare them:", 'holdfastctl doctor'];
-    }
-  }
-  for (const member of members) {
-    if (member.contact === 'SILENT' && status.leader) {
-      yield [
-        'warning',
-        `${nameOf(member)} doesn't answer`,
-        'The cluster tolerates fewer failures. Read its log, and start it again. If that fails:',
-        'holdfastctl doctor',
-      ];
-    } else if (member.entries_behind > ENTRIES_BEHIND) {
-      yield [
-        'warning',
-        `${nameOf(member)} is behind`,
-        'Its clients wait. Check its disk and network:',
-        'holdfastctl doctor',
-      ];
-    }
-  }
-  if (quotaUsed >= QUOTA_WARNING) {
-    yield [
-      'warning',
-      'The database is nearly full',
-      ['Writes fail when it is full. ', spaceLink(), ', and then how to make room:'],
-      'holdfastctl doctor',
-    ];
-  }
-}
-
-function healthBadge(problems, members) {
-  if (problems.some(([tone]) => tone === 'bad')) return badge('bad', 'Writes fail');
-  if (problems.length > 0 || doctor.hasProblems) return badge('warning', 'Needs attention');
-  return members.every(member => member.contact) ? badge('good', 'Healthy') : badge('plain', 'Checking');
+// The findings are up to five seconds old, so newer signs of trouble also rule out "Healthy".
+function healthBadge(findings, status, members) {
+  const has = severity => findings.some(finding => finding.severity === severity);
+  if (has('critical')) return badge('bad', 'Critical');
+  if (has('warning') || doctor.hasProblems) return badge('warning', 'Needs attention');
+  if (has('unknown')) return badge('plain', 'Unknown');
+  const isSettled = status.leader && !status.errors && members.every(member => member.contact === 'ANSWERS');
+  return isSettled ? badge('good', 'Healthy') : badge('plain', 'Checking');
 }
 
 function tiles(status, overview, values) {
@@ -224,7 +165,7 @@ export function overviewPage(view) {
   const plotCards = h(
     'div.stack',
     {hidden: true},
-    localSession ? doctor.element : h('p.muted', 'To see the findings of the doctor here, run ', h('code', 'holdfastctl console'), '.'),
+    localSession ? doctor.element : h('p.muted', 'To add the checks that need an outside view, run ', h('code', 'holdfastctl console'), '.'),
     h('h2', 'All members, in the last hour'),
     lastHour.element,
     h('h2', 'This member, in the last five minutes'),
@@ -246,15 +187,14 @@ export function overviewPage(view) {
     ]);
     seesTraffic = Boolean(top);
     if (localSession) doctor.refresh();
-    const {members, history = [], metrics} = overview;
+    const {members, history = [], metrics, findings = []} = overview;
     const values = Object.fromEntries([...metrics.matchAll(/^(\w+) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]));
     const self = members.find(member => member.id === status.header.member_id) ?? {id: status.header.member_id};
-    const problems = [...problemsOf(status, members, values.holdfast_server_quota_used_ratio)];
     const text = `Cluster ${hexId(status.header.cluster_id)}, as the member ${nameOf(self)} sees it.`;
     fill(
       head,
-      heading('Overview', text, healthBadge(problems, members)),
-      problems.map(problem => notice(...problem)),
+      heading('Overview', text, healthBadge(findings, status, members)),
+      findings.map(findingNotice),
     );
     fill(facts, tiles(status, overview, values));
     plotCards.hidden = false;

@@ -44,6 +44,13 @@ export class LastHour {
   }
 }
 
+const SEVERITY_TONES = {critical: 'bad', warning: 'warning'};
+
+export function findingNotice({severity, id, problem, meaning, advice}) {
+  const parts = `${meaning} ${advice} \`${id}\``.split('`').map((part, i) => (i % 2 === 1 ? h('code', part) : part));
+  return notice(SEVERITY_TONES[severity] ?? 'plain', problem, parts);
+}
+
 // Runs the doctor once a minute, through `holdfastctl console`.
 export class Doctor {
   #next = 0;
@@ -53,15 +60,13 @@ export class Doctor {
   async refresh() {
     if (Date.now() < this.#next) return;
     this.#next = Infinity;
-    const withCommands = text => text.split('`').map((part, i) => (i % 2 === 1 ? h('code', part) : part));
-    const tones = {critical: 'bad', warning: 'warning', note: 'plain'};
     let [content, isRefused] = [null, false];
     try {
       const {findings} = await call('holdfast/doctor', {}, 2 * DOCTOR_INTERVAL_MS);
       isRefused = findings.some(finding => /permission denied/.test(finding.problem)); // each is in the audit log
-      this.hasProblems = !isRefused && findings.some(finding => finding.severity !== 'note'); // or it would never end
+      this.hasProblems = !isRefused && findings.some(finding => finding.severity in SEVERITY_TONES); // or it would never end
       content = [
-        findings.map(f => notice(tones[f.severity], f.problem, withCommands(`${f.meaning} ${f.advice}`))),
+        findings.map(findingNotice),
         h('p.muted', findings.length === 0 && 'No problem was found. ', "Only holdfastctl doctor also compares the members' data."),
       ];
     } catch (error) {

@@ -2,6 +2,7 @@
 import {call, escapeKey, unescapeKey} from './api.js';
 import {
   address,
+  badge,
   bar,
   breadcrumbs,
   bytesOf,
@@ -56,6 +57,22 @@ function limitOf(row) {
   return [`${size(row.limit_bytes)}${row.only_warns ? ', warns' : ''}`, bar(bytesOf(row) / (row.limit_bytes ?? 0))];
 }
 
+function quotaState(rule) {
+  if (rule.refuses) return badge('bad', 'Refuses writes');
+  if (rule.is_nearly_full) return badge('warning', 'Nearly full');
+  return rule.problem ?? (rule.is_reserved ? 'reserved' : '');
+}
+
+const QUOTA_COLUMNS = [
+  {title: 'Rule', classes: 'wrap', cell: rule => h('code', rule.pattern)},
+  {title: 'Fullest prefix', classes: 'wrap wide-only', cell: rule => h('code', escapeKey(atob(rule.fullest_prefix ?? '')))},
+  {title: 'Used', classes: 'number', cell: rule => size(rule.bytes)},
+  {title: 'Limit', classes: 'number', cell: rule => limitOf({...rule, is_limited: !(rule.limit_bytes < 0), live_bytes: rule.bytes})},
+  {title: 'Refused', classes: 'number', cell: rule => count(rule.refusals)},
+  {title: 'Weight', classes: 'number wide-only', cell: rule => String(rule.weight)},
+  {title: 'State', classes: 'wrap', cell: quotaState},
+];
+
 export async function spacePage(view) {
   const {prefix = ''} = view.parameters;
   fill(
@@ -69,7 +86,7 @@ export async function spacePage(view) {
     ),
   );
   const usage = await call('holdfast/usage', {prefix: btoa(prefix), depth: prefix ? 1 : 2, rows: ROWS, revised_keys: 10});
-  const {total, other_rows, most_revised = []} = usage;
+  const {total, other_rows, most_revised = [], rules = []} = usage;
   const rows = (usage.rows ?? []).map(row => {
     const name = atob(row.name);
     const isFolder = name.endsWith('/') && name !== prefix;
@@ -107,6 +124,7 @@ export async function spacePage(view) {
       rows.length > 0 && h('div.treemap', {'aria-hidden': true}, treemap(rows, view.content.clientWidth, MAP_HEIGHT)),
       table('Folders', columns, rows, 'There are no such keys.'),
     ),
+    card('Quotas', table('Quotas', QUOTA_COLUMNS, rules, 'This member has no rule within this prefix.')),
     card('Keys with most revisions', table('Keys', keyColumns, most_revised, 'No key has more than one.')),
   );
 }
