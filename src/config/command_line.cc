@@ -337,6 +337,18 @@ void settle_defaults(ServerConfig& config, const ProcessEnvironment& process_env
   }
 }
 
+// Adds the file, and the lines of the keys whose names or values the error mentions.
+absl::Status with_location(const absl::Status& error, const ServerConfig& config) {
+  if (config.config_file.empty()) return error;
+  std::string text = fmt::format("{} (in {}", message(error), config.config_file);
+  const auto mentions = [&](const std::string& word) { return message(error).find(word) != std::string_view::npos; };
+  for (const auto& [name, line] : config.file_lines)
+    if (const ServerFlag* flag = find_flag(name);
+        flag != nullptr && (mentions("-" + name) || mentions(go_quote(value_text(*flag, config)))))
+      text += fmt::format("; line {}: {}", line, name);
+  return make_status(error.code(), text + ")");
+}
+
 // Does everything after the flags were parsed. Errors are logged as etcd's "failed to verify flags".
 absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome) {
   ServerConfig& config = outcome.config;
@@ -353,13 +365,13 @@ absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome)
   if (!status.ok()) return status;
   status = validate_logging(config);
   outcome.log_settings_valid = status.ok();
-  if (!status.ok()) return status;
+  if (!status.ok()) return with_location(status, config);
   if (from_file)
     outcome.notices.push_back({LogLevel::info,
                                "loaded server configuration, other configuration command line flags and environment "
                                "variables will be ignored if provided",
                                {{"path", config.config_file}}});
-  if (status = validate(config, outcome.notices); !status.ok()) return status;
+  if (status = validate(config, outcome.notices); !status.ok()) return with_location(status, config);
   enforce_fixed_values(config);
   note_deprecated_flags(config, outcome.notices);
   return absl::OkStatus();

@@ -9,6 +9,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <set>
 #include <string>
 #include <vector>
@@ -192,6 +193,7 @@ struct ServerConfig {
   // Source of the settings
   std::string config_file;
   std::set<std::string> explicitly_set;       // flag names given by flag, environment or file
+  std::map<std::string, int> file_lines;      // by flag name
   std::vector<std::string> ignored_settings;  // given, but without effect; each with the reason
 
   Resolved resolved;

@@ -310,6 +310,7 @@ class FileReader {
     if (const ServerFlag* flag = flag_at(path)) {
       RETURN_IF_ERROR(set_from_node(*flag, entry.value, config_));
       config_.explicitly_set.emplace(flag->name);
+      config_.file_lines.emplace(flag->name, line_);
       return absl::OkStatus();
     }
     if (is_section(path)) {

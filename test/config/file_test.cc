@@ -153,9 +153,9 @@ TEST(ConfigFile, SecuritySettingsThatWouldBeLostAreRefused) {
 
 TEST(ConfigFile, OtherUnknownKeysGetAWarningWithTheNearestName) {
   EXPECT_EQ(warnings("max_cluster_version: '3.6'"),
-            R"("max_cluster_version""did you mean `max-cluster-version` at the top level?")");
-  EXPECT_EQ(warnings("metadata: {name: x}"), R"("metadata""remove it")");
-  EXPECT_EQ(warnings("name: a\nname: b"), R"("name""keep one, or put `<<` first")");
+            R"("max_cluster_version""did you mean `max-cluster-version` at the top level?"1)");
+  EXPECT_EQ(warnings("metadata: {name: x}"), R"("metadata""remove it"1)");
+  EXPECT_EQ(warnings("name: a\nname: b"), R"("name""keep one, or put `<<` first"2)");
   EXPECT_NE(warnings("peer-transport-security: {ca-file: , peer-client-cert-auth: true, trusted-ca-file: /ca}"), "");
   EXPECT_EQ(warnings("---\nname: a\n---\n"), "");
 }
