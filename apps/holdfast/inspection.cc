@@ -74,6 +74,7 @@ constexpr const char* kCheckedMetrics[] = {kSyncMetric,
                                            "holdfast_backend_damaged_structure",
                                            "holdfast_backend_repairs_total",
                                            "holdfast_wal_corrupt",
+                                           "holdfast_backup_losses_total",
                                            "holdfast_scrub_last_completed_timestamp_seconds"};
 constexpr env::Duration kSampleSpan = std::chrono::minutes(5), kSampleDistance = std::chrono::seconds(10);
 // A new member needs time for its first scrub.

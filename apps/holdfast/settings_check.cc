@@ -93,6 +93,8 @@ std::map<std::string, config::TlsFiles> tls_in_use(const config::ServerConfig& c
 }
 
 absl::Status validate_tls(const config::TlsFiles& tls) {
+  if (tls.cert_file.empty() && !tls.auto_tls)
+    return invalid_argument("it listens on an https URL without a certificate");
   using Verify = tls::TlsClientOptions::Verify;
   for (const auto& [certificate, key] :
        {std::pair(tls.cert_file, tls.key_file), {tls.client_cert_file, tls.client_key_file}})
@@ -233,9 +235,12 @@ absl::Status SettingsWatch::predict_restart() {
   if (next.next != config::Outcome::Next::run) return invalid_argument(next.error);
   for (const std::string& path : named_files(next.config))
     if (std::ranges::count(paths_, path) == 0) paths_.push_back(path);
+  // Otherwise the --initial-* flags matter only at the first start.
+  const bool is_auto = config_.resolved.cluster_state == config::ClusterState::automatic ||
+                       next.config.resolved.cluster_state == config::ClusterState::automatic;
   for (const config::ServerFlag& flag : config::flag_table())
     if (config::value_text(flag, next.config) != config::value_text(flag, config_) &&
-        !flag.name.starts_with("initial-") && flag.name != "force-new-cluster")
+        (is_auto || !flag.name.starts_with("initial-")) && flag.name != "force-new-cluster")
       pending_.push_back(fmt::format("--{}", flag.name));
   ignored_ = next.config.ignored_settings;
   forces_new_cluster_ = next.config.force_new_cluster;
@@ -286,7 +291,8 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
     findings.push_back(
         {Severity::warning, "restart-needed",
          fmt::format("The files of {} have changed {} since its start.", config_.name, fmt::join(pending_, ", ")),
-         "The previous values stay in effect until its next start.", "Restart the member, or undo the change."});
+         "The previous values stay in effect until its next start.",
+         "Undo the change, or restart one member at a time."});
   return findings;
 }
 

@@ -43,6 +43,9 @@ Uploader::Uploader(Parts parts, Options options)
                                                          "Size of the objects that this member has uploaded.")),
       failures_(parts_.environment.metrics.counter("holdfast_backup_failures_total",
                                                    "Failed attempts to read, extend or prune the backup.")),
+      losses_(parts_.environment.metrics.counter(
+          "holdfast_backup_losses_total",
+          "Times that this member has found objects of the backup deleted or corrupt.")),
       restorable_at_(parts_.log.executor.now()),
       next_warning_(parts_.log.executor.now()) {
   parts_.environment.metrics.gauge("holdfast_backup_interval_seconds", "The value of --backup-interval.")
@@ -203,6 +206,7 @@ void Uploader::set_head(const ObjectHeader& head) {
 }
 
 void Uploader::lose_base() {
+  losses_.increment();
   base_.reset();
   const MutexLock lock(mutex_);
   state_.is_restorable = false;

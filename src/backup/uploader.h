@@ -119,7 +119,7 @@ class Uploader {
   const int64_t clock_offset_;  // of the wall clock against the monotonic one, at the start
   ApplyRecorder recorder_;
   env::Gauge &age_, &restorable_;
-  env::Counter &uploaded_bytes_, &failures_;
+  env::Counter &uploaded_bytes_, &failures_, &losses_;
 
   // Used on the log lane.
   env::TimerId timer_ = 0;  // 0 during a round

@@ -484,6 +484,12 @@ class ClusterChecks {
           advice);
     else if (state.age_ms() > 10 * state.interval_ms())  // as in the alert and the console
       add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
+    if (metric(member, "holdfast_backup_losses_total") > 0)
+      add(Severity::warning, "backup-lost",
+          fmt::format("{} has found objects of the backup deleted or corrupt since its start.", member.name()),
+          "The backup continues with a new snapshot, but earlier restore points may be gone.",
+          "Check the store's mount and lifecycle rules, and run `holdfastutl backup verify`. A restart of the member "
+          "clears this finding.");
     if (!state.rival().empty())
       add(Severity::warning, "backup-ambiguous",
           fmt::format("The backup's URL also has the history {}, which may be another cluster's.", state.rival()),

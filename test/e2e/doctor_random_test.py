@@ -9,6 +9,7 @@ import subprocess
 
 import harness
 import network
+from findings_test import in_metrics
 from monitor_case import TIMEOUT, MonitorCase, ctl, enable_auth, put
 
 SEED = int(os.environ.get("HOLDFAST_E2E_SEED", 1))
@@ -73,6 +74,7 @@ class RandomFaults(MonitorCase):
             router.drop_large_packets(victim)
             ctl(leader, "put", "key", "x" * 5000, "--command-timeout=1s")
             self.expect(cluster.members, {("member-stalled", each.name) for each in stalled}, among={"member-stalled"})
+            self.eventually(lambda: in_metrics(leader), lambda ids: "member-stalled" in ids)
 
     def test_a_replacement_waits_for_its_links(self):
         cluster = self.new_cluster(3)

@@ -143,7 +143,7 @@ class Findings(MonitorCase):
         self.start()
         put(self.observer, "key", "precious" * 10)
         for member in self.cluster.members:
-            member.get("key"), member.etcdctl("defrag")
+            member.get("key"), post(member, "maintenance/hash")  # commits
         for member in self.cluster.members:
             member.pause(), overwrite(member, b"precious", b"!")
         for member in self.cluster.members:
@@ -152,7 +152,7 @@ class Findings(MonitorCase):
         self.observer.etcdctl_when_healthy("put", "key", "new")
         self.observer.etcdctl("compaction", "--physical", str(put(self.observer, "other")))
 
-    @fault("slow-disk", "member-stalled")
+    @fault("slow-disk", "no-leader")
     def test_hanging_disk(self):
         self.make_sick(self.victim)
         self.start()
@@ -209,6 +209,20 @@ class Findings(MonitorCase):
         self.start()
         yield shutil.copy(new[0], old[0])
         shutil.copy(new[1], old[1])
+
+    @fault("config-invalid")
+    def test_configuration_file_is_broken_while_running(self):
+        member = self.observer = self.new_cluster(1).members[0]
+        path = self.folder / "holdfast.yml"
+        text = (f"data-dir: {member.data_dir}\nlisten-peer-urls: {member.peer_url}\n"
+                f"listen-client-urls: {member.url}\nadvertise-client-urls: {member.url}\n")
+        path.write_text(text)
+        member.start(f"--config-file={path}").wait_ready()
+        for broken, evidence in ((text + "election-timeout: 1", "line 5: election-timeout"),
+                                 (text.replace("http:", "https:"), "without a certificate")):
+            yield path.write_text(broken)
+            self.assertIn(evidence, ctl(member, "doctor").stdout)
+        path.write_text(text)
 
     @fault("tls-fails")
     def test_truncated_revocation_list(self):
@@ -274,6 +288,14 @@ class Findings(MonitorCase):
         (self.folder / "backup").write_text("no directory")
         yield self.start(f"--backup-url={self.folder}/backup", "--backup-interval=1s")
         (self.folder / "backup").unlink()
+
+    @fault("backup-lost")
+    def test_backup_mount_is_gone(self):
+        self.observer = self.victim = self.single(f"--backup-url={self.folder}/backup", "--backup-interval=1s")
+        self.eventually(lambda: self.victim.metric("holdfast_backup_restorable"), bool)
+        yield os.rename(self.folder / "backup", self.folder / "unmounted")
+        self.restart()
+        self.victim.wait_ready()
 
     @fault("prefix-full")
     def test_full_prefix(self):
