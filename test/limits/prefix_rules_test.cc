@@ -49,7 +49,8 @@ TEST(PrefixRules, TheKubernetesPresetProtectsLeases) {
     EXPECT_TRUE(without->endangers_leader_election(without->all()[i]));
     EXPECT_FALSE(with->endangers_leader_election(with->all()[i]));
   }
-  EXPECT_EQ(with->match("/registry/leases/tenant/a").size(), 2u);
+  EXPECT_EQ(with->match("/registry/leases/tenant/a").size(), 1u);  // the operator's rule replaces both of the preset
+  EXPECT_EQ(PrefixRules::parse("preset kubernetes")->match("/registry/leases/tenant/a").size(), 2u);
   EXPECT_EQ(with->find("/registry/leases/")->limit_bytes, 1'000'000);
 }
 

@@ -246,7 +246,10 @@ TEST_F(MemberPeers, ConnectedMembersSkipElectionTicks) {
 // OPS-10: elections use pre-vote, a leader that hears from no peer steps down, and the messages in flight to a follower
 // are bounded in number and size.
 TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
-  lead();
+  prepare(1);
+  world->config.limits.proposed_bytes.value = 1 << 30;  // so that all writes reach Raft
+  world->boot();
+  ASSERT_TRUE(leads());
   EXPECT_GT(phantoms->count(MessageType::pre_vote), 0u);
   EXPECT_LT(phantoms->sent.front().term, Term(3));
   phantoms->acknowledge = false;

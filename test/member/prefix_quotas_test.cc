@@ -276,7 +276,7 @@ TEST_F(Prefixes, TakeTurnsByBytesAndWeight) {
   put("other", 100, 1, 'o');
   const std::string order = in_order();
   ASSERT_EQ(order.size(), 191u);
-  EXPECT_LT(order.find('o'), 3u);
+  EXPECT_LT(order.find('o'), 5u);  // the first writes of b/ count as quiet too
   for (const auto& [mark, share] : {std::pair('a', 10), {'b', 40}, {'c', 30}})
     EXPECT_NEAR(static_cast<double>(std::ranges::count(order.substr(0, 81), mark)), share, 2) << order;
 }

@@ -9,7 +9,7 @@ import unittest
 SIM = os.environ["HOLDFAST_TOOLS"] + "/holdfast-sim"
 LINE = re.compile(r"^seed (\d+) members (\d) virtual ([\d.]+) s events (\d+) operations (\d+) acknowledged (\d+) "
                   r"unknown (\d+) faults (\d+) snapshots (\d+)/(\d+) members \+(\d+)/-(\d+) digest ([0-9a-f]{16})"
-                  r"( UNDECIDED| without a majority)?$")
+                  r"( UNDECIDED| without a majority| without a copy of .*)?$")
 
 
 def run(*flags, binary=SIM):
