@@ -574,6 +574,7 @@ void RunningServer::open_monitor() {
   const auto inspect = [&w, this](holdfastpb::InspectResponse& response) {
     const doctor::MemberReport report = w.inspection->inspect();
     response = report.inspection;
+    if (report.view) response.set_status(cluster::to_json(*report.view));
     for (const cluster::Finding& each : w.findings->check_locally(report))
       rpc::encode_finding(each, *response.add_findings());
     w.inspection->add_details(response);

@@ -151,6 +151,8 @@ absl::Status inspect_member(CommandContext& session, doctor::MemberReport& repor
   auto inspection = session.client().call(holdfastpb::InspectRequest(), call);
   if (!inspection.ok()) return inspection.status();
   report.inspection = *std::move(inspection);
+  if (const auto current = cluster::parse_member_status(report.inspection.status()); current && report.view)
+    report.view->health = current->health;  // the view may predate a change of the CAs by some seconds
   auto& findings = report.findings.emplace();
   for (const holdfastpb::Finding& each : report.inspection.findings())
     findings.push_back(
