@@ -206,7 +206,9 @@ void Uploader::set_head(const ObjectHeader& head) {
 }
 
 void Uploader::lose_base() {
-  losses_.increment();
+  // After a long pause of this member, the others' retention has deleted what it knew.
+  const env::Duration age(parts_.environment.clock.unix_nanoseconds() - head_.reached.time);
+  if (options_.retention == env::Duration() || age < options_.retention) losses_.increment();
   base_.reset();
   const MutexLock lock(mutex_);
   state_.is_restorable = false;

@@ -18,6 +18,9 @@ constexpr env::Duration kDiskStepInterval = std::chrono::seconds(5);
 // the next period, or for a member that hangs.
 constexpr env::Duration kStepInterval = std::chrono::milliseconds(50), kStatusesMaxAge = std::chrono::seconds(2);
 
+// The database of another member may be slightly larger.
+int64_t largest_size(const SpaceReport& report) { return report.size + report.size / 50; }
+
 // kube-apiserver first writes compact_rev_key after five minutes. Events may have a cluster of their own.
 bool is_used_by_kubernetes(const mvcc::KeyIndex& index) {
   constexpr std::string_view kPrefixes[] = {"compact_rev_key", "/registry/namespaces/kube-system", "/registry/events/"};
@@ -34,7 +37,7 @@ uint64_t compacts_at_bytes(const cluster::MemberConfig& config) {
 std::string_view reason_to_keep_history(const SpaceReport& report) {
   if (std::ranges::any_of(report.statuses, [](const auto& each) { return cluster::runs_etcd(each.second); }))
     return "a member runs etcd, so only an operator can clear the alarm";
-  const int64_t size = report.size + report.size / 50;  // the database of another member may be slightly larger
+  const int64_t size = largest_size(report);
   // The overhead of a revision may be fixed or proportional.
   const int64_t history = report.usage.bytes - report.usage.live_bytes;
   const double part = static_cast<double>(history) / static_cast<double>(std::max<int64_t>(report.usage.bytes, 1));
@@ -94,7 +97,7 @@ void EmergencyCompactor::decide() {
   if (oldest == current) return;
   // A disk stays full until the defragmentation, so the steps for it wait for that.
   const auto quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
-  const env::Duration pause = has_space_again(report.size, quota) ? kDiskStepInterval : kStepInterval;
+  const env::Duration pause = has_space_again(largest_size(report), quota) ? kDiskStepInterval : kStepInterval;
   const int64_t revision = current - (current - oldest) / 2;
   logged_reason_ = kIsNotFull;  // the expected end
   parts_.log.warn(
