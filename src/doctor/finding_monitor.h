@@ -1,4 +1,4 @@
-// FindingMonitor runs diagnose() inside a member every few seconds, and logs the findings as they come and go
+// FindingMonitor runs a member's health checks every five seconds, and reports their results in the log and as a metric
 // (docs/decisions/0119). Thread-safe. Both executors must be stopped before it is destroyed.
 #pragma once
 

@@ -1,6 +1,6 @@
-// Ends the streams of clients that require a leader, after three election timeouts without one (GEN-09; etcd
-// v3rpc/interceptor.go monitorLeader). New calls are rejected immediately; streams get more time, because reconnecting
-// costs more. A fenced member also ends its other watch streams.
+// LeaderMonitor closes the gRPC streams that require a leader, once the member has had none for three election timeouts
+// (GEN-09; etcd v3rpc/interceptor.go monitorLeader). New calls are rejected immediately; streams get more time, because
+// reconnecting costs more. A fenced member also closes its other watch streams.
 #pragma once
 
 #include <memory>

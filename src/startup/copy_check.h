@@ -1,5 +1,5 @@
-// check_for_copy() keeps a copied data directory that is started with another cluster's settings from contacting the
-// original cluster (docs/decisions/0117). It compares the settings with those in the file member/last-start. The
+// check_for_copy() refuses to start a cloned data directory that is configured for another cluster, so that it can't
+// contact the original one (docs/decisions/0117). It compares the settings with those in the file member/last-start. The
 // functions block on the disk.
 #pragma once
 
