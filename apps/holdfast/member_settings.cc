@@ -15,6 +15,7 @@
 #include "limits/prefix_rules.h"
 #include "membership/initial_cluster.h"
 #include "membership/version.h"
+#include "os/mounts.h"
 #include "os/posix_file_system.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
@@ -140,7 +141,9 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.lease_checkpoints = config.feature_gates.enabled(config::Feature::lease_checkpoint);
   member.lease_checkpoint_persist = config.feature_gates.enabled(config::Feature::lease_checkpoint_persist);
   member.fast_lease_keep_alive = config.feature_gates.enabled(config::Feature::fast_lease_keep_alive);
-  member.mount_point = [path = member.data_dir] { return os::mount_point_of(path); };
+  member.mount_points = [data = member.data_dir, wal = member.wal_path()] {
+    return env::MountPoints{os::mount_point_of(data), os::mount_point_of(wal)};
+  };
   return member;
 }
 
@@ -226,6 +229,11 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
   if (!port.ok()) return port.status();
   net::ListenerOptions options = std::move(port->options);
   if (url.is_tls()) {
+    if (files.empty())
+      return invalid_argument(
+          fmt::format("cannot listen on TLS for {}: KeyFile and CertFile are not presented; set --peer-cert-file and "
+                      "--peer-key-file",
+                      port->address));
     tls::TlsServerOptions& tls = options.tls.emplace(tls_settings(config, files));
     // TLS-05. A client of a unix socket has no address to check.
     if (!files.skip_client_san_verification && !url.is_unix())

@@ -62,10 +62,21 @@ bool has_superseded(const MemberStatus& other, const MemberStatus& self, const s
          (!other.wanted.empty() && !lists_any(other.wanted, own_urls));
 }
 
+std::string find_missing_volume(const env::MountPoints& now, const env::MountPoints& expected) {
+  for (size_t i = 0; i < std::min(now.size(), expected.size()); ++i) {
+    const std::string& path = expected[i].path;
+    if (now[i].path.empty() || !path.starts_with(now[i].path)) continue;
+    if (path != now[i].path || (path != "/" && now[i].source_depth > expected[i].source_depth)) return path;
+  }
+  return "";
+}
+
 std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& others) {
   const MemberStatus& self = member.self;
   // The other data may be older, or from an earlier cluster with the same IDs.
   if (!self.is_auto) return "without automatic membership, it couldn't rejoin";
+  if (const std::string path = find_missing_volume(member.found_mount_points, self.mount_points); !path.empty())
+    return "it couldn't rejoin without its volume at " + path;
   size_t voters = 0, running = 0, intact = 0;
   std::string earlier;
   for (const membership::MemberRecord& each : self.members) {

@@ -33,11 +33,16 @@ std::string find_contradiction(const MemberStatus& self, Index last, const std::
 // was started with --force-new-cluster by accident does neither.
 bool has_superseded(const MemberStatus& other, const MemberStatus& self, const std::vector<std::string>& own_urls);
 
+// Returns the path of a volume in `expected` that seems to be unmounted `now`, or an empty string. What is left then is,
+// on a host, a mount point further up, and in a container, a bind mount from deeper inside the host's file system.
+std::string find_missing_volume(const env::MountPoints& now, const env::MountPoints& expected);
+
 // The situation of a member whose data directory is no longer the one that it has opened.
 struct DetachedMember {
   MemberStatus self;
   ClusterId found_cluster = {};   // of the WAL that the path leads to now; 0: none
   bool has_bootstrapped = false;  // this process took part in creating the cluster, only minutes ago
+  env::MountPoints found_mount_points = {};
 };
 // Returns why the member must keep running with its open files, or an empty string if it should restart.
 std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& others);

@@ -19,6 +19,7 @@
 #include "env/clock.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
+#include "env/mount_point.h"
 #include "env/process.h"
 #include "limits/limit_table.h"
 #include "limits/memory_budget.h"
@@ -58,8 +59,8 @@ struct MemberConfig {
   ClusterState initial_cluster_state = ClusterState::fresh;
   // Returns the text of --members-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_members_file;
-  // Returns the mount point of the data directory's file system, such as "/var/", or "" if that is unknown. May block.
-  std::function<std::string()> mount_point = [] { return ""; };
+  // Returns the current mount points of the data directory and of the WAL. May block.
+  std::function<env::MountPoints()> mount_points = [] { return env::MountPoints(); };
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup

@@ -43,6 +43,25 @@ bool read_members(json::JsonReader& reader, std::vector<membership::MemberRecord
   return true;
 }
 
+std::string mount_points_json(const env::MountPoints& mount_points) {
+  std::vector<std::string> objects;
+  for (const auto& [path, depth, directory] : mount_points)
+    objects.push_back(
+        fmt::format(R"({{"path":{},"depth":{},"directory":{}}})", json_text(path), depth, json_text(directory)));
+  return fmt::format("[{}]", fmt::join(objects, ","));
+}
+
+bool read_mount_points(json::JsonReader& reader, env::MountPoints& mount_points) {
+  return reader.array([&](json::JsonReader& element) {
+    env::MountPoint& each = mount_points.emplace_back();
+    return element.object([&](std::string_view name, json::JsonReader& value) {
+      if (name == "path") return value.string(each.path);
+      if (name == "depth") return value.unsigned_number(each.source_depth);
+      return name == "directory" ? value.string(each.directory) : value.skip();
+    });
+  });
+}
+
 std::string health_json(const MemberHealth& health) {
   std::vector<std::string> settings, findings;
   settings.reserve(health.settings.size());
@@ -93,14 +112,15 @@ std::string to_json(const MemberStatus& s) {
       R"("leader":{},"applied":{},"members":{},"removed":{},"connected":{},"clusterVersion":{},"downgrading":{},)"
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
-      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoint":{},"health":{},"unixMs":{}}})",
+      R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoints":{},)"
+      R"("health":{},"unixMs":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
       s.is_downgrading, s.leader_priority, s.lacks_entries, s.has_slow_disk, json_text(s.restores),
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
       s.has_corruption, s.is_stopping, s.is_detached, s.compacts_at_bytes, s.has_other_history, json_ids(s.duplicates),
-      static_cast<uint64_t>(s.incarnation), json_text(s.mount_point), health_json(s.health), s.unix_ms);
+      static_cast<uint64_t>(s.incarnation), mount_points_json(s.mount_points), health_json(s.health), s.unix_ms);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -134,7 +154,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "otherHistory") return value.boolean(s.has_other_history);
     if (name == "duplicates") return read_ids(value, s.duplicates);
     if (name == "incarnation") return value.unsigned_number(incarnation);
-    if (name == "mountPoint") return value.string(s.mount_point);
+    if (name == "mountPoints") return read_mount_points(value, s.mount_points);
     if (name == "health") return read_health(value, s.health);
     if (name == "unixMs") return value.number(s.unix_ms);
     if (name == "compactsAt") return value.unsigned_number(s.compacts_at_bytes);

@@ -14,6 +14,7 @@
 #include "base/types.h"
 #include "cluster/finding.h"
 #include "cluster/incarnations.h"
+#include "env/mount_point.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 
@@ -54,6 +55,7 @@ struct MemberStatus {
   State state = State::running;
   MemberId id = {};  // while is_waiting(): the new, unused ID under which it will join
   std::string name = {};
+  env::MountPoints mount_points = {};  // see MemberConfig; while it runs, those at its start
 
   // Only with --initial-cluster-state=auto.
   bool is_auto = false;
@@ -61,7 +63,6 @@ struct MemberStatus {
   membership::InitialCluster wanted = {};  // the desired members, from --members-file or --initial-cluster
   std::string restores = {};               // --restore-from-backup, while it waits
   std::string waits_for = {};              // why it doesn't run, or why the cluster differs from `wanted`
-  std::string mount_point = {};            // see MemberConfig
 
   // Only while it runs.
   Incarnation incarnation = Incarnation::unknown;

@@ -7,6 +7,7 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "cluster/desired_members.h"
+#include "cluster/identity_rules.h"
 #include "cluster/successor.h"
 #include "fmt/format.h"
 
@@ -145,15 +146,25 @@ class Planner {
     return MembershipStep{Action::promote, *record(each.member), fmt::format("{} has caught up", each.name)};
   }
 
-  // A member that rejoins in the bare mount point is lost when the volume returns, perhaps at a restart of all machines.
-  bool lacks_its_volume(const MemberStatus& waiting) const {
-    const auto has_volume = [&](const MemberStatus& other) {
-      return other.mount_point != waiting.mount_point && other.mount_point.starts_with(waiting.mount_point);
+  // A member that rejoins in the bare mount point is lost when its volume returns. Returns the evidence for that, or an
+  // empty string. Without a record, one witness is enough: if the members with volumes are needed for a quorum, then
+  // every quorum has one of them.
+  std::string missing_volume(const Participant& waiting) const {
+    const env::MountPoints& now = waiting.status->mount_points;
+    const auto compare = [&](const std::string& owner, const env::MountPoints& expected) {
+      const std::string path = find_missing_volume(now, expected);
+      return path.empty() ? "" : fmt::format("{} at {}", owner, path);
     };
-    return waiting.state == MemberStatus::State::empty && !waiting.mount_point.empty() && has_volume(self_) &&
-           std::ranges::all_of(input_.participants, [&](const Participant& other) {
-             return !runs_as_member(other) || other.status->mount_point.empty() || has_volume(*other.status);
-           });
+    const auto former = input_.former_mount_points.find(waiting.member);
+    if (former != input_.former_mount_points.end() && !former->second.empty()) {
+      const auto directory = &env::MountPoint::directory;  // if that has changed, the operator has chosen the new place
+      return std::ranges::equal(now, former->second, {}, directory, directory) ? compare("it had", former->second) : "";
+    }
+    std::string evidence = compare(self_.name + " has", self_.mount_points);
+    for (const Participant& other : input_.participants)
+      if (evidence.empty() && runs_as_member(other))
+        evidence = compare(other.name + " has", other.status->mount_points);
+    return evidence;
   }
 
   // The process at the member's URL has responded under another ID, so the member can never vote again.
@@ -165,10 +176,10 @@ class Planner {
       return blocked(each, fmt::format("is at a URL that is still stored for {}", name));  // which is moving
     if (self_.connected.contains(each.member))
       return blocked(each, "has no data, but its former self is still connected");
-    if (lacks_its_volume(*each.status))
-      return blocked(each, fmt::format("has no data, and is on the file system {} while the others have volumes such "
-                                       "as {}. Mount its volume, or confirm the loss with `member remove`",
-                                       each.status->mount_point, self_.mount_point));
+    if (const std::string evidence = missing_volume(each); !evidence.empty())
+      return blocked(each, fmt::format("has no usable data, and no volume like the one that {}. Mount its volume, or "
+                                       "confirm the loss with `member remove {:x}`",
+                                       evidence, each.member.value));
     if (votes(each) && !keeps_quorum_without(each))
       return blocked(each, "has no data, and the other voters have no quorum");
     return MembershipStep{Action::remove, *record(each.member),

@@ -41,6 +41,7 @@ struct PlanInput {
   // The members that have acknowledged the entry of a recent `probe`; nothing if there was none.
   std::optional<std::set<MemberId>> probe_acks = {};
   std::set<MemberId> failed_successors = {};  // members to which the last leadership transfer failed
+  std::map<MemberId, env::MountPoints> former_mount_points = {};  // of the members that this process has seen working
 };
 
 struct MembershipStep {

@@ -42,6 +42,8 @@ std::string advice_to_proceed(const std::string& reason) {
       {"waiting to repair",
        "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
        "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},
+      {"Mount its volume",
+       "Check the machine's mounts (`findmnt`). Remove the member only if its volume is gone for good."},
       {"is left alone",
        "Check the member's --data-dir and --wal-dir. If the cluster was recovered or restored since the member last "
        "ran, stop the member, move its data away, and start it."},

@@ -63,6 +63,7 @@ class AutoMembership final : public PeriodicJob {
   };
   void run() override;
   void reload();
+  void remember_mount_points(cluster::MemberStatus self);
   bool is_as_wanted(const cluster::MemberStatus& self) const;
   void follow_probe(const cluster::MemberStatus& self);
   void query(bool is_current_leader);
@@ -90,7 +91,9 @@ class AutoMembership final : public PeriodicJob {
   bool is_in_doubt_ = false;
   std::string rival_;  // a member for which has_superseded() was true in the last round
   bool has_fenced_ = false;
-  const std::string mount_point_ = parts_.config.mount_point();
+  std::map<MemberId, env::MountPoints> mount_points_;  // of the peers, when they last worked
+  std::set<MemberId> surveyed_;                        // the peers that have reported theirs since they connected
+  env::Instant surveyed_at_;
 
   mutable Mutex mutex_;
   std::string waits_for_ ABSL_GUARDED_BY(mutex_);

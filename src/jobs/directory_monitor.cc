@@ -52,7 +52,8 @@ void DirectoryMonitor::decide(const cluster::MemberStatuses& others) {
                   : cluster::reason_to_stay(
                         {.self = parts_.own_status(),
                          .found_cluster = found->cluster_id,
-                         .has_bootstrapped = parts_.has_bootstrapped && parts_.executor.now() - began_ < kLateMountMax},
+                         .has_bootstrapped = parts_.has_bootstrapped && parts_.executor.now() - began_ < kLateMountMax,
+                         .found_mount_points = parts_.config.mount_points()},
                         others);
   if (reason.empty()) environment.process.restart(problem + "; restarting with what is there now");
   if (parts_.executor.now() < next_message_) return;

@@ -225,6 +225,7 @@ cluster::MemberStatus MemberJobs::status() const {
   cluster::MemberStatus status{
       .id = view.member_id(),
       .name = dependencies_.config.name,
+      .mount_points = mount_points_,
       .incarnation = incarnation,
       .cluster = view.cluster_id(),
       .leader = view.leader(),

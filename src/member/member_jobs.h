@@ -82,6 +82,7 @@ class MemberJobs {
   jobs::LeaseExpirer* lease_expirer_ = nullptr;
   jobs::AutoMembership* auto_membership_ = nullptr;  // only with --initial-cluster-state=auto
   std::atomic<bool> is_stopping_ = false;
+  const env::MountPoints mount_points_ = dependencies_.config.mount_points();
   mutable Mutex mutex_;
   cluster::MemberLoad load_ ABSL_GUARDED_BY(mutex_);
   cluster::MemberHealth health_ ABSL_GUARDED_BY(mutex_);

@@ -298,19 +298,6 @@ absl::Status PosixFileSystem::remove_all(const std::string& path) {
   return absl::OkStatus();
 }
 
-// A bind mount doesn't count, because systemd's StateDirectory= creates one.
-std::string mount_point_of(const std::string& path) {
-  std::error_code error;
-  std::filesystem::path directory = std::filesystem::canonical(path, error);
-  struct stat own{}, parent{};
-  if (error || ::stat(directory.c_str(), &own) != 0) return "";
-  for (; directory.has_relative_path(); directory = directory.parent_path()) {
-    if (::stat(directory.parent_path().c_str(), &parent) != 0) return "";
-    if (parent.st_dev != own.st_dev) break;
-  }
-  return directory / "";
-}
-
 absl::Status write_private_file(const std::string& path, std::string_view bytes) {
   struct stat info{};
   const bool is_stream = names_a_descriptor(path) || (::stat(path.c_str(), &info) == 0 && !S_ISREG(info.st_mode));

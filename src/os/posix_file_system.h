@@ -44,9 +44,6 @@ inline bool names_a_descriptor(std::string_view path) {
 // descriptor, it is written directly, without replacement or fsync.
 absl::Status write_private_file(const std::string& path, std::string_view bytes);
 
-// Returns the mount point of the file system that contains `path`, with a final slash, or "" after an error.
-std::string mount_point_of(const std::string& path);
-
 // Returns the Status for errno `error`, with the codes that env/file_system.h lists. Its message looks like "fdatasync
 // /a/b: Input/output error".
 absl::Status errno_status(int error, std::string_view operation, std::string_view path);

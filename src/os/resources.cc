@@ -9,9 +9,9 @@
 #include <fstream>
 #include <vector>
 
-#include "absl/strings/escaping.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_split.h"
+#include "os/mounts.h"
 
 namespace holdfast::os {
 
@@ -48,19 +48,11 @@ std::optional<Cgroup> find_cgroup(const std::string& root, const std::string& co
   return found;
 }
 
-// Returns the directories of the cgroup and of its ancestors, as far as they are mounted. Lines of /proc/self/mountinfo
-// are "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
+// Returns the directories of the cgroup and of its ancestors, as far as they are mounted.
 std::vector<std::string> cgroup_directories(const std::string& root, const Cgroup& cgroup) {
   std::vector<std::string> directories;
-  std::ifstream file(root + "/proc/self/mountinfo");
-  for (std::string line; std::getline(file, line);) {
-    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
-    if (fields.size() < 10) continue;
-    const std::string& type = fields[fields.size() - 3];
-    if (cgroup.version_1 ? type != "cgroup" || !names(fields.back(), cgroup.controller) : type != "cgroup2") continue;
-    std::string subtree, mount_point;
-    if (!absl::CUnescape(fields[3], &subtree) || !absl::CUnescape(fields[4], &mount_point)) continue;
-    if (subtree == "/") subtree.clear();
+  for (const auto& [subtree, mount_point, type, options, device] : read_mounts(root)) {
+    if (cgroup.version_1 ? type != "cgroup" || !names(options, cgroup.controller) : type != "cgroup2") continue;
     if (!(cgroup.path + "/").starts_with(subtree + "/")) continue;
     directories.push_back(root + mount_point);
     for (const auto name : absl::StrSplit(cgroup.path.substr(subtree.size()), '/', absl::SkipEmpty()))
@@ -109,6 +101,12 @@ std::optional<uint64_t> cgroup_memory_limit(const std::string& root) {
     if (bytes != 0) lowest = std::min(bytes, lowest.value_or(bytes));
   }
   return lowest;
+}
+
+uint64_t anonymous_memory() {
+  uint64_t size = 0, resident = 0, shared = 0;
+  std::ifstream("/proc/self/statm") >> size >> resident >> shared;
+  return (resident - shared) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
 }
 
 uint64_t available_memory() {

@@ -21,6 +21,9 @@ std::optional<size_t> cgroup_cpu_quota(const std::string& root = "");
 // Returns the bytes of the machine's memory or cgroup_memory_limit(), whichever is lower.
 uint64_t available_memory();
 
+// Returns the bytes of resident memory of this process that no file backs, or 0 if that is unknown.
+uint64_t anonymous_memory();
+
 // Like cgroup_cpu_quota(), but returns the memory limit in bytes. Under cgroup version 1, "no limit" is reported as a
 // huge number instead of nullopt.
 std::optional<uint64_t> cgroup_memory_limit(const std::string& root = "");

@@ -255,10 +255,10 @@ void AutoFinder::query() {
   wanted_.reload();
   membership::InitialCluster asked = wanted_.list();
   const absl::Status entry = check_own_entry(asked);
-  const std::string mount_point = config_.mount_point();
+  const env::MountPoints mount_points = config_.mount_points();
   {
     const MutexLock lock(mutex_);
-    status_.mount_point = mount_point;
+    status_.mount_points = mount_points;
     // A member whose own entry or directory may be wrong doesn't offer to join any cluster.
     status_.wanted = entry.ok() && !may_be_foreign_ ? asked : membership::InitialCluster();
     std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });

@@ -69,15 +69,25 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
   EXPECT_EQ(step(), "c has no data, but its former self is still connected");
 }
 
-TEST_F(MembershipPlanTest, WaitsForAVolumeIfAllOtherMembersHaveOne) {
+TEST_F(MembershipPlanTest, WaitsForAVolumeThatItHadOrThatAnotherMemberHas) {
   set_up("abc", "abc");
-  input.self.mount_point = "/var/lib/etcd/";
-  wipe('c').mount_point = statuses['b'].mount_point = "/var/";
-  EXPECT_EQ(step(), "remove c");
-  statuses['b'].mount_point = "/var/lib/";
-  EXPECT_NE(step().find("Mount its volume"), std::string::npos);
-  wipe('c').mount_point = "/data/";
-  EXPECT_EQ(step(), "remove c");
+  const auto waits = [&](env::MountPoint wiped, env::MountPoint other) {
+    input.self.mount_points = wipe('c').mount_points = {{"/"}, std::move(wiped)};  // the second is the WAL's
+    statuses['b'].mount_points = {{"/"}, std::move(other)};
+    return step().find("Mount its volume") != std::string::npos;
+  };
+  EXPECT_FALSE(waits({"/var/"}, {"/var/"}));
+  EXPECT_TRUE(waits({"/var/"}, {"/var/lib/"}));
+  EXPECT_FALSE(waits({"/data/"}, {"/var/lib/"}));
+  EXPECT_TRUE(waits({"/data/", 3}, {"/data/", 0}));  // containers
+  EXPECT_FALSE(waits({"/data/", 3}, {"/data/", 3}));
+  EXPECT_FALSE(waits({"/data/", 3}, {"/"}));
+  EXPECT_FALSE(waits({}, {"/data/"}));
+
+  input.former_mount_points[MemberId('c')] = {{"/"}, {"/data/", 2}};
+  EXPECT_FALSE(waits({"/data/", 2}, {"/data/", 0}));
+  EXPECT_TRUE(waits({"/"}, {"/"}));
+  EXPECT_FALSE(waits({"/", 0, "/other/wal"}, {"/"}));
 }
 
 TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {

@@ -73,6 +73,19 @@ class Identity(AutoCase):
         others[1].start().etcdctl_when_healthy("member", "update", f"{before[original.name]:x}", "--peer-urls", clone.peer_url)
         self.assertEqual(clone.wait_ready().get("key"), "value")
 
+    def test_a_clone_can_complete_a_quorum_if_the_operator_accepts_it(self):
+        original, survivor, lost = self.new_cluster(3).start().members
+        put(original, "key", "value")
+        clone = original.start_clone()
+        self.addCleanup(clone.kill)
+        marker = clone.data_dir + "/member/duplicate"
+        self.eventually(lambda: os.path.exists(marker), bool)
+        for member in original, survivor, lost, clone:
+            member.kill()
+        os.remove(marker)
+        survivor.start(), clone.start(f"--name={original.name}")
+        self.assertEqual(survivor.wait_ready().get("key"), "value")
+
     def test_removed_members_on_old_snapshots_form_no_second_cluster(self):
         cluster = self.auto_cluster(3)
         self.use_file(cluster, cluster.members)
@@ -199,6 +212,42 @@ class Identity(AutoCase):
         self.expect_waiting(late.start(), "its cluster has no leader")
         replace_directory(late, late.data_dir + ".volume")
         self.assertEqual(late.wait_ready(TIMEOUT).get("key"), "value")
+
+    def test_a_member_in_a_container_waits_for_its_volume(self):
+        cluster = self.auto_cluster(3)
+        first, second, third = cluster.members
+        harness.require(subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "mount namespaces can't be made here")
+        inside = cluster.folder + "/container"
+        os.mkdir(inside)
+        for member in cluster.members:
+            os.mkdir(member.data_dir)
+            member.flags = [f"--data-dir={inside}/data"]
+            member.prefix = ["unshare", "--mount", "sh", "-ec", f'mount -t tmpfs root {inside}; mkdir {inside}/data; '
+                             f'mount --bind {member.data_dir} {inside}/data; exec "$@"', "sh"]
+        for member in second, third:
+            subprocess.run(["mount", "-t", "tmpfs", "volume", member.data_dir], check=True)
+            self.addCleanup(subprocess.run, ["umount", "--lazy", "--quiet", member.data_dir])
+        put(cluster.start().members[0], "key", "value")
+        before = self.voters(first)
+        third.kill()
+        subprocess.run(["umount", third.data_dir], check=True)
+        self.expect_waiting(third.start(), "Mount its volume")
+        first.etcdctl_when_healthy("member", "remove", f"{before[third.name]:x}")
+        self.wait_for_new_id(third, first, before)
+
+    def test_a_member_doesnt_rejoin_without_its_wal_volume(self):
+        cluster = self.auto_cluster(3)
+        member, volume = cluster.members[0], cluster.folder + "/volume"
+        os.mkdir(volume)
+        harness.require(subprocess.run(["mount", "-t", "tmpfs", "volume", volume]).returncode == 0, "can't mount a tmpfs")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", "--quiet", volume])
+        member.flags = [f"--wal-dir={volume}/wal"]
+        cluster.start()
+        subprocess.run(["umount", "--lazy", volume], check=True)
+        member.wait_until_said("couldn't rejoin without its volume")
+        put(member, "key")
+        member.kill()
+        self.expect_waiting(member.start(), "Mount its volume")
 
     def test_the_last_copy_stays_open(self):
         member, = self.auto_cluster(1).start().members

@@ -1,0 +1,45 @@
+#include "os/mounts.h"
+
+#include <algorithm>
+#include <filesystem>
+#include <fstream>
+#include <map>
+#include <utility>
+
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_split.h"
+
+namespace holdfast::os {
+
+// Lines are "ID PARENT DEVICE SUBTREE MOUNT_POINT ... - TYPE SOURCE OPTIONS", with octal escapes in the paths.
+std::vector<Mount> read_mounts(const std::string& root) {
+  std::vector<Mount> mounts;
+  std::ifstream file(root + "/proc/self/mountinfo");
+  for (std::string line; std::getline(file, line);) {
+    const std::vector<std::string> fields = absl::StrSplit(line, ' ');
+    if (fields.size() < 10) continue;
+    Mount mount{.type = fields[fields.size() - 3], .options = fields.back(), .device = fields[2]};
+    if (!absl::CUnescape(fields[3], &mount.subtree) || !absl::CUnescape(fields[4], &mount.path)) continue;
+    if (mount.subtree == "/") mount.subtree.clear();
+    mounts.push_back(std::move(mount));
+  }
+  return mounts;
+}
+
+env::MountPoint mount_point_of(const std::string& directory) {
+  std::error_code error;
+  const std::string path = std::filesystem::weakly_canonical(std::filesystem::absolute(directory, error), error) / "";
+  if (error) return {};
+  std::map<std::string, Mount> enclosing;  // the outermost first
+  for (const Mount& mount : read_mounts())
+    if (const std::string at = std::filesystem::path(mount.path) / ""; path.starts_with(at))
+      enclosing[at] = mount;  // a later mount hides an earlier one
+  env::MountPoint found;
+  std::string device;
+  for (const auto& [at, mount] : enclosing)
+    if (std::exchange(device, mount.device) != mount.device)
+      found = {at, static_cast<uint64_t>(std::ranges::count(mount.subtree, '/')), directory};
+  return found;
+}
+
+}  // namespace holdfast::os

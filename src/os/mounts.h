@@ -1,0 +1,22 @@
+// Reads the mount table of this process (proc_pid_mountinfo(5)). Blocks.
+#pragma once
+
+#include <string>
+#include <vector>
+
+#include "env/mount_point.h"
+
+namespace holdfast::os {
+
+struct Mount {
+  std::string subtree;  // the directory of the file system that is mounted; empty for its root
+  std::string path, type, options, device;
+};
+// Returns the entries of /proc/self/mountinfo below `root`, or none if it can't be read.
+std::vector<Mount> read_mounts(const std::string& root = "");
+
+// Returns the mount point of the file system that contains `directory`, or would contain it. A bind mount within one file system doesn't count,
+// because systemd's StateDirectory= creates one.
+env::MountPoint mount_point_of(const std::string& directory);
+
+}  // namespace holdfast::os
