@@ -55,7 +55,7 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (const std::string reason = client::connection_error(status); !reason.empty())
     return fmt::format("Can't connect to {}: {}\nCheck --endpoints, and whether the server runs.",
                        fmt::join(endpoints, ","), reason);
-  if (limits::is_prefix_full(status))
+  if (limits::is_quota_refusal(status))
     return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);
   for (const Advice& advice : kAdvice)
     if (is(status, advice.error)) return fmt::format(fmt::runtime(advice.text), program);

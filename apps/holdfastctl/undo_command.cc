@@ -296,7 +296,7 @@ class Undo {
           cli::kExitError, error_text(status),
           fmt::format("At least {} of {} keys are changed. For the rest, run the command with {}.{}", committed_,
                       changes_.size(), fixed_target_,
-                      is(status, EtcdError::no_space) || limits::is_prefix_full(status) ? kNoSpaceAdvice : "")};
+                      is(status, EtcdError::no_space) || limits::is_quota_refusal(status) ? kNoSpaceAdvice : "")};
     } else if (batch.size() > 1) {
       commit(batch.first(batch.size() / 2));
       commit(batch.subspan(batch.size() / 2));

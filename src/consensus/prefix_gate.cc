@@ -24,6 +24,7 @@ constexpr int64_t kCopyBytesMin = 16 << 10;
 constexpr size_t kAccountBytesMax = 16 << 20;
 // For each key and compaction, so that a controller that loops on a terminating object leaves headroom for others.
 constexpr int64_t kDeletionStepsMax = 12;
+constexpr int64_t kLeaseBytesMax = 2048;  // of a Kubernetes Lease that is really used as one
 
 size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.data.size(); }
 
@@ -121,6 +122,7 @@ bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t 
   constexpr size_t kBatchesMax = 16;
   const size_t limit = options_.proposed_bytes.value;
   if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
+  if (std::cmp_greater(bytes, room_.growth)) return false;
   if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
   Batch& batch = batches_.back();
   batch.expires = now + options_.batch_timeout;
@@ -137,6 +139,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
     if (!has_rules())
       visit_changes(proposal, [&](const KeyChange& change) { bytes += change.keeps_value ? kCopyBytesMin : 0; });
   }
+  room_ = parts_.database_room();
   if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
   if (admit_unchecked(proposals, bytes, now)) return;
@@ -289,6 +292,23 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return kind;
 }
 
+// History needs no room here, because jobs::EmergencyCompactor can discard it.
+[[gnu::noinline]] bool PrefixGate::fits_database(const Proposal& proposal) const {
+  using enum limits::WriteKind;
+  std::array<int64_t, 2> added = {};  // by each branch
+  bool fits = true;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    if (!change.is_put) return;
+    const int64_t before = usage_of_key(*index_, change.key).live_bytes, after = stored_bytes(*index_, change);
+    const limits::WriteKind kind = limits::classify_put(before, after, change.value);
+    const bool is_vital = limits::is_vital_to_kubernetes(change.key) && after <= kLeaseBytesMax;
+    if (after <= before || kind == deletion || (is_vital && kind == update)) return;
+    added[change.branch] += after - before;
+    fits = fits && added[change.branch] <= (kind == update || is_vital ? room_.update : room_.growth);
+  });
+  return fits;
+}
+
 // Queries the index only if the prefix could be full with all that was written anywhere since the last time.
 PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind) {
   Account& account = *claim.account;
@@ -345,6 +365,8 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     return void(
         parts_.waits.fail(proposal.id, limits::prefix_full_error(exceeded->prefix, exceeded->rule->limit_bytes)));
   }
+  if (std::cmp_greater(cost, room_.growth) && !fits_database(proposal))
+    return void(parts_.waits.fail(proposal.id, limits::live_data_full_error()));
   if (undecided != nullptr) {
     Account& account = *undecided->account;
     if (account.undecided.empty()) {

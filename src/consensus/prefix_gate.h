@@ -1,6 +1,7 @@
 // PrefixGate schedules a member's writes and enforces --prefix-quotas-file, just before Raft gets them (docs/decisions/0109,
 // 0118, 0120). While too many bytes are proposed but not yet applied, it queues writes, and serves clients and prefixes
-// in turn. It refuses a write that would exceed a prefix's quota. Must be used on the raft executor.
+// in turn. It refuses a write that would exceed a prefix's quota or the limits::DatabaseRoom.
+// Must be used on the raft executor.
 #pragma once
 
 #include <array>
@@ -41,6 +42,7 @@ class PrefixGate {
     WaitTable& waits;
     // Called for each write that is refused because it would exceed the quota of `prefix`.
     std::function<void(const limits::PrefixRule&, std::string_view prefix, int64_t used_bytes)> on_refused;
+    std::function<limits::DatabaseRoom()> database_room;
   };
   struct Options {
     limits::Limit proposed_bytes;  // writes are queued while this many bytes are proposed but not yet applied
@@ -52,7 +54,7 @@ class PrefixGate {
   PrefixGate(Parts parts, Options options);
 
   // On entry, `proposals` holds the new proposals; on return, those to pass to raft now, which may include proposals
-  // queued earlier. Writes over quota fail with prefix_full_error(), and the rest are queued. While is_holding(), call it again
+  // queued earlier. Writes over quota fail with limits::is_quota_refusal(), and the rest are queued. While is_holding(), call it again
   // whenever entries were applied, and at each tick.
   void filter(std::vector<Proposal>& proposals, env::Instant now);
   bool is_holding() const { return !queue_.empty() || !blocked_.empty(); }  // true while writes are queued
@@ -117,6 +119,7 @@ class PrefixGate {
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   limits::WriteKind classify(const Proposal& proposal);
+  bool fits_database(const Proposal& proposal) const;
   Verdict judge(const Claim& claim, limits::WriteKind kind);
   void forget_measurements();
 
@@ -138,6 +141,7 @@ class PrefixGate {
 
   // Valid during filter().
   uint64_t round_ = 0;
+  limits::DatabaseRoom room_;
   const mvcc::KeyIndex* index_ = nullptr;
   std::vector<Claim> claims_;
 };

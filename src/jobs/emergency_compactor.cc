@@ -34,6 +34,16 @@ uint64_t compacts_at_bytes(const cluster::MemberConfig& config) {
   return config.quota_like_etcd ? 0 : std::max<int64_t>(api::Quota(config.quota_backend_bytes).limit_bytes(), 0);
 }
 
+// With the default quota, the ceilings are 90 and 91 % of it. That leaves 2 % for deletion timestamps.
+limits::DatabaseRoom database_room(const cluster::MemberConfig& config, const consensus::MemberInfo& member) {
+  const auto quota = static_cast<int64_t>(compacts_at_bytes(config));
+  if (quota == 0 || member.quota_size() < quota / 2) return {};
+  const std::shared_ptr<mvcc::Store> store = member.store();
+  const int64_t room = size_to_end_alarm(quota) - store->index().usage_of_prefix("").live_bytes, percent = quota / 100;
+  if (room > quota / 4 || !is_used_by_kubernetes(store->index())) return {};
+  return {.growth = room - 5 * percent, .update = room - 4 * percent};
+}
+
 std::string_view reason_to_keep_history(const SpaceReport& report) {
   if (std::ranges::any_of(report.statuses, [](const auto& each) { return cluster::runs_etcd(each.second); }))
     return "a member runs etcd, so only an operator can clear the alarm";

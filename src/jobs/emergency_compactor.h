@@ -8,12 +8,17 @@
 
 #include "cluster/member_config.h"
 #include "jobs/space_monitor.h"
+#include "limits/prefix_rules.h"
 #include "mvcc/usage.h"
 
 namespace holdfast::jobs {
 
 // Returns this member's MemberStatus::compacts_at_bytes.
 uint64_t compacts_at_bytes(const cluster::MemberConfig& config);
+
+// Returns the room that keeps the live data of a Kubernetes cluster so small that a compaction can always end the alarm.
+// Other clusters have unlimited room. Any thread.
+limits::DatabaseRoom database_room(const cluster::MemberConfig& config, const consensus::MemberInfo& member);
 
 // What the leader knows during the alarm.
 struct SpaceReport {

@@ -3,6 +3,7 @@
 #include "api/quota.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "jobs/emergency_compactor.h"
 #include "mvcc/key_index.h"
 
 namespace holdfast::jobs {
@@ -94,7 +95,8 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
       consensus::PrefixGate::Parts{.rules = std::move(rules),
                                    .store = [this] { return parts_.member.store(); },
                                    .waits = parts_.waits,
-                                   .on_refused = std::bind_front(&PrefixQuotas::on_refused, this)},
+                                   .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
+                                   .database_room = [this] { return database_room(parts_.config, parts_.member); }},
       consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                      kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
                                      kFlowPeriodHeartbeats * parts_.config.heartbeat_interval});

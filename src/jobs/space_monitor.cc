@@ -25,10 +25,10 @@ constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
 }  // namespace
 
-bool has_space_again(int64_t size, int64_t quota) {
+int64_t size_to_end_alarm(int64_t quota) {
   const auto bytes = static_cast<double>(quota);
-  return quota <= 0 || static_cast<double>(quota - size) >=
-                           std::clamp(kLargeRequestBytes, kFreePartAgain * bytes, kFreePartOfTinyQuota * bytes);
+  return quota -
+         static_cast<int64_t>(std::clamp(kLargeRequestBytes, kFreePartAgain * bytes, kFreePartOfTinyQuota * bytes));
 }
 
 SpaceMonitor::SpaceMonitor(Parts parts, Options options)

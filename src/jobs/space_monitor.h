@@ -31,8 +31,10 @@ namespace holdfast::jobs {
 // Gets the status of all other members. The callback runs on the job's executor.
 using GetStatuses = std::function<void(UniqueFunction<void(cluster::MemberStatuses)>)>;
 
-// True if a database of `size` bytes is far enough below `quota` to end the alarm. A quota of 0 or less is unlimited.
-bool has_space_again(int64_t size, int64_t quota);
+// Returns the largest database that is far enough below `quota`, which must be positive, to end the alarm.
+int64_t size_to_end_alarm(int64_t quota);
+// A quota of 0 or less is unlimited.
+inline bool has_space_again(int64_t size, int64_t quota) { return quota <= 0 || size <= size_to_end_alarm(quota); }
 
 class SpaceMonitor : public PeriodicJob {
  public:

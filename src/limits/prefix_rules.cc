@@ -8,6 +8,7 @@
 #include "absl/strings/str_split.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/kubernetes_magic.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -29,7 +30,7 @@ constexpr std::pair<std::string_view, int64_t> kKubernetesPreset[] = {
     {"/registry/ranges/", PrefixRule::kNoLimit},
     {"compact_rev_key", PrefixRule::kNoLimit}};
 
-constexpr std::string_view kPrefixFullText = "etcdserver: mvcc: database space exceeded: the prefix ";
+constexpr std::string_view kRefusalText = "etcdserver: mvcc: database space exceeded: ";
 
 // Looks only at the first fields, because a value is untrusted input.
 std::string_view find_field(std::string_view message, uint32_t number) {
@@ -43,11 +44,10 @@ std::string_view find_field(std::string_view message, uint32_t number) {
 // Kubernetes stores its own kinds as protobuf, and custom resources as JSON or CBOR. In CBOR, 0x54 begins a timestamp's
 // 20 bytes.
 bool is_being_deleted(std::string_view value) {
-  constexpr std::string_view kProtobufMagic("k8s\0", 4);
   constexpr uint32_t kTypeMeta = 1, kKind = 2, kRaw = 2, kMetadata = 1, kDeletionTimestamp = 9;
   const std::string_view field = value.starts_with('{') ? R"("deletionTimestamp":")" : "deletionTimestamp\x54";
-  if (!value.starts_with(kProtobufMagic)) return value.find(field) != std::string_view::npos;
-  value.remove_prefix(kProtobufMagic.size());
+  if (!value.starts_with(kKubernetesProtobufMagic)) return value.find(field) != std::string_view::npos;
+  value.remove_prefix(kKubernetesProtobufMagic.size());
   // An eviction first sets this condition. Jobs name it in their failure policy.
   if (find_field(find_field(value, kTypeMeta), kKind) == "Pod" &&
       value.find("DisruptionTarget") != std::string_view::npos)
@@ -136,19 +136,34 @@ absl::StatusOr<PrefixRule> parse_rule(const std::vector<std::string>& words) {
 
 WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value) {
   constexpr int64_t kUpdateGrowthMax = 256, kDeletionGrowthMax = 4096;  // a terminating namespace gains five conditions
+  constexpr int64_t kTimestampBytes = 10;
   if (old_bytes == 0) return WriteKind::growth;
   const int64_t growth = new_bytes - old_bytes - old_bytes / 8;
   if (growth <= kDeletionGrowthMax && is_being_deleted(value)) return WriteKind::deletion;
+  // All that encryption shows of a new deletionTimestamp is that the value grows a little.
+  const int64_t added = new_bytes - old_bytes;
+  if (value.starts_with(kKubernetesEncryptedMagic) && added >= kTimestampBytes && added <= kDeletionGrowthMax)
+    return WriteKind::deletion;
   return growth <= kUpdateGrowthMax ? WriteKind::update : WriteKind::growth;
 }
 
+bool is_vital_to_kubernetes(std::string_view key) {
+  return std::ranges::any_of(kKubernetesPreset, [&](const auto& rule) { return key.starts_with(rule.first); });
+}
+
 absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes) {
-  return absl::ResourceExhaustedError(fmt::format("{}{} has a limit of {}", kPrefixFullText,
+  return absl::ResourceExhaustedError(fmt::format("{}the prefix {} has a limit of {}", kRefusalText,
                                                   go_quote(abbreviate(prefix, 200)), human_bytes(limit_bytes)));
 }
 
-bool is_prefix_full(const absl::Status& status) {
-  return absl::IsResourceExhausted(status) && message(status).starts_with(kPrefixFullText);
+absl::Status live_data_full_error() {
+  return absl::ResourceExhaustedError(
+      fmt::format("{}live keys nearly fill --quota-backend-bytes, and the rest is reserved for updates and deletions",
+                  kRefusalText));
+}
+
+bool is_quota_refusal(const absl::Status& status) {
+  return absl::IsResourceExhausted(status) && message(status).starts_with(kRefusalText);
 }
 
 int64_t PrefixRule::headroom(WriteKind kind) const {

@@ -23,9 +23,19 @@ enum class WriteKind : uint8_t {
 // `old_bytes` and `new_bytes` are the sizes of the key's current and next revision. The former is 0 for a new key.
 WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value);
 
-// The error for a write that `prefix` has no room for. It has the code of EtcdError::no_space, and extends its text.
+// True for the keys that `preset kubernetes` reserves: leases, and what kube-apiserver needs to start and to compact.
+bool is_vital_to_kubernetes(std::string_view key);
+
+// By how many bytes each kind of write may still increase the live data of the whole database. Deletions have no limit.
+struct DatabaseRoom {
+  int64_t growth = INT64_MAX, update = INT64_MAX;  // may be negative
+};
+
+// The errors for a write that `prefix` or the DatabaseRoom is too small for. They have the code of EtcdError::no_space,
+// and extend its text.
 absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes);
-bool is_prefix_full(const absl::Status& status);
+absl::Status live_data_full_error();
+bool is_quota_refusal(const absl::Status& status);
 
 // One line of the file, such as "/tenants/*/ limit=500MB weight=2".
 struct PrefixRule {

@@ -6,6 +6,7 @@
 #include <optional>
 
 #include "absl/strings/str_replace.h"
+#include "base/kubernetes_magic.h"
 #include "base/text.h"
 #include "base/wire.h"
 #include "fmt/format.h"
@@ -17,7 +18,6 @@ namespace holdfast::monitor {
 namespace {
 
 constexpr size_t kValueDepthMax = 64, kKindBytesMax = 200;
-constexpr std::string_view kProtobufMagic("k8s\0", 4), kCborMagic = "\xd9\xd9\xf7", kEncryptedMagic = "k8s:enc:";
 
 // `controls` are the control characters that may occur.
 bool is_printable(std::string_view text, std::string_view controls = "") {
@@ -292,12 +292,13 @@ bool indent_json(std::string_view text, TypeMeta& type, Outline& out) {
 
 // Returns the format.
 std::string_view write_text(std::string_view value, TypeMeta& type, Outline& out) {
-  if (value.starts_with(kProtobufMagic) && outline_protobuf(value.substr(kProtobufMagic.size()), type, out))
+  if (value.starts_with(kKubernetesProtobufMagic) &&
+      outline_protobuf(value.substr(kKubernetesProtobufMagic.size()), type, out))
     return "protobuf";
-  if (value.starts_with(kCborMagic) && CborOutliner(value, type, out).run()) return "CBOR";
+  if (value.starts_with(kKubernetesCborMagic) && CborOutliner(value, type, out).run()) return "CBOR";
   if (indent_json(trim(value), type, out)) return "JSON";
-  if (value.starts_with(kEncryptedMagic)) {
-    const std::string_view rest = value.substr(kEncryptedMagic.size(), kKindBytesMax);
+  if (value.starts_with(kKubernetesEncryptedMagic)) {
+    const std::string_view rest = value.substr(kKubernetesEncryptedMagic.size(), kKindBytesMax);
     out.text =
         fmt::format("(kube-apiserver has encrypted this value with {})", scalar_text(rest.substr(0, rest.find(':'))));
     return "encrypted";

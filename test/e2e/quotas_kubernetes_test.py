@@ -1,4 +1,5 @@
 """Fills quotas through a real control plane, and then deletes pods and namespaces. `make test-long helm` installs it."""
+import json
 import pathlib
 import tempfile
 
@@ -51,8 +52,8 @@ class KubernetesAtALimit(MonitorCase):
         self.eventually(lambda: self.api.call("GET", LEASE)["spec"]["renewTime"], lambda time: time != before["renewTime"])
         self.assertIsNone(self.api.processes[-1].poll(), self.api.logs())
 
-    def fill_prefix(self, rule):
-        self.start(f"preset kubernetes\n{rule}")
+    def fill_prefix(self, rule, *api_flags):
+        self.start(f"preset kubernetes\n{rule}", api_flags=api_flags)
         self.assertGreater(repeat_until_refused(self.create_pod), 5)
         self.assertGreater(repeat_until_refused(self.update_pod), 1)
 
@@ -62,6 +63,15 @@ class KubernetesAtALimit(MonitorCase):
 
     def test_limit_of_all_objects(self):
         self.fill_prefix("/registry/ limit=500kB")
+        self.expect_way_out()
+
+    def test_encrypted_pods(self):
+        provider = {"aesgcm": {"keys": [{"name": "key", "secret": "A" * 43 + "="}]}}
+        file = self.enterContext(tempfile.NamedTemporaryFile("w"))
+        json.dump({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+                   "resources": [{"resources": ["pods"], "providers": [provider]}]}, file)
+        file.flush()
+        self.fill_prefix("/registry/pods/*/ limit=100kB", f"--encryption-provider-config={file.name}")
         self.expect_way_out()
 
     def test_custom_resources_with_finalizers(self):
@@ -82,3 +92,9 @@ class KubernetesAtALimit(MonitorCase):
         self.eventually(lambda: self.update_pod(-1), bool)
         self.assertIn("compacting, because history fills the database", self.api.store.log())
         self.expect_way_out()
+
+    def test_database_full_of_pods(self):
+        self.start("", "--quota-backend-bytes=20000000")
+        self.assertGreater(repeat_until_refused(lambda number: self.create_pod(number, 200_000)), 70)
+        self.expect_way_out()
+        self.eventually(lambda: self.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": "next"}}), bool)

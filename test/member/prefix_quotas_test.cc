@@ -27,7 +27,7 @@ class Prefixes : public testing::Test {
   }
   void send(api::Command command, const google::protobuf::Message& request, char mark = '+') {
     w.member->proposer().propose(w.context(), command, request.SerializeAsString(), [this, mark](auto result) {
-      responses += result->status.ok() ? mark : limits::is_prefix_full(result->status) ? '-' : '?';
+      responses += result->status.ok() ? mark : limits::is_quota_refusal(result->status) ? '-' : '?';
     });
   }
   void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
@@ -129,6 +129,21 @@ TEST_F(Prefixes, AFullDatabaseLosesOldHistoryOnlyUnderKubernetes) {
   fill();
   EXPECT_FALSE(member.lacks_space());
   EXPECT_GT(member.store()->current_revision().value - member.store()->compacted_revision().value, 10);
+}
+
+TEST_F(Prefixes, LiveDataOfKubernetesLeavesRoomForUpdates) {
+  w.config.quota_backend_bytes = 6'000'000;
+  w.config.space_check_interval = 200ms;
+  boot("");
+  for (int i = 0; i < 70; ++i, w.run_for(200ms)) put("/registry/events/" + std::to_string(i), 100'000);
+  EXPECT_EQ(outcomes(), std::string(36, '+') + std::string(34, '-'));
+  for (int i = 0; i < 10; ++i, w.run_for(200ms)) put("/registry/events/" + std::to_string(i), 110'000);
+  EXPECT_EQ(in_order(), "++++++----") << "small increases are bounded too";
+  for (; !w.member->info().lacks_space(); w.run_for(100ms)) put("/registry/events/0", 110'000);
+  outcomes();
+  put("/registry/leases/kube-system/new", 500);
+  put("/registry/pods/new", 500);
+  EXPECT_EQ(outcomes(), "+-");
 }
 
 TEST_F(Prefixes, ATransactionNeedsSpaceForItsLargerBranchAndForKeptValues) {
