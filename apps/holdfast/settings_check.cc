@@ -10,6 +10,7 @@
 #include <set>
 
 #include "api/quota.h"
+#include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "auth/tokens.h"
@@ -71,11 +72,20 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
   return settings;
 }
 
+std::vector<std::string> named_files(const config::TlsFiles& tls) {
+  return {tls.cert_file, tls.key_file, tls.client_cert_file, tls.client_key_file, tls.trusted_ca_file, tls.crl_file};
+}
+
+// A pipe can be read only once.
+bool has_pipe(const std::vector<std::string>& paths) {
+  std::error_code ignored;
+  return std::ranges::any_of(paths, [&](const std::string& path) { return std::filesystem::is_other(path, ignored); });
+}
+
 std::vector<std::string> named_files(const config::ServerConfig& config) {
   std::vector<std::string> paths = {config.config_file, config.backup_key_file};
   for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
-    paths.insert(paths.end(), {tls.cert_file, tls.key_file, tls.client_cert_file, tls.client_key_file,
-                               tls.trusted_ca_file, tls.crl_file});
+    std::ranges::move(named_files(tls), std::back_inserter(paths));
   if (const auto token = auth::parse_token_settings(config.auth_token); token.ok())
     for (const auto& [name, value] : token->options)
       if (name.ends_with("-key")) paths.push_back(value);
@@ -92,9 +102,7 @@ std::map<std::string, config::TlsFiles> tls_in_use(const config::ServerConfig& c
   return used;
 }
 
-absl::Status validate_tls(const config::TlsFiles& tls) {
-  if (tls.cert_file.empty() && !tls.auto_tls)
-    return invalid_argument("it listens on an https URL without a certificate");
+absl::Status load_key_pairs(const config::TlsFiles& tls) {
   using Verify = tls::TlsClientOptions::Verify;
   for (const auto& [certificate, key] :
        {std::pair(tls.cert_file, tls.key_file), {tls.client_cert_file, tls.client_key_file}})
@@ -106,17 +114,6 @@ absl::Status validate_tls(const config::TlsFiles& tls) {
                                        .verify = tls.trusted_ca_file.empty() ? Verify::nothing : Verify::peer})
               .status());
   return absl::OkStatus();
-}
-
-using Certificates = std::vector<std::unique_ptr<X509, decltype(&X509_free)>>;
-
-Certificates read_certificates(const std::string& path) {
-  Certificates certificates;
-  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
-  while (X509* certificate = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr)
-    certificates.emplace_back(certificate, X509_free);
-  ERR_clear_error();
-  return certificates;
 }
 
 std::string fingerprint(const Certificates& certificates) {
@@ -142,6 +139,43 @@ absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConf
   if (settings->auth_token_type == "jwt") RETURN_IF_ERROR(auth::JsonWebTokens::create(settings->jwt, clock).status());
   if (!config.backup_url.empty()) RETURN_IF_ERROR(check_backup_settings(config, files, clock));
   return settings;
+}
+
+config::TlsFiles planned_files(config::TlsFiles given) {
+  given.auto_tls = given.auto_tls && given.empty();
+  return given.auto_tls ? config::TlsFiles{.cert_file = "cert.pem", .key_file = "key.pem", .auto_tls = true} : given;
+}
+
+std::vector<PlannedListener> plan_listeners(const config::ServerConfig& config, Logger& log,
+                                            const std::function<void(const absl::Status&)>& on_error) {
+  std::vector<PlannedListener> listeners;
+  const auto expect = [&](const absl::Status& status) {
+    if (!status.ok()) on_error(status);
+    return status.ok();
+  };
+  const auto add = [&](PlannedListener listener, const config::TlsFiles& files) {
+    if (listener.options.tls && !files.auto_tls)
+      expect(tls::TlsContext::for_server(*listener.options.tls, log).status());
+    listeners.push_back(std::move(listener));
+  };
+  const config::TlsFiles client_tls = planned_files(config.client_tls), peer_tls = planned_files(config.peer_tls);
+  for (const Url& url : config.listen_peer_urls)
+    if (const auto options = peer_listener_settings(config, url, peer_tls); expect(options.status()))
+      add({"peers", url.is_unix() ? url.socket_path() : url.host, *options}, peer_tls);
+  if (const auto ports = client_ports(config, client_tls, log); expect(ports.status()))
+    for (const Port& port : *ports) add({"clients", port.address, port.options}, client_tls);
+  if (const auto ports = metrics_ports(config, client_tls); expect(ports.status()))
+    for (const Port& port : *ports) add({"metrics", port.address, port.options}, client_tls);
+  return listeners;
+}
+
+Certificates read_certificates(const std::string& path) {
+  Certificates certificates;
+  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
+  while (X509* certificate = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr)
+    certificates.emplace_back(certificate, X509_free);
+  ERR_clear_error();
+  return certificates;
 }
 
 std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
@@ -177,16 +211,13 @@ SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::
       files_(files),
       clock_(clock),
       shared_(fixed_settings(config, member, files)),
-      paths_(named_files(config)) {
-  std::error_code ignored;
-  // A pipe can be read only once.
-  can_read_again_ =
-      std::ranges::none_of(paths_, [&](const std::string& path) { return std::filesystem::is_other(path, ignored); });
+      paths_(named_files(config)),
+      can_read_again_(!has_pipe(paths_)) {
   check(0);
 }
 
 absl::Status SettingsWatch::load_certificates(const config::TlsFiles& tls, const std::string& prefix) {
-  RETURN_IF_ERROR(validate_tls(tls));
+  RETURN_IF_ERROR(load_key_pairs(tls));
   const Certificates chain = read_certificates(tls.cert_file);
   if (chain.empty()) return absl::OkStatus();
   const auto validities = [](const Certificates& certificates) {
@@ -252,8 +283,10 @@ absl::Status SettingsWatch::predict_restart() {
   for (const auto& [name, value] : fixed_settings(next.config, *member, files_))
     if (shared_.contains(name) && shared_[name] != value && std::ranges::count(pending_, name) == 0)
       pending_.push_back(name);
-  for (const auto& [prefix, tls] : tls_in_use(next.config)) RETURN_IF_ERROR(validate_tls(tls));
-  return absl::OkStatus();
+  for (const auto& [prefix, tls] : tls_in_use(next.config)) RETURN_IF_ERROR(load_key_pairs(tls));
+  absl::Status status;
+  plan_listeners(next.config, quiet, [&](const absl::Status& error) { status.Update(error); });
+  return status;
 }
 
 std::vector<Finding> SettingsWatch::check(size_t member_count) {
@@ -261,6 +294,7 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
     stamps_ = stamps;
     error_ = revocation_error_ = absl::OkStatus();
     for (const auto& [prefix, files] : tls_in_use(config_)) {
+      if (has_pipe(named_files(files))) continue;
       error_.Update(load_certificates(files, prefix));
       if (files.requires_certificates()) revocation_error_.Update(tls::check_revocation_file(files.crl_file));
     }

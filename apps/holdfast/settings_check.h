@@ -2,8 +2,11 @@
 // SettingsWatch repeats that when one of those files changes, and keeps what is in effect (docs/decisions/0119).
 #pragma once
 
+#include <openssl/x509.h>
+
 #include <functional>
 #include <map>
+#include <memory>
 #include <optional>
 #include <string>
 #include <vector>
@@ -13,6 +16,7 @@
 #include "cluster/member_config.h"
 #include "config/command_line.h"
 #include "membership/cluster.h"
+#include "net/listener.h"
 #include "tls/tls_files.h"
 
 namespace holdfastpb {
@@ -21,9 +25,26 @@ class InspectResponse;
 
 namespace holdfast::app {
 
-// Reads the keys and the prefix rules. Certificates are validated where they are loaded. Blocks.
+// Reads the keys and the prefix rules. For the certificates, see plan_listeners(). Blocks.
 absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
                                                         const env::Clock& clock, Logger& log);
+
+// Returns the files as startup would use them. Those of --auto-tls aren't created.
+config::TlsFiles planned_files(config::TlsFiles given);
+
+struct PlannedListener {
+  std::string_view use;  // "peers", "clients" or "metrics"
+  std::string address;
+  net::ListenerOptions options;
+};
+// Derives all listeners with the functions that startup uses, and loads their certificates. Binds nothing. Calls
+// `on_error` for each problem. Blocks.
+std::vector<PlannedListener> plan_listeners(const config::ServerConfig& config, Logger& log,
+                                            const std::function<void(const absl::Status&)>& on_error);
+
+// Returns the certificates in a PEM file, or none if it can't be read.
+using Certificates = std::vector<std::unique_ptr<X509, decltype(&X509_free)>>;
+Certificates read_certificates(const std::string& path);
 
 // Returns a finding if the flags contradict the peer URLs that are stored for the member `self`.
 std::optional<cluster::Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
@@ -60,7 +81,7 @@ class SettingsWatch {
   std::map<std::string, Validity> certificates_;  // by flag
   std::vector<std::string> paths_;
   std::vector<tls::FileStamp> stamps_;
-  bool can_read_again_ = true;
+  const bool can_read_again_;
   bool is_misnamed_ = false;
   bool forces_new_cluster_ = config_.force_new_cluster;  // at the next start
   absl::Status error_, revocation_error_;

@@ -1,6 +1,5 @@
 #include "apps/holdfast/start_check.h"
 
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <unistd.h>
 
@@ -102,26 +101,14 @@ class StartCheck {
     return true;
   }
 
-  // Returns the files as startup would use them. Those of --auto-tls aren't created.
-  static config::TlsFiles planned_files(config::TlsFiles given) {
-    given.auto_tls = given.auto_tls && given.empty();
-    return given.auto_tls ? config::TlsFiles{.cert_file = "cert.pem", .key_file = "key.pem", .auto_tls = true} : given;
-  }
-
   void check_ports() {
-    for (const Url& url : config_.listen_peer_urls)
-      if (auto options = peer_listener_settings(config_, url, peer_tls_); report_.expect(options.status()))
-        check_port("peers", url.is_unix() ? url.socket_path() : url.host, *options, peer_tls_);
-    if (auto ports = client_ports(config_, client_tls_, report_); report_.expect(ports.status()))
-      for (const Port& port : *ports) check_port("clients", port.address, port.options, client_tls_);
-    if (auto ports = metrics_ports(config_, client_tls_); report_.expect(ports.status()))
-      for (const Port& port : *ports) check_port("metrics", port.address, port.options, client_tls_);
+    const auto on_error = [this](const absl::Status& status) { report_.expect(status); };
+    for (const auto& [use, address, options] : plan_listeners(config_, report_, on_error))
+      check_port(use, address, options);
     listeners_.clear();  // only now, so that ports that collide with each other are found
   }
 
-  void check_port(std::string_view use, const std::string& address, net::ListenerOptions options,
-                  const config::TlsFiles& tls) {
-    if (options.tls && !tls.auto_tls) report_.expect(tls::TlsContext::for_server(*options.tls, report_).status());
+  void check_port(std::string_view use, const std::string& address, net::ListenerOptions options) {
     options.tls.reset();
     absl::Status status;
     if (options.unix_path.empty()) {
@@ -157,10 +144,9 @@ class StartCheck {
   // Checks the dates, and that the certificate names the hosts of `urls`. Files that can't be read are reported where
   // they are loaded.
   void check_certificate(const std::string& path, const std::vector<Url>& urls) {
-    const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
-    const std::unique_ptr<X509, decltype(&X509_free)> certificate(
-        file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr, X509_free);
-    if (!certificate) return;
+    const Certificates chain = read_certificates(path);
+    if (chain.empty()) return;
+    const auto& certificate = chain.front();
     int days = 0, seconds = 0;
     ASN1_TIME_diff(&days, &seconds, nullptr, X509_get0_notAfter(certificate.get()));
     if (days < 0 || seconds < 0)
