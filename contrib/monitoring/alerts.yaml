@@ -55,6 +55,13 @@ groups:
           summary: "{{ $labels.job }}: {{ $labels.instance }} doesn't answer"
           description: Start the member again. If its disk is lost, remove it with `etcdctl member remove`, and add a new one.
 
+      - alert: EtcdMemberRestartsOften
+        expr: changes(process_start_time_seconds[1h]) > 4 and on (job, instance) max_over_time(etcd_server_has_leader[1h])
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has restarted {{ $value }} times in an hour"
+          description: Read the end of its previous server log. Look for the OOM killer, and for failing liveness probes.
+
       - alert: EtcdMajorityAtRisk
         expr: >-
           count by (job) (up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[1h]))

@@ -66,6 +66,18 @@ bool contains_finding(const std::vector<Finding>& findings, const Finding& wante
 
 }  // namespace
 
+void RestartHistory::observe(cluster::Incarnation incarnation, env::Instant now) {
+  const cluster::Incarnation before = std::exchange(incarnation_, incarnation);
+  if (before != incarnation && before != cluster::Incarnation::unknown) restarts_.push_back(now);
+  if (restarts_.size() > kLoopRestarts) restarts_.pop_front();
+}
+
+bool RestartHistory::is_looping(env::Instant now) const {
+  if (restarts_.size() < kLoopRestarts) return false;
+  const env::Duration span = restarts_.back() - restarts_.front();
+  return span <= std::chrono::hours(2) && now - restarts_.back() <= span;
+}
+
 FindingMonitor::FindingMonitor(Parts parts) : parts_(std::move(parts)) {
   parts_.executor.post([this] { parts_.executor.post_after(kFirstRoundDelay, [this] { begin_round(); }); });
 }
@@ -110,7 +122,7 @@ void FindingMonitor::survey() {
                         began = unix_seconds(parts_.executor)](const cluster::StatusSurvey::Responses& statuses) {
         is_surveying_ = false;
         if (is_stopped_) return;
-        ClusterReport report{.members = {own}, .is_from_member = true};
+        ClusterReport report{.members = {with_restart_loops(own)}, .is_from_member = true};
         for (size_t i = 0; i < others.size(); ++i) {
           const auto record = std::ranges::find(self.members, others[i].member, &membership::MemberRecord::id);
           if (record == self.members.end()) {
@@ -123,6 +135,7 @@ void FindingMonitor::survey() {
             peer.clock_ahead = least_difference(time, time, began, unix_seconds(parts_.executor));
         }
         find_stalls(report);
+        note_restarts(report);
         replace_findings(diagnose(report, {}));
         const MutexLock lock(mutex_);
         report_ = std::move(report);
@@ -147,6 +160,32 @@ void FindingMonitor::find_stalls(ClusterReport& report) {
     if (now - stall.since >= kRoundInterval / 2)
       each.stall = fmt::format("it stays at entry {} while writes wait", applied);
   }
+}
+
+// These count as local findings of this member, because only it has the evidence.
+void FindingMonitor::note_restarts(const ClusterReport& report) {
+  const env::Instant now = parts_.executor.now();
+  std::map<MemberId, RestartHistory> before = std::exchange(restarts_, {});
+  const MutexLock lock(mutex_);
+  restart_loops_.clear();
+  for (const MemberReport& each : report.members) {
+    RestartHistory& history = restarts_[each.id()] = std::move(before[each.id()]);
+    if (each.view && each.is_own_view) history.observe(each.view->incarnation, now);
+    if (history.is_looping(now))
+      restart_loops_.push_back({Severity::warning, "peer-restarts",
+                                fmt::format("{} has recently seen {} restart at least {} times.",
+                                            report.members.front().name(), each.name(), RestartHistory::kLoopRestarts),
+                                "While it is down, the cluster tolerates one failure less.",
+                                "Read the end of its previous server log. Look for the OOM killer (`dmesg`), and for "
+                                "failing liveness probes."});
+  }
+}
+
+MemberReport FindingMonitor::with_restart_loops(MemberReport inspected) const {
+  const MutexLock lock(mutex_);
+  if (!inspected.findings) inspected.findings.emplace();
+  inspected.findings->insert(inspected.findings->end(), restart_loops_.begin(), restart_loops_.end());
+  return inspected;
 }
 
 void FindingMonitor::replace_findings(const std::vector<Finding>& findings) {
@@ -193,7 +232,7 @@ std::vector<Finding> FindingMonitor::check_locally(const MemberReport& inspected
   lock.unlock();
   report.is_from_member = true;
   report.members.resize(std::max<size_t>(report.members.size(), 1));
-  return diagnose_locally(report, report.members.front() = inspected);
+  return diagnose_locally(report, report.members.front() = with_restart_loops(inspected));
 }
 
 void FindingMonitor::export_to(env::Metrics& metrics) const {

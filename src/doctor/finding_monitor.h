@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <map>
 #include <optional>
@@ -15,6 +16,19 @@
 #include "env/metrics.h"
 
 namespace holdfast::doctor {
+
+// Recognizes a peer's crash loop, whose outages may each be too short for an alert. Pure.
+class RestartHistory {
+ public:
+  static constexpr size_t kLoopRestarts = 4;
+  void observe(cluster::Incarnation incarnation, env::Instant now);
+  // True after kLoopRestarts within two hours, until the process has lasted as long as they took.
+  bool is_looping(env::Instant now) const;
+
+ private:
+  cluster::Incarnation incarnation_ = cluster::Incarnation::unknown;
+  std::deque<env::Instant> restarts_;
+};
 
 class FindingMonitor {
  public:
@@ -43,6 +57,8 @@ class FindingMonitor {
   void begin_round();
   void survey();
   void find_stalls(ClusterReport& report);
+  void note_restarts(const ClusterReport& report);
+  MemberReport with_restart_loops(MemberReport inspected) const;
   void replace_findings(const std::vector<Finding>& findings);
 
   const Parts parts_;
@@ -55,9 +71,11 @@ class FindingMonitor {
     env::Instant since;
   };
   std::map<MemberId, Stall> stalls_;  // of the members that had entries to apply in the last round
+  std::map<MemberId, RestartHistory> restarts_;
 
   mutable Mutex mutex_;
   ClusterReport report_ ABSL_GUARDED_BY(mutex_);  // this member comes first
+  std::vector<Finding> restart_loops_ ABSL_GUARDED_BY(mutex_);
   std::vector<Finding> findings_ ABSL_GUARDED_BY(mutex_);
   std::optional<env::Instant> diagnosed_at_ ABSL_GUARDED_BY(mutex_);
 };

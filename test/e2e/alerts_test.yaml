@@ -33,6 +33,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="EtcdMemberDown", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
 
+  - name: a single member is in a crash loop
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: '1x20'}
+      - {series: 'process_start_time_seconds{job="etcd", instance="a"}', values: '0+60x20'}
+      - {series: 'process_start_time_seconds{job="other", instance="a"}', values: '0+60x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="EtcdMemberRestartsOften", alertstate="firing", job="etcd", instance="a", severity="warning"}', value: 1}
+
   - name: a member is cut off
     interval: 1m
     input_series:

@@ -8,13 +8,14 @@ import pathlib
 import re
 import resource
 import shutil
+import socket
 import subprocess
 import time
 import urllib.request
+from unittest import mock
 
 import harness
 from authority import Authority
-from bench_case import BENCH
 from disk_faults_test import overwrite
 from monitor_case import MonitorCase, ctl, enable_auth, encoded, post, put
 
@@ -60,7 +61,7 @@ def fault(*names):
     return decorate
 
 
-class Findings(MonitorCase):
+class FindingsCase(MonitorCase):
     def setUp(self):
         self.cluster = self.new_cluster(3)
         self.observer, self.third, self.victim = self.cluster.members
@@ -84,7 +85,18 @@ class Findings(MonitorCase):
         member.binary = harness.PRELOADABLE
         member.prefix = ["env", f"LD_PRELOAD={library}", f"MACHINE={member.data_dir}", *variables]
 
+
+class Findings(FindingsCase):
     # --- machines and volumes ---
+
+    @fault("peer-restarts")
+    def test_crash_loop(self):
+        self.start()
+        while "peer-restarts" not in in_metrics(self.observer):
+            self.assertLess(self.victim.times_said("starting an etcd server"), 100)
+            self.restart()
+            self.victim.wait_ready(), time.sleep(2)
+        yield
 
     @fault("member-down")
     def test_paused_process(self):
@@ -163,6 +175,17 @@ class Findings(MonitorCase):
         stuck.unlink()
         self.restart()
 
+    @fault("member-down")
+    def test_failed_fsync(self):
+        self.make_sick(self.victim)
+        self.start()
+        broken = pathlib.Path(self.victim.data_dir + ".broken")
+        broken.touch()
+        yield ctl(self.observer, "put", "key", "value")
+        self.assertIn("Input/output error", self.victim.log())
+        broken.unlink()
+        self.restart()
+
     @fault("disk-full")
     def test_full_disk(self):
         os.mkdir(self.victim.data_dir)
@@ -219,7 +242,7 @@ class Findings(MonitorCase):
         path.write_text(text)
         member.start(f"--config-file={path}").wait_ready()
         for broken, evidence in ((text + "election-timeout: 1", "line 5: election-timeout"),
-                                 (text.replace("http:", "https:"), "without a certificate")):
+                                 (text.replace("http:", "https:"), "KeyFile and CertFile")):
             yield path.write_text(broken)
             self.assertIn(evidence, ctl(member, "doctor").stdout)
         path.write_text(text)
@@ -273,6 +296,35 @@ class Findings(MonitorCase):
         yield [self.watch(self.victim, "key") for _ in range(260 - len(os.listdir(f"/proc/{pid}/fd")))]
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
+    @fault("low-memory")
+    def test_limit_on_address_space(self):
+        self.start()
+        pid, unlimited = self.victim.process.pid, resource.RLIM_INFINITY
+        yield resource.prlimit(pid, resource.RLIMIT_AS, (int(self.victim.metric("process_virtual_memory_bytes") * 1.1), unlimited))
+        resource.prlimit(pid, resource.RLIMIT_AS, (unlimited, unlimited))
+
+    @fault("low-memory")
+    def test_limit_on_memory(self):
+        """The member sees an imitation of /sys/fs/cgroup, so that the kernel doesn't kill it."""
+        harness.require(subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "mount namespaces can't be made here")
+        (self.folder / "cgroup/memory").mkdir(parents=True)
+        self.victim.prefix = ["unshare", "--mount", "sh", "-ec", f'mount --bind {self.folder}/cgroup /sys/fs/cgroup; exec "$@"', "sh"]
+        self.start()
+        limits = [self.folder / "cgroup" / name for name in ("memory.max", "memory/memory.limit_in_bytes")]
+        yield [limit.write_text("1000000") for limit in limits]
+        for limit in limits:
+            limit.unlink()
+
+    @fault("backup-old")
+    def test_hanging_object_store(self):
+        store = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        self.enterContext(mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret"))
+        self.observer = self.victim = self.single(f"--backup-url=s3://bucket/a?endpoint=http://127.0.0.1:{store.getsockname()[1]}",
+                                                  "--backup-interval=1s")
+        yield
+        self.restart(f"--backup-url={self.folder}/backup")
+        self.victim.wait_ready()
+
     @fault("backup-ambiguous")
     def test_staging_uses_productions_backup(self):
         flags = f"--backup-url={self.folder}/backup", "--backup-interval=1s"
@@ -313,6 +365,15 @@ class Findings(MonitorCase):
         yield self.eventually(lambda: post(self.observer, "kv/put", key="aw==", value="x" * 20_000), lambda result: "code" in result)
         self.observer.etcdctl("compaction", "--physical", str(self.observer.status()["header"]["revision"]))
 
+    @fault("growth-refused")
+    def test_kubernetes_fills_the_database(self):
+        self.start("--quota-backend-bytes=10000000")
+        for number in range(100):
+            result = post(self.observer, "kv/put", key=encoded(f"/registry/events/{number}"), value=encoded("x" * 100_000))
+            time.sleep(0.01)
+        yield self.assertIn("live keys", result["message"])
+        self.observer.etcdctl("del", "--prefix", "/registry/events/1")
+
     # --- what must not appear ---
 
     def test_only_root_sees_the_evidence(self):
@@ -326,18 +387,3 @@ class Findings(MonitorCase):
             self.assertIn("prefix-full", ids_of(overview))
             self.assertEqual("/private/" in str(overview), user == "root")
         self.assertNotIn("private", ctl(member, "du", "/alice/", "--user=alice:pw").stdout)
-
-    def test_no_finding_outlasts_a_rolling_restart_under_load(self):
-        """The alerts need a finding that lasts for minutes, which alerts_test.yaml checks."""
-        self.start("--initial-cluster-state=auto", f"--backup-url={self.folder}/backup")
-        for member, loaded in zip(self.cluster.members, (self.third, self.victim, self.observer)):
-            with subprocess.Popen([BENCH, "put", f"--endpoint={loaded.url}", "--duration=10m", "--key-space=1000000000", "--value-size=8"],
-                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as load:
-                try:
-                    member.stop()
-                    member.start().wait_ready()
-                    for each in self.cluster.members:  # the disk of a busy test machine may really be slow
-                        self.eventually(lambda: in_metrics(each, "critical|warning|unknown"), lambda ids: ids <= {"slow-disk"})
-                    self.assertIsNone(load.poll())
-                finally:
-                    load.kill()

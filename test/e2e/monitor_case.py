@@ -17,11 +17,11 @@ def encoded(data):
     return base64.b64encode(data.encode() if isinstance(data, str) else data).decode()
 
 
-def connect(member, source="127.0.0.1"):
-    return http.client.HTTPConnection("127.0.0.1", member.client_port, TIMEOUT, (source, 0))
+def connect(member, source=""):
+    return http.client.HTTPConnection(getattr(member, "host", "127.0.0.1"), member.client_port, TIMEOUT, (source, 0))
 
 
-def post(member, method, source="127.0.0.1", token="", **request):
+def post(member, method, source="", token="", **request):
     """Calls the JSON gateway from the address `source`, and returns its response or error."""
     with contextlib.closing(connect(member, source)) as connection:
         connection.request("POST", "/v3/" + method, json.dumps(request), {"Authorization": token} if token else {})

@@ -1,6 +1,7 @@
-// For LD_PRELOAD. Syncing takes 100 ms while the file $MACHINE.slow exists, and blocks while $MACHINE.stuck exists. The
-// wall clock is ahead by $CLOCK_AHEAD seconds.
+// For LD_PRELOAD. Syncing takes 100 ms while the file $MACHINE.slow exists, blocks with $MACHINE.stuck, and fails with
+// $MACHINE.broken. The wall clock is ahead by $CLOCK_AHEAD seconds.
 #define _GNU_SOURCE
+#include <errno.h>
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
@@ -18,6 +19,7 @@ static int disk_is(const char* state) {
 int fdatasync(int fd) {
   if (disk_is("slow")) poll(NULL, 0, 100);
   while (disk_is("stuck")) poll(NULL, 0, 20);
+  if (disk_is("broken")) return errno = EIO, -1;
   return syscall(SYS_fdatasync, fd);
 }
 
