@@ -11,7 +11,6 @@
 #include "config/settings_report.h"
 #include "doctor/diagnosis.h"
 #include "fmt/format.h"
-#include "jobs/emergency_compactor.h"
 #include "monitor.pb.h"
 #include "os/resources.h"
 #include "rpc/monitor_service.h"
@@ -119,10 +118,8 @@ void Inspection::read_metrics(doctor::MemberReport& report) {
   const os::ProcessUsage usage = os::read_process_usage();
   report.metrics["process_open_fds"] = static_cast<double>(usage.open_descriptors);
   report.metrics["process_max_fds"] = static_cast<double>(usage.descriptors_max);
-  report.metrics["process_virtual_memory_bytes"] = static_cast<double>(usage.virtual_bytes);
-  report.metrics["process_virtual_memory_max_bytes"] = static_cast<double>(usage.virtual_bytes_max);
-  report.memory_bytes = os::anonymous_memory();
-  report.memory_limit = os::available_memory();
+  report.memory_bytes = static_cast<int64_t>(os::anonymous_memory());
+  report.memory_limit = static_cast<int64_t>(os::available_memory());
 }
 
 doctor::MemberReport Inspection::inspect() {
@@ -132,14 +129,15 @@ doctor::MemberReport Inspection::inspect() {
   cluster::MemberStatus self = parts_.member.status();
   std::vector<cluster::Finding>& findings = report.findings.emplace(parts_.settings_watch.check(self.members.size()));
   if (const auto finding = check_stored_peer_url(parts_.config, self.id, self.members)) findings.push_back(*finding);
-  if (jobs::database_room(parts_.settings, parts_.member.info()).growth <
+  if (parts_.member.prefix_quotas().database_room().growth <
       std::min(static_cast<int64_t>(parts_.config.max_request_bytes), report.status.dbsizequota() / 20))
-    findings.push_back({cluster::Severity::critical, "growth-refused",
-                        fmt::format("Live keys nearly fill the quota of {} ({}).", self.name,
-                                    human_bytes(report.status.dbsizequota())),
-                        "Kubernetes can't create objects, but can still update and delete them.",
-                        "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
-                        "--quota-backend-bytes on all members."});
+    findings.push_back(
+        {cluster::Severity::critical, "growth-refused",
+         fmt::format("{} refuses new keys, because live keys nearly fill the smallest quota of the members.",
+                     self.name),
+         "Kubernetes can't create objects, but can still update and delete them.",
+         "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
+         "--quota-backend-bytes on all members."});
   const double interval = env::in_seconds(parts_.config.scrub_interval);
   const double unscrubbed =
       static_cast<double>(self.unix_ms) / 1e3 - report.metrics["holdfast_scrub_last_completed_timestamp_seconds"];

@@ -55,6 +55,7 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (const std::string reason = client::connection_error(status); !reason.empty())
     return fmt::format("Can't connect to {}: {}\nCheck --endpoints, and whether the server runs.",
                        fmt::join(endpoints, ","), reason);
+  if (status == limits::live_data_full_error()) return fmt::format("`{} du` shows what fills the database.", program);
   if (limits::is_quota_refusal(status))
     return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);
   for (const Advice& advice : kAdvice)

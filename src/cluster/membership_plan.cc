@@ -157,8 +157,10 @@ class Planner {
     };
     const auto former = input_.former_mount_points.find(waiting.member);
     if (former != input_.former_mount_points.end() && !former->second.empty()) {
-      const auto directory = &env::MountPoint::directory;  // if that has changed, the operator has chosen the new place
-      return std::ranges::equal(now, former->second, {}, directory, directory) ? compare("it had", former->second) : "";
+      env::MountPoints expected = former->second;
+      for (env::MountPoint& each : expected)  // the operator may have chosen another directory
+        if (std::ranges::count(now, each.directory, &env::MountPoint::directory) == 0) each = {};
+      return compare("it had", expected);
     }
     std::string evidence = compare(self_.name + " has", self_.mount_points);
     for (const Participant& other : input_.participants)

@@ -24,7 +24,6 @@ constexpr int64_t kCopyBytesMin = 16 << 10;
 constexpr size_t kAccountBytesMax = 16 << 20;
 // For each key and compaction, so that a controller that loops on a terminating object leaves headroom for others.
 constexpr int64_t kDeletionStepsMax = 12;
-constexpr int64_t kLeaseBytesMax = 2048;  // of a Kubernetes Lease that is really used as one
 
 size_t cost_of(const Proposal& proposal) { return kEntryCostBytes + proposal.data.size(); }
 
@@ -294,17 +293,14 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 
 // History needs no room here, because jobs::EmergencyCompactor can discard it.
 [[gnu::noinline]] bool PrefixGate::fits_database(const Proposal& proposal) const {
-  using enum limits::WriteKind;
   std::array<int64_t, 2> added = {};  // by each branch
   bool fits = true;
   visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
     const int64_t before = usage_of_key(*index_, change.key).live_bytes, after = stored_bytes(*index_, change);
-    const limits::WriteKind kind = limits::classify_put(before, after, change.value);
-    const bool is_vital = limits::is_vital_to_kubernetes(change.key) && after <= kLeaseBytesMax;
-    if (after <= before || kind == deletion || (is_vital && kind == update)) return;
+    if (after <= before) return;
     added[change.branch] += after - before;
-    fits = fits && added[change.branch] <= (kind == update || is_vital ? room_.update : room_.growth);
+    fits = fits && added[change.branch] <= room_.for_put(change.key, before, after, change.value);
   });
   return fits;
 }

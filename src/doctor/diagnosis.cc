@@ -25,7 +25,8 @@ constexpr int kCertificateDaysWarning = 30, kCertificateDaysCritical = 7;
 constexpr double kPendingEvents = 10'000;
 constexpr double kRevisionsKept = 1'000'000, kRevisionsNeverCompacted = 50'000, kRevisionsPerKey = 20;
 constexpr uint64_t kEntriesBehind = 5'000;  // at this lag, a member rejects writes
-constexpr double kDescriptorsInUse = 0.8, kMemoryInUse = 0.85;
+constexpr double kDescriptorsInUse = 0.8;
+constexpr int64_t kMemoryPercent = 85;
 constexpr int64_t kUnusedBytes = 1 << 30;  // or a quarter of the quota
 
 // The findings about one cluster. Each check adds its own.
@@ -609,17 +610,12 @@ class ClusterChecks {
   }
 
   void check_resources(const MemberReport& member) {
-    const auto check_memory = [&](double used, double limit, std::string_view kind, std::string advice) {
-      if (limit <= 0 || used <= limit * kMemoryInUse) return;
+    if (member.memory_limit > 0 && member.memory_bytes > member.memory_limit / 100 * kMemoryPercent)
       add(Severity::warning, "low-memory",
-          fmt::format("{} uses {} of its {} of {}.", member.name(), human_bytes(std::llround(used)),
-                      human_bytes(std::llround(limit)), kind),
-          "At the limit, the process ends. The other members probably need as much.", std::move(advice));
-    };
-    check_memory(static_cast<double>(member.memory_bytes), static_cast<double>(member.memory_limit), "memory",
-                 "Raise the container's memory limit or MemoryMax in the systemd unit, or add memory.");
-    check_memory(metric(member, "process_virtual_memory_bytes"), metric(member, "process_virtual_memory_max_bytes"),
-                 "address space", "Remove the limit (`ulimit -v`, or LimitAS in the systemd unit).");
+          fmt::format("{} uses {} of its {} of memory.", member.name(), human_bytes(member.memory_bytes),
+                      human_bytes(member.memory_limit)),
+          "At the limit, the kernel kills it. The other members probably need as much.",
+          "Raise the container's memory limit or MemoryMax in the systemd unit, or add memory.");
     const double open = metric(member, "process_open_fds"), limit = metric(member, "process_max_fds");
     if (limit > 0 && open > limit * kDescriptorsInUse)
       add(Severity::warning, "few-descriptors",

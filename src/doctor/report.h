@@ -74,11 +74,11 @@ struct MemberReport {
   std::optional<absl::StatusOr<pb::AlarmResponse>> alarms;  // only voters with a leader are queried
   std::optional<pb::HashKVResponse> hash;
   absl::Status hash_error;
-  std::string metrics_page;                     // empty if the member doesn't serve /metrics on its client port
-  std::map<std::string, double> metrics;        // value by name with labels, as in the page
-  std::optional<double> clock_ahead;            // relative to this machine's clock, in seconds; a lower bound
-  std::optional<int> certificate_days;          // until the server's certificate expires
-  uint64_t memory_bytes = 0, memory_limit = 0;  // without the page cache; known only to the member itself
+  std::string metrics_page;                    // empty if the member doesn't serve /metrics on its client port
+  std::map<std::string, double> metrics;       // value by name with labels, as in the page
+  std::optional<double> clock_ahead;           // relative to this machine's clock, in seconds; a lower bound
+  std::optional<int> certificate_days;         // until the server's certificate expires
+  int64_t memory_bytes = 0, memory_limit = 0;  // without the page cache; known only to the member itself
   // The number of slow watchers: the smaller of two samples taken a second apart.
   double lagging_watchers = 0;
   // The next three are responses of Holdfast's Monitor service. They are empty for an etcd member, and may be empty if

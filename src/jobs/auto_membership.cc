@@ -111,32 +111,10 @@ bool AutoMembership::is_as_wanted(const cluster::MemberStatus& self) const {
       });
 }
 
-// A restart between two rounds goes unnoticed, so all peers are queried again each minute.
-void AutoMembership::remember_mount_points(cluster::MemberStatus self) {
-  if (parts_.executor.now() - surveyed_at_ > std::chrono::minutes(1)) {
-    surveyed_at_ = parts_.executor.now();
-    surveyed_.clear();
-  }
-  std::erase_if(mount_points_, [&](const auto& each) { return self.removed.contains(each.first); });
-  std::erase_if(self.members,
-                [&](const auto& each) { return !self.connected.contains(each.id) || surveyed_.contains(each.id); });
-  surveyed_ = self.connected;
-  if (self.members.empty()) return;
-  cluster::StatusSurvey{parts_.executor, &parts_.remote, kResponseTimeoutMin}.query_members(
-      std::move(self.members), [this](const cluster::MemberStatuses& statuses) {
-        for (const auto& [id, status] : statuses)
-          if (status.ok() && status->id == id && status->leader && status->can_vote())
-            mount_points_[id] = status->mount_points;
-          else if (status.ok())
-            surveyed_.erase(id);
-      });
-}
-
 void AutoMembership::run() {
   reload();
   if (is_busy_ || is_retiring_) return;
   const cluster::MemberStatus self = parts_.own_status();
-  if (!self.mount_points.empty()) remember_mount_points(self);
   if (is_as_wanted(self)) {
     probe_.reset();
     set_wrongly_removed(false);
@@ -166,7 +144,7 @@ void AutoMembership::query(bool is_current_leader) {
                            .removes_unwanted = static_cast<bool>(parts_.config.read_members_file),
                            .max_learners = parts_.config.max_learners,
                            .advertised = parts_.config.advertise_peer_urls};
-  input.former_mount_points = mount_points_;
+  for (const auto& [id, peer] : parts_.peers.peers()) input.former_mount_points[id] = peer.mount_points;
   input.failed_successors = parts_.transfer.failed_successors();
   input.participants = cluster::list_participants(input.self.wanted, input.self.members);
   std::vector<std::vector<std::string>> urls;

@@ -18,6 +18,7 @@
 #include "cluster/remote_cluster.h"
 #include "consensus/member_info.h"
 #include "consensus/request_path.h"
+#include "jobs/peer_cache.h"
 #include "jobs/periodic_job.h"
 #include "server/leader_transfer.h"
 
@@ -33,6 +34,7 @@ class AutoMembership final : public PeriodicJob {
     const consensus::MemberInfo& member;
     std::function<cluster::MemberStatus()> own_status;
     cluster::RemoteCluster& remote;
+    const PeerCache& peers;
     consensus::ConfChangeProposer& proposer;
     consensus::LinearizableReader& reader;
     consensus::RaftControl& raft;
@@ -63,7 +65,6 @@ class AutoMembership final : public PeriodicJob {
   };
   void run() override;
   void reload();
-  void remember_mount_points(cluster::MemberStatus self);
   bool is_as_wanted(const cluster::MemberStatus& self) const;
   void follow_probe(const cluster::MemberStatus& self);
   void query(bool is_current_leader);
@@ -91,9 +92,6 @@ class AutoMembership final : public PeriodicJob {
   bool is_in_doubt_ = false;
   std::string rival_;  // a member for which has_superseded() was true in the last round
   bool has_fenced_ = false;
-  std::map<MemberId, env::MountPoints> mount_points_;  // of the peers, when they last worked
-  std::set<MemberId> surveyed_;                        // the peers that have reported theirs since they connected
-  env::Instant surveyed_at_;
 
   mutable Mutex mutex_;
   std::string waits_for_ ABSL_GUARDED_BY(mutex_);

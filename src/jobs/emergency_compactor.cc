@@ -34,14 +34,16 @@ uint64_t compacts_at_bytes(const cluster::MemberConfig& config) {
   return config.quota_like_etcd ? 0 : std::max<int64_t>(api::Quota(config.quota_backend_bytes).limit_bytes(), 0);
 }
 
-// With the default quota, the ceilings are 90 and 91 % of it. That leaves 2 % for deletion timestamps.
-limits::DatabaseRoom database_room(const cluster::MemberConfig& config, const consensus::MemberInfo& member) {
-  const auto quota = static_cast<int64_t>(compacts_at_bytes(config));
+// With the default quota, the ceilings are 90, 91 and 92.5 % of it.
+limits::DatabaseRoom database_room(int64_t quota, const consensus::MemberInfo& member) {
   if (quota == 0 || member.quota_size() < quota / 2) return {};
   const std::shared_ptr<mvcc::Store> store = member.store();
   const int64_t room = size_to_end_alarm(quota) - store->index().usage_of_prefix("").live_bytes, percent = quota / 100;
   if (room > quota / 4 || !is_used_by_kubernetes(store->index())) return {};
-  return {.growth = room - 5 * percent, .update = room - 4 * percent};
+  const bool is_too_late = room < 2 * percent;  // as after a migration; only deletions can still help
+  return {.growth = room - 5 * percent,
+          .update = room - 4 * percent,
+          .deletion = is_too_late ? INT64_MAX : room - 5 * percent / 2};
 }
 
 std::string_view reason_to_keep_history(const SpaceReport& report) {
@@ -75,8 +77,11 @@ EmergencyCompactor::EmergencyCompactor(Parts parts)
                                  "Compactions that this member has made to end the NOSPACE alarm under Kubernetes.")) {}
 
 void EmergencyCompactor::run() {
-  if (!parts_.member.lacks_space()) logged_reason_ = {};
-  if (!parts_.member.lacks_space() || parts_.member.leader() != parts_.member.member_id()) return;
+  // The alarm also stops lease renewals, so it is better to start just before it.
+  const auto quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
+  const bool is_full = parts_.member.lacks_space() || (quota > 0 && parts_.member.quota_size() > quota - quota / 50);
+  if (!is_full) logged_reason_ = {};
+  if (!is_full || parts_.member.leader() != parts_.member.member_id()) return;
   const std::shared_ptr<mvcc::Store> store = parts_.member.store();
   if (!is_used_by_kubernetes(store->index())) return;
   if (is_busy_ || store->is_compacting()) return run_after(kStepInterval);
@@ -99,7 +104,7 @@ void EmergencyCompactor::decide() {
   const SpaceReport report{parts_.member.quota_size(), store->index().usage_of_prefix(""),
                            parts_.member.cluster()->voters(), statuses_};
   if (const std::string_view reason = reason_to_keep_history(report); !reason.empty()) {
-    if (logged_reason_ != reason) parts_.log.warn("not compacting during the NOSPACE alarm", {{"reason", reason}});
+    if (logged_reason_ != reason) parts_.log.warn("not compacting the full database", {{"reason", reason}});
     logged_reason_ = reason;
     return;
   }

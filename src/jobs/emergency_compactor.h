@@ -1,6 +1,6 @@
 // EmergencyCompactor discards old revisions when history has filled the database of a Kubernetes cluster
 // (docs/decisions/0118). kube-apiserver can't compact then, because it writes a key first. The job runs on the leader,
-// and only during the NOSPACE alarm. It proposes ordinary compactions, and SpaceMonitor then clears the alarm.
+// during or just before the alarm. It proposes ordinary compactions, and SpaceMonitor then clears the alarm.
 #pragma once
 
 #include <cstdint>
@@ -18,7 +18,7 @@ uint64_t compacts_at_bytes(const cluster::MemberConfig& config);
 
 // Returns the room that keeps the live data of a Kubernetes cluster so small that a compaction can always end the alarm.
 // Other clusters have unlimited room. Any thread.
-limits::DatabaseRoom database_room(const cluster::MemberConfig& config, const consensus::MemberInfo& member);
+limits::DatabaseRoom database_room(int64_t quota, const consensus::MemberInfo& member);
 
 // What the leader knows during the alarm.
 struct SpaceReport {

@@ -96,7 +96,7 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
                                    .store = [this] { return parts_.member.store(); },
                                    .waits = parts_.waits,
                                    .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
-                                   .database_room = [this] { return database_room(parts_.config, parts_.member); }},
+                                   .database_room = [this] { return database_room(); }},
       consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                      kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
                                      kFlowPeriodHeartbeats * parts_.config.heartbeat_interval});
@@ -165,6 +165,11 @@ PrefixQuotas::State PrefixQuotas::state() const {
 std::shared_ptr<const limits::PrefixRules> PrefixQuotas::rules() const {
   const MutexLock lock(mutex_);
   return state_.rules;
+}
+
+limits::DatabaseRoom PrefixQuotas::database_room() const {
+  const auto own_quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
+  return jobs::database_room(std::min(own_quota, parts_.peers.smallest_quota()), parts_.member);
 }
 
 void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {

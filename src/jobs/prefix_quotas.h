@@ -12,6 +12,7 @@
 #include "cluster/member_config.h"
 #include "consensus/member_info.h"
 #include "consensus/raft_owner.h"
+#include "jobs/peer_cache.h"
 #include "jobs/periodic_job.h"
 #include "limits/prefix_rules.h"
 #include "server/auth_precheck.h"
@@ -24,6 +25,7 @@ class PrefixQuotas final : public PeriodicJob {
     env::Executor& executor;  // may block
     const cluster::MemberConfig& config;
     const consensus::MemberInfo& member;
+    const PeerCache& peers;
     consensus::RaftOwner& raft;
     consensus::WaitTable& waits;
     server::AuthPrecheck& auth_precheck;
@@ -47,6 +49,7 @@ class PrefixQuotas final : public PeriodicJob {
   // Any thread.
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
+  limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;

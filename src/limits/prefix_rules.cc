@@ -147,8 +147,17 @@ WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view va
   return growth <= kUpdateGrowthMax ? WriteKind::update : WriteKind::growth;
 }
 
-bool is_vital_to_kubernetes(std::string_view key) {
-  return std::ranges::any_of(kKubernetesPreset, [&](const auto& rule) { return key.starts_with(rule.first); });
+int64_t DatabaseRoom::for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes,
+                              std::string_view value) const {
+  constexpr int64_t kLeaseBytesMax = 2048, kDeletionFieldsBytesMax = 96;
+  const WriteKind kind = classify_put(old_bytes, new_bytes, value);
+  for (const auto& [prefix, limit] : kKubernetesPreset)
+    if (key.starts_with(prefix) && new_bytes <= kLeaseBytesMax &&
+        (limit == PrefixRule::kNoLimit || kind != WriteKind::growth))
+      return INT64_MAX;
+  // No compaction returns this room, so it isn't given to a mere guess.
+  const bool is_guess = value.starts_with(kKubernetesEncryptedMagic) && new_bytes - old_bytes > kDeletionFieldsBytesMax;
+  return kind == WriteKind::growth ? growth : kind == WriteKind::update || is_guess ? update : deletion;
 }
 
 absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes) {

@@ -23,12 +23,11 @@ enum class WriteKind : uint8_t {
 // `old_bytes` and `new_bytes` are the sizes of the key's current and next revision. The former is 0 for a new key.
 WriteKind classify_put(int64_t old_bytes, int64_t new_bytes, std::string_view value);
 
-// True for the keys that `preset kubernetes` reserves: leases, and what kube-apiserver needs to start and to compact.
-bool is_vital_to_kubernetes(std::string_view key);
-
-// By how many bytes each kind of write may still increase the live data of the whole database. Deletions have no limit.
+// By how many bytes each kind of write may still increase the live data of a Kubernetes cluster's database.
 struct DatabaseRoom {
-  int64_t growth = INT64_MAX, update = INT64_MAX;  // may be negative
+  int64_t growth = INT64_MAX, update = INT64_MAX, deletion = INT64_MAX;  // may be negative
+  // Returns the room for one put; see classify_put(). Lease renewals and the control plane's own keys have no limit.
+  int64_t for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes, std::string_view value) const;
 };
 
 // The errors for a write that `prefix` or the DatabaseRoom is too small for. They have the code of EtcdError::no_space,

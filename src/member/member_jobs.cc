@@ -149,6 +149,11 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
       state_(state),
       consensus_(consensus),
       services_(services),
+      peer_cache_(add(std::make_unique<jobs::PeerCache>(jobs::PeerCache::Parts{
+          .executor = dependencies.executors.timers,
+          .member = shared.view,
+          .remote = network.remote,
+          .connected_since = [this](MemberId id) { return dependencies_.peers.active_since(id); }}))),
       corruption_(add(std::make_unique<jobs::CorruptionMonitor>(
           jobs::CorruptionMonitor::Parts{.executor = dependencies.executors.timers,
                                          .member = shared.view,
@@ -163,6 +168,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                                                                         : dependencies.executors.bulk,
                                     .config = dependencies.config,
                                     .member = shared.view,
+                                    .peers = peer_cache_,
                                     .raft = *consensus.raft,
                                     .waits = shared.waits,
                                     .auth_precheck = services.auth_precheck,
@@ -192,6 +198,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                                                          .member = shared.view,
                                                                          .own_status = [this] { return status(); },
                                                                          .remote = *remote_,
+                                                                         .peers = peer_cache_,
                                                                          .proposer = services.proposer,
                                                                          .reader = services.proposer,
                                                                          .raft = *consensus_.raft,

@@ -76,6 +76,7 @@ class MemberJobs {
   consensus::Consensus& consensus_;
   MemberServices& services_;
   std::vector<std::unique_ptr<jobs::BackgroundJob>> jobs_;
+  jobs::PeerCache& peer_cache_;
   jobs::CorruptionMonitor& corruption_;
   jobs::PrefixQuotas& prefix_quotas_;
   jobs::DirectoryMonitor& directory_;

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
-#include <map>
 #include <utility>
 
 #include "absl/strings/escaping.h"
@@ -18,7 +17,11 @@ std::vector<Mount> read_mounts(const std::string& root) {
   for (std::string line; std::getline(file, line);) {
     const std::vector<std::string> fields = absl::StrSplit(line, ' ');
     if (fields.size() < 10) continue;
-    Mount mount{.type = fields[fields.size() - 3], .options = fields.back(), .device = fields[2]};
+    Mount mount{.type = fields[fields.size() - 3],
+                .options = fields.back(),
+                .device = fields[2],
+                .id = fields[0],
+                .parent = fields[1]};
     if (!absl::CUnescape(fields[3], &mount.subtree) || !absl::CUnescape(fields[4], &mount.path)) continue;
     if (mount.subtree == "/") mount.subtree.clear();
     mounts.push_back(std::move(mount));
@@ -30,15 +33,18 @@ env::MountPoint mount_point_of(const std::string& directory) {
   std::error_code error;
   const std::string path = std::filesystem::weakly_canonical(std::filesystem::absolute(directory, error), error) / "";
   if (error) return {};
-  std::map<std::string, Mount> enclosing;  // the outermost first
-  for (const Mount& mount : read_mounts())
-    if (const std::string at = std::filesystem::path(mount.path) / ""; path.starts_with(at))
-      enclosing[at] = mount;  // a later mount hides an earlier one
+  std::vector<Mount> enclosing = read_mounts();
+  for (Mount& mount : enclosing) mount.path = std::filesystem::path(mount.path) / "";
+  std::erase_if(enclosing, [&](const Mount& mount) { return !path.starts_with(mount.path); });
+  std::ranges::stable_sort(enclosing, {}, &Mount::path);
   env::MountPoint found;
-  std::string device;
-  for (const auto& [at, mount] : enclosing)
-    if (std::exchange(device, mount.device) != mount.device)
-      found = {at, static_cast<uint64_t>(std::ranges::count(mount.subtree, '/')), directory};
+  const Mount* outer = nullptr;
+  for (const Mount& mount : enclosing) {
+    if (outer != nullptr && mount.parent != outer->id) continue;  // `outer` hides it
+    if (outer == nullptr || mount.device != outer->device)
+      found = {mount.path, static_cast<uint64_t>(std::ranges::count(mount.subtree, '/')), directory};
+    outer = &mount;
+  }
   return found;
 }
 

@@ -10,7 +10,7 @@ namespace holdfast::os {
 
 struct Mount {
   std::string subtree;  // the directory of the file system that is mounted; empty for its root
-  std::string path, type, options, device;
+  std::string path, type, options, device, id, parent;
 };
 // Returns the entries of /proc/self/mountinfo below `root`, or none if it can't be read.
 std::vector<Mount> read_mounts(const std::string& root = "");

@@ -51,11 +51,12 @@ std::optional<Cgroup> find_cgroup(const std::string& root, const std::string& co
 // Returns the directories of the cgroup and of its ancestors, as far as they are mounted.
 std::vector<std::string> cgroup_directories(const std::string& root, const Cgroup& cgroup) {
   std::vector<std::string> directories;
-  for (const auto& [subtree, mount_point, type, options, device] : read_mounts(root)) {
-    if (cgroup.version_1 ? type != "cgroup" || !names(options, cgroup.controller) : type != "cgroup2") continue;
-    if (!(cgroup.path + "/").starts_with(subtree + "/")) continue;
-    directories.push_back(root + mount_point);
-    for (const auto name : absl::StrSplit(cgroup.path.substr(subtree.size()), '/', absl::SkipEmpty()))
+  for (const Mount& mount : read_mounts(root)) {
+    if (cgroup.version_1 ? mount.type != "cgroup" || !names(mount.options, cgroup.controller) : mount.type != "cgroup2")
+      continue;
+    if (!(cgroup.path + "/").starts_with(mount.subtree + "/")) continue;
+    directories.push_back(root + mount.path);
+    for (const auto name : absl::StrSplit(cgroup.path.substr(mount.subtree.size()), '/', absl::SkipEmpty()))
       directories.push_back(directories.back() + "/" + std::string(name));
   }
   return directories;

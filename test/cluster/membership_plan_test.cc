@@ -72,7 +72,7 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
 TEST_F(MembershipPlanTest, WaitsForAVolumeThatItHadOrThatAnotherMemberHas) {
   set_up("abc", "abc");
   const auto waits = [&](env::MountPoint wiped, env::MountPoint other) {
-    input.self.mount_points = wipe('c').mount_points = {{"/"}, std::move(wiped)};  // the second is the WAL's
+    input.self.mount_points = wipe('c').mount_points = {{"/", 0, "/db"}, std::move(wiped)};  // the second is the WAL's
     statuses['b'].mount_points = {{"/"}, std::move(other)};
     return step().find("Mount its volume") != std::string::npos;
   };

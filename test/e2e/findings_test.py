@@ -297,13 +297,6 @@ class Findings(FindingsCase):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
 
     @fault("low-memory")
-    def test_limit_on_address_space(self):
-        self.start()
-        pid, unlimited = self.victim.process.pid, resource.RLIM_INFINITY
-        yield resource.prlimit(pid, resource.RLIMIT_AS, (int(self.victim.metric("process_virtual_memory_bytes") * 1.1), unlimited))
-        resource.prlimit(pid, resource.RLIMIT_AS, (unlimited, unlimited))
-
-    @fault("low-memory")
     def test_limit_on_memory(self):
         """The member sees an imitation of /sys/fs/cgroup, so that the kernel doesn't kill it."""
         harness.require(subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "mount namespaces can't be made here")

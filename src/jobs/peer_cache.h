@@ -1,0 +1,51 @@
+// PeerCache remembers what rarely changes about each peer: its mount points, its quota and its clock. It queries a peer
+// when that connects, and then once a minute. An entry outlives its peer's process. Thread-safe.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <map>
+
+#include "base/mutex.h"
+#include "cluster/remote_cluster.h"
+#include "consensus/member_info.h"
+#include "jobs/periodic_job.h"
+
+namespace holdfast::jobs {
+
+class PeerCache final : public PeriodicJob {
+ public:
+  struct Parts {
+    env::Executor& executor;
+    const consensus::MemberInfo& member;
+    cluster::RemoteCluster* remote;                         // may be null
+    std::function<env::Instant(MemberId)> connected_since;  // zero without a connection
+  };
+  explicit PeerCache(Parts parts)
+      : PeriodicJob(parts.executor, std::chrono::milliseconds(500), FirstRun::at_start), parts_(std::move(parts)) {}
+
+  // As of the last response of a working member.
+  struct Peer {
+    env::MountPoints mount_points = {};
+    int64_t quota = 0;  // MemberStatus::compacts_at_bytes
+    // Its wall clock minus this member's monotonic clock, in nanoseconds. etcd and Holdfast 0.1.0 don't tell it.
+    std::optional<int64_t> clock_offset = {};
+  };
+  std::map<MemberId, Peer> peers() const;
+  // Among the connected peers; INT64_MAX if there is none. Takes no lock.
+  int64_t smallest_quota() const { return smallest_quota_.load(std::memory_order_relaxed); }
+  // Queries the peers whose entries are older than `age_max`. On the executor.
+  void refresh(env::Duration age_max);
+
+ private:
+  void run() override { refresh(std::chrono::minutes(1)); }
+  void query(const membership::MemberRecord& member);
+
+  const Parts parts_;
+  std::map<MemberId, env::Instant> queried_at_;  // used on the executor
+  std::atomic<int64_t> smallest_quota_ = INT64_MAX;
+  mutable Mutex mutex_;
+  std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace holdfast::jobs
