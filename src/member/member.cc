@@ -161,7 +161,7 @@ consensus::BackupSource Member::backup_source() {
           p.dependencies.config.wal_path(),
           p.dependencies.config.snap_dir(),
           p.dependencies.config.quota_like_etcd ? p.state.machine->quota().limit_bytes() : -1,
-          p.dependencies.log.wal->last_index()};
+          p.jobs->backup_status};
 }
 
 void Member::publish_health(cluster::MemberHealth health) { parts_->jobs->publish_health(std::move(health)); }
@@ -169,7 +169,7 @@ void Member::publish_load(const cluster::MemberLoad& load) { parts_->jobs->publi
 const jobs::PrefixQuotas& Member::prefix_quotas() const { return parts_->jobs->prefix_quotas(); }
 
 jobs::Scrubber* Member::scrubber() { return parts_->jobs->scrubber; }
-Revision Member::revision_at(int64_t unix_nanoseconds) const { return parts_->jobs->timeline.at(unix_nanoseconds); }
+const jobs::TimeKeeper& Member::time_keeper() const { return parts_->jobs->time_keeper(); }
 
 void Member::receive(std::vector<raft::Message> messages, Task taken) {
   Logger& log = parts_->dependencies.environment.log;

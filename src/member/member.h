@@ -38,8 +38,9 @@ struct BackupSource;  // consensus/backup_source.h
 }
 
 namespace holdfast::jobs {
+class TimeKeeper;
 class Scrubber;
-}
+}  // namespace holdfast::jobs
 
 namespace holdfast::member {
 
@@ -112,8 +113,7 @@ class Member final : public consensus::PeerListener {
   consensus::MemberOperations& operations();  // thread-safe
   consensus::RepairSource& repair_source();   // sends data to peers whose database is corrupt
   consensus::BackupSource backup_source();    // what the continuous backup reads from; call it before start()
-  // Returns the store's revision at a past time, from samples taken once a second; 0 if it is unknown.
-  Revision revision_at(int64_t unix_nanoseconds) const;
+  const jobs::TimeKeeper& time_keeper() const;
   std::shared_ptr<backend::Backend> backend() const;  // installing a snapshot replaces the backend
   // Null without MemberConfig::time_proposals.
   consensus::ProposalTimer* proposal_timer();

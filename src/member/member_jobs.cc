@@ -154,6 +154,11 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
           .member = shared.view,
           .remote = network.remote,
           .connected_since = [this](MemberId id) { return dependencies_.peers.active_since(id); }}))),
+      time_keeper_(
+          add(std::make_unique<jobs::TimeKeeper>(jobs::TimeKeeper::Parts{.executor = dependencies.executors.timers,
+                                                                         .member = shared.view,
+                                                                         .reader = services.proposer,
+                                                                         .peers = peer_cache_}))),
       corruption_(add(std::make_unique<jobs::CorruptionMonitor>(
           jobs::CorruptionMonitor::Parts{.executor = dependencies.executors.timers,
                                          .member = shared.view,
@@ -261,6 +266,7 @@ cluster::MemberStatus MemberJobs::status() const {
                         status.has_corruption || status.is_detached;
   status.leader_priority = is_unfit ? 0 : dependencies_.config.leader_priority;
   if (auto_membership_ != nullptr) auto_membership_->describe(status);
+  if (backup_status) status.backup = backup_status();
   const MutexLock lock(mutex_);
   status.load = load_;
   status.health = health_;
@@ -373,15 +379,9 @@ void MemberJobs::listen(Member::Events events) {
                                                                                .leadership = services_.leadership,
                                                                                .proposer = services_.proposer,
                                                                                .log = environment.log}));
-  add(std::make_unique<jobs::PeriodicTask>(
-      executors.timers, std::chrono::seconds(1), jobs::PeriodicJob::FirstRun::at_start,
-      [this, committed = Index(UINT64_MAX)]() mutable {
-        state_.tokens->remove_expired();
-        const consensus::MemberView& view = shared_.view;
-        const bool keeps_up = view.applied() >= std::exchange(committed, view.committed()) && view.leader();
-        const Revision revision = keeps_up ? view.store()->current_revision() : Revision(0);
-        timeline.add(dependencies_.environment.clock.unix_nanoseconds(), revision);
-      }));
+  add(std::make_unique<jobs::PeriodicTask>(executors.timers, std::chrono::seconds(1),
+                                           jobs::PeriodicJob::FirstRun::at_start,
+                                           [this] { state_.tokens->remove_expired(); }));
   add(std::make_unique<jobs::Purger>(
       executors.bulk, environment.files, environment.process, environment.log,
       jobs::Purger::Options{config.wal_path(), config.snap_dir(), static_cast<size_t>(config.max_wals),

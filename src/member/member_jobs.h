@@ -18,8 +18,8 @@
 #include "jobs/directory_monitor.h"
 #include "jobs/lease_jobs.h"
 #include "jobs/prefix_quotas.h"
-#include "jobs/revision_timeline.h"
 #include "jobs/scrubber.h"
+#include "jobs/time_keeper.h"
 #include "member/member.h"
 #include "member/member_services.h"
 
@@ -49,14 +49,15 @@ class MemberJobs {
   // Tells jobs::AutoMembership, if it runs, that a peer has rejected this member as removed from the cluster.
   void on_removed_by_peers();
   const jobs::PrefixQuotas& prefix_quotas() const { return prefix_quotas_; }
+  const jobs::TimeKeeper& time_keeper() const { return time_keeper_; }
   jobs::LeaseExpirer& lease_expirer() { return *lease_expirer_; }  // after listen()
   void publish_load(const cluster::MemberLoad& load);              // sets the load that status() reports
   void publish_health(cluster::MemberHealth health);
 
   const cluster::Incarnation incarnation;
   cluster::DuplicateReports duplicates;
-  std::atomic<Index> backup_index;  // the oldest log index that the backup still needs from the WAL; 0: none
-  jobs::RevisionTimeline timeline;  // maps past times to revisions; sampled once a second
+  std::atomic<Index> backup_index;             // the oldest log index that the backup still needs from the WAL; 0: none
+  std::function<std::string()> backup_status;  // for status(); set it before start()
   std::atomic<jobs::Scrubber*> scrubber = nullptr;  // after listen(), with MemberConfig::maintains_database
 
  private:
@@ -77,6 +78,7 @@ class MemberJobs {
   MemberServices& services_;
   std::vector<std::unique_ptr<jobs::BackgroundJob>> jobs_;
   jobs::PeerCache& peer_cache_;
+  jobs::TimeKeeper& time_keeper_;
   jobs::CorruptionMonitor& corruption_;
   jobs::PrefixQuotas& prefix_quotas_;
   jobs::DirectoryMonitor& directory_;

@@ -24,7 +24,8 @@ constexpr int kInspectionsMax = 4;
 constexpr env::Duration kContactInterval = std::chrono::seconds(1);
 constexpr env::Duration kContactTimeout = std::chrono::seconds(2);
 constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
-constexpr char kScrubMethod[] = "/holdfastpb.Monitor/Scrub";
+constexpr char kScrubMethod[] = "/holdfastpb.Monitor/Scrub", kBackupMethod[] = "/holdfastpb.Monitor/Backup";
+constexpr int kTimesMax = 10'000;
 
 uint32_t whole_us(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::microseconds(1)); }
 uint32_t whole_ms(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::milliseconds(1)); }
@@ -199,13 +200,27 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
       });
 }
 
-void MonitorService::register_on(grpc::GrpcServer& server) {
-  register_readers(server);
+void MonitorService::register_actions(grpc::GrpcServer& server) {
   register_unary<holdfastpb::ScrubRequest>(
       server, parts_.rpc, kScrubMethod, OnLearner::served,
       [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         scrub(*call, request->start(), context);
       });
+  register_unary<holdfastpb::BackupRequest>(
+      server, parts_.rpc, kBackupMethod, OnLearner::served,
+      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
+        if (const absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+          return parts_.rpc.replies.respond(*call, status);
+        if (request->action() != holdfastpb::BackupRequest::STATUS && parts_.auditor != nullptr)
+          parts_.auditor->on_allowed({kBackupMethod, context.caller.username, context.client});
+        auto state = parts_.backup(request->action());
+        state.ok() ? parts_.rpc.replies.respond(*call, *state) : parts_.rpc.replies.respond(*call, state.status());
+      });
+}
+
+void MonitorService::register_on(grpc::GrpcServer& server) {
+  register_readers(server);
+  register_actions(server);
   const Rpc& rpc = parts_.rpc;
   const auth::Permissions& permissions = parts_.permissions;
   const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
@@ -249,8 +264,14 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
       [this, permitted, &permissions](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         if (!permitted(*call, permissions.require_user(context.caller))) return;
         holdfastpb::RevisionAtResponse response;
-        response.set_revision(parts_.revision_at(request->unix_time_ns()).value);
-        response.set_backup_history(parts_.backup_history());
+        const auto [earliest, latest, is_certain] = parts_.time_keeper.revision_at(request->unix_time_ns());
+        response.set_revision(is_certain ? earliest.value : 0);
+        response.set_earliest(earliest.value);
+        response.set_latest(latest.value);
+        for (int i = 0; i < std::min(request->revisions_size(), kTimesMax); ++i)
+          response.add_unix_times_ns(parts_.time_keeper.time_of(Revision(request->revisions(i))));
+        if (const auto state = parts_.backup(holdfastpb::BackupRequest::STATUS); state.ok())
+          response.set_backup_timeline(state->timeline());
         parts_.rpc.replies.respond(*call, response);
       });
   register_unary<holdfastpb::PeersRequest>(

@@ -19,6 +19,8 @@
 #include "env/metrics.h"
 #include "jobs/prefix_quotas.h"
 #include "jobs/scrubber.h"
+#include "jobs/time_keeper.h"
+#include "monitor.pb.h"
 #include "monitor/cluster_history.h"
 #include "monitor/traffic.h"
 #include "rpc/rpc.h"
@@ -55,10 +57,9 @@ class MonitorService {
     consensus::MemberOperations& operations;
     // Returns this member's status.
     std::function<cluster::MemberStatus()> status;
-    // Returns the store's revision at a wall-clock time, or 0 if it is unknown.
-    std::function<Revision(int64_t unix_nanoseconds)> revision_at;
-    // Returns the timeline that the cluster's continuous backup is writing; empty if there is none.
-    std::function<std::string()> backup_history;
+    const jobs::TimeKeeper& time_keeper;
+    // Starts the action, if any, and returns the state of the continuous backup. Thread-safe.
+    std::function<absl::StatusOr<holdfastpb::BackupResponse>(holdfastpb::BackupRequest::Action)> backup;
     server::LongReads& readers;
     const jobs::PrefixQuotas& quotas;
     // Must be used only on `first_thread`.
@@ -87,6 +88,7 @@ class MonitorService {
     Index committed;                        // the local commit index before they were queried
   };
 
+  void register_actions(grpc::GrpcServer& server);
   void register_readers(grpc::GrpcServer& server);
   template <class Request, class Read>
   void respond_via_reader(const grpc::UnaryCallRef& call, const api::CallContext& context,
