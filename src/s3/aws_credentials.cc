@@ -27,6 +27,12 @@ absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text
   return key;
 }
 
+absl::Status foreign_endpoint_error() {
+  return failed_precondition(
+      "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE, to a key of this store. The "
+      "credentials of an AWS role are sent to an endpoint outside AWS only if the URL has provider=aws");
+}
+
 }  // namespace
 
 // A Kubernetes secret often ends with a newline by mistake.
@@ -37,6 +43,29 @@ std::string process_variable(const char* name) {
 
 std::string aws_host(std::string_view service, const std::string& region) {
   return fmt::format("{}.{}.amazonaws.com{}", service, region, region.starts_with("cn-") ? ".cn" : "");
+}
+
+bool is_aws_s3(const ServiceUrl& endpoint) {
+  std::string host = "." + ascii_lower(endpoint.host);
+  const auto strip = [&](std::string_view suffix) {
+    const bool is_found = host.ends_with(suffix);
+    if (is_found) host.resize(host.size() - suffix.size());
+    return is_found;
+  };
+  const auto last_label = [&] { return host.empty() ? "" : host.substr(host.rfind('.')); };
+  const auto is_service = [&] { return last_label() == ".s3" || last_label().starts_with(".s3-"); };
+  if (!endpoint.is_tls || !(strip(".amazonaws.com") || strip(".amazonaws.com.cn"))) return false;
+  strip(".vpce");
+  if (!is_service() && last_label().find('-') != std::string::npos) strip(last_label());  // the region
+  strip(".dualstack");
+  return is_service();
+}
+
+absl::Status credentials_error(std::string_view service, const absl::Status& cause) {
+  if (absl::IsCancelled(cause)) return cause;
+  const bool is_transient = absl::IsUnavailable(cause) || absl::IsDeadlineExceeded(cause);
+  return make_status(is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kPermissionDenied,
+                     fmt::format("no credentials for {}: {}", service, message(cause)));
 }
 
 absl::StatusOr<AwsSettings> AwsSettings::load(env::FileSystem& files, const ReadVariable& variable) {
@@ -79,25 +108,25 @@ absl::StatusOr<AccessKey> CredentialChain::get(const std::string& region) {
   absl::StatusOr<AccessKey> found = find(region);
   if (found.ok() && (found->id.empty() || found->secret.empty()))
     found = failed_precondition("the access key lacks its ID or its secret");
+  if (found.ok() && provider_ != Provider::aws && found->id.starts_with("ASIA") && !found->token.empty())
+    found = foreign_endpoint_error();  // AWS STS issues the keys with this prefix
   if (found.ok()) key_ = *found;
   if (!key_.id.empty()) return key_;
-  if (absl::IsCancelled(found.status())) return found;
-  const bool is_transient = absl::IsUnavailable(found.status()) || absl::IsDeadlineExceeded(found.status());
-  return make_status(is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kPermissionDenied,
-                     fmt::format("no credentials for S3: {}", message(found.status())));
+  return credentials_error("S3", found.status());
 }
 
 absl::StatusOr<AccessKey> CredentialChain::find(const std::string& region) {
   AccessKey key{variable_("AWS_ACCESS_KEY_ID"), variable_("AWS_SECRET_ACCESS_KEY"), variable_("AWS_SESSION_TOKEN")};
   if (!key.id.empty() || !key.secret.empty()) return key;
-  if (const std::string file = variable_("AWS_WEB_IDENTITY_TOKEN_FILE"); !file.empty())
+  const bool has_sts = provider_ == Provider::aws || !variable_("AWS_ENDPOINT_URL_STS").empty();
+  if (const std::string file = variable_("AWS_WEB_IDENTITY_TOKEN_FILE"); has_sts && !file.empty())
     return assume_role(variable_("AWS_ROLE_ARN"), file, region);
 
   const absl::StatusOr<AwsSettings> loaded = AwsSettings::load(files_, variable_);
   RETURN_IF_ERROR(loaded.status());
   const AwsSettings& profile = *loaded;
   if (const std::string file = profile["web_identity_token_file"]; !file.empty())
-    return assume_role(profile["role_arn"], file, region);
+    return has_sts ? assume_role(profile["role_arn"], file, region) : foreign_endpoint_error();
   for (const char* name : {"role_arn", "credential_process", "sso_session", "sso_start_url"})
     if (!profile[name].empty())
       return failed_precondition(
@@ -105,24 +134,27 @@ absl::StatusOr<AccessKey> CredentialChain::find(const std::string& region) {
   key = {profile["aws_access_key_id"], profile["aws_secret_access_key"], profile["aws_session_token"]};
   if (!key.id.empty() || !key.secret.empty()) return key;
 
+  if (provider_ != Provider::aws) return foreign_endpoint_error();
   if (const std::string path = variable_("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); !path.empty())
     return query_container("http://169.254.170.2" + path);
   if (const std::string url = variable_("AWS_CONTAINER_CREDENTIALS_FULL_URI"); !url.empty())
     return query_container(url);
   absl::StatusOr<AccessKey> found = query_instance();
   if (found.ok() || absl::IsCancelled(found.status())) return found;
-  return failed_precondition(
+  return make_status(
+      found.status().code(),
       fmt::format("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE (EC2's "
                   "metadata service: {})",
                   message(found.status())));
 }
 
-absl::StatusOr<std::string> CredentialChain::fetch(const std::string& url, http::HttpClientRequest request) {
+absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::string& url,
+                                              http::HttpClientRequest request) {
   const absl::StatusOr<ServiceUrl> to = parse_service_url(url);
   RETURN_IF_ERROR(to.status());
   request.target = to->path + (to->path.empty() || url.ends_with('/') ? "/" : "");
   request.timeout = request.timeout.value_or(std::chrono::seconds(10));
-  auto response = http_.send(*to, std::move(request));
+  auto response = client.send(*to, std::move(request));
   RETURN_IF_ERROR(response.status());
   if (response->status == 200) return std::string(trim(response->body));
   const std::string reason = parse_xml(response->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
@@ -136,8 +168,6 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
   const absl::StatusOr<std::string> token = env::read_file(files_, token_file, kFileBytesMax);
   RETURN_IF_ERROR(token.status());
   std::string url = variable_("AWS_ENDPOINT_URL_STS");
-  if (url.empty() && s3_endpoint_.find(".amazonaws.com") == std::string::npos)
-    url = s3_endpoint_;  // its token isn't for AWS
   if (url.empty()) url = "https://" + aws_host("sts", region);
   const std::string session = variable_("AWS_ROLE_SESSION_NAME");
   Query form{{"Action", "AssumeRoleWithWebIdentity"},
@@ -145,9 +175,10 @@ absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, 
              {"Version", "2011-06-15"},
              {"WebIdentityToken", std::string(trim(*token))}};
   if (!role.empty()) form["RoleArn"] = role;
-  const auto response = fetch(url, {.method = "POST",
-                                    .fields = {{"content-type", "application/x-www-form-urlencoded"}},
-                                    .body = encode_query(form)});
+  const auto response = fetch_credentials(http_, url,
+                                          {.method = "POST",
+                                           .fields = {{"content-type", "application/x-www-form-urlencoded"}},
+                                           .body = encode_query(form)});
   RETURN_IF_ERROR(response.status());
   const XmlTexts texts = parse_xml(*response).value_or(XmlTexts());
   const std::string at = "/AssumeRoleWithWebIdentityResponse/AssumeRoleWithWebIdentityResult/Credentials/";
@@ -162,22 +193,23 @@ absl::StatusOr<AccessKey> CredentialChain::query_container(const std::string& ur
   RETURN_IF_ERROR(token.status());
   http::HttpClientRequest request;
   if (!token->empty()) request.fields.emplace_back("authorization", trim(*token));
-  return parse_json_key(fetch(url, std::move(request)));
+  return parse_json_key(fetch_credentials(http_, url, std::move(request)));
 }
 
 absl::StatusOr<AccessKey> CredentialChain::query_instance() {
   if (ascii_lower(variable_("AWS_EC2_METADATA_DISABLED")) == "true") return failed_precondition("disabled");
   std::string url(trim(variable_("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/"));
   if (url.empty()) url = "http://169.254.169.254";
-  const auto token = fetch(url + "/latest/api/token", {.method = "PUT",
-                                                       .fields = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},
-                                                       .timeout = std::chrono::seconds(2)});
+  const auto token = fetch_credentials(http_, url + "/latest/api/token",
+                                       {.method = "PUT",
+                                        .fields = {{"x-aws-ec2-metadata-token-ttl-seconds", "60"}},
+                                        .timeout = std::chrono::seconds(2)});
   RETURN_IF_ERROR(token.status());
   const http::HttpClientRequest request{.fields = {{"x-aws-ec2-metadata-token", *token}}};
   url += "/latest/meta-data/iam/security-credentials/";
-  const auto role = fetch(url, request);
+  const auto role = fetch_credentials(http_, url, request);
   RETURN_IF_ERROR(role.status());
-  return parse_json_key(fetch(url + *role, request));
+  return parse_json_key(fetch_credentials(http_, url + *role, request));
 }
 
 }  // namespace holdfast::s3

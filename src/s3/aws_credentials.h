@@ -36,23 +36,33 @@ class AwsSettings {
 // Returns "SERVICE.REGION.amazonaws.com", with ".cn" appended for regions in China.
 std::string aws_host(std::string_view service, const std::string& region);
 
+// True for S3's own HTTPS endpoints, but not for customers' servers under amazonaws.com, such as load balancers.
+bool is_aws_s3(const ServiceUrl& endpoint);
+
+// Returns the response body of a service that issues credentials.
+absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::string& url,
+                                              http::HttpClientRequest request);
+// Returns Unavailable if a retry may help, and otherwise Cancelled or PermissionDenied.
+absl::Status credentials_error(std::string_view service, const absl::Status& cause);
+
+enum class Provider : uint8_t { aws, other };
+
 class CredentialChain {
  public:
-  // `s3_endpoint` is the URL of an S3-compatible server, or empty for AWS. By default, a web identity token is
-  // exchanged for a key at that server instead of at AWS STS.
+  // Another provider never gets the credentials of an AWS role, which the platform may supply without being asked.
   CredentialChain(env::FileSystem& files, const env::Clock& clock, ReadVariable variable, BlockingHttp& http,
-                  std::string s3_endpoint)
-      : files_(files),
-        clock_(clock),
-        variable_(std::move(variable)),
-        http_(http),
-        s3_endpoint_(std::move(s3_endpoint)) {}
+                  Provider provider)
+      : files_(files), clock_(clock), variable_(std::move(variable)), http_(http), provider_(provider) {}
 
   // Returns the access key, which is cached for four minutes. If a refresh fails, returns the previous key. Without a
   // key, fails with Unavailable if a retry may help.
   absl::StatusOr<AccessKey> get(const std::string& region);
   // Drops the cached key. Must be called when the server has rejected it.
   void forget() { key_ = {}; }
+  void copy_key(const CredentialChain& other) {
+    key_ = other.key_;
+    read_at_ = other.read_at_;
+  }
 
  private:
   absl::StatusOr<AccessKey> find(const std::string& region);
@@ -60,13 +70,12 @@ class CredentialChain {
                                         const std::string& region);
   absl::StatusOr<AccessKey> query_container(const std::string& url);
   absl::StatusOr<AccessKey> query_instance();
-  absl::StatusOr<std::string> fetch(const std::string& url, http::HttpClientRequest request);
 
   env::FileSystem& files_;
   const env::Clock& clock_;
   const ReadVariable variable_;
   BlockingHttp& http_;
-  const std::string s3_endpoint_;
+  const Provider provider_;
   AccessKey key_;
   env::Instant read_at_;
 };

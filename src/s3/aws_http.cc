@@ -26,14 +26,6 @@ std::string sha256_hex(const std::string& bytes) {
   return absl::BytesToHexString(digest);
 }
 
-std::string hmac(const std::string& key, const std::string& text) {
-  std::string digest(SHA256_DIGEST_LENGTH, '\0');
-  CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
-             reinterpret_cast<const unsigned char*>(text.data()), text.size(),
-             reinterpret_cast<unsigned char*>(digest.data()), nullptr) != nullptr);
-  return digest;
-}
-
 struct XmlCollector {
   // A page of a listing has 1,000 objects of about ten elements each.
   static constexpr size_t kPathBytesMax = 300, kElementsMax = 200'000;
@@ -95,6 +87,14 @@ std::string encode_query(const Query& query) {
   return out;
 }
 
+std::string hmac(const std::string& key, const std::string& text) {
+  std::string digest(SHA256_DIGEST_LENGTH, '\0');
+  CHECK(HMAC(EVP_sha256(), key.data(), static_cast<int>(key.size()),
+             reinterpret_cast<const unsigned char*>(text.data()), text.size(),
+             reinterpret_cast<unsigned char*>(digest.data()), nullptr) != nullptr);
+  return digest;
+}
+
 void sign(http::HttpClientRequest& request, const AccessKey& key, const std::string& region, int64_t unix_nanoseconds) {
   std::string time = utc_text(unix_nanoseconds);
   std::erase_if(time, [](char c) { return c == '-' || c == ':'; });
@@ -126,6 +126,12 @@ std::string XmlTexts::first(const std::string& path) const {
   return found != end() && found->first == path ? found->second : "";
 }
 
+std::vector<std::string> XmlTexts::all(const std::string& path) const {
+  std::vector<std::string> texts;
+  for (auto [each, last] = equal_range(path); each != last; ++each) texts.push_back(each->second);
+  return texts;
+}
+
 std::optional<XmlTexts> parse_xml(std::string_view document) {
   document = trim(document);  // S3 sends spaces while it completes an upload
   const std::unique_ptr<XML_ParserStruct, decltype(&XML_ParserFree)> parser(XML_ParserCreate(nullptr), XML_ParserFree);
@@ -141,13 +147,16 @@ std::optional<XmlTexts> parse_xml(std::string_view document) {
 }
 
 BlockingHttp::BlockingHttp(const env::Clock& clock, std::string ca_file)
-    : ca_file_(std::move(ca_file)), thread_(clock, 1, "backup-io") {
-  thread_.start();
-}
+    : clock_(clock), ca_file_(std::move(ca_file)) {}
 
-BlockingHttp::~BlockingHttp() {
-  thread_.at(0).post([this] { client_.reset(); });
-  thread_.stop();
+BlockingHttp::~BlockingHttp() { disconnect(); }
+
+void BlockingHttp::disconnect() {
+  if (thread_ == nullptr) return;
+  thread_->at(0).post([this] { client_.reset(); });
+  thread_->stop();
+  thread_.reset();
+  origin_.clear();
 }
 
 absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http::HttpClientRequest request) {
@@ -163,12 +172,16 @@ absl::StatusOr<http::HttpResponse> BlockingHttp::send(const ServiceUrl& to, http
   const bool is_last = std::exchange(allows_last_, false);
   if (cancelled_ && !is_last) return absl::CancelledError("stopped");
   responded_ = false;
-  thread_.at(0).post(
+  if (thread_ == nullptr) {
+    thread_ = std::make_unique<net::IoPool>(clock_, 1, "backup-io");
+    thread_->start();
+  }
+  thread_->at(0).post(
       [this, is_last, number = ++requests_, options = std::move(options), request = std::move(request)]() mutable {
         const std::string origin = (options.tls ? "https://" : "http://") + options.host;
         const bool is_new_origin = origin_ != origin;
         origin_ = origin;
-        if (is_new_origin || is_last) client_ = std::make_unique<http::HttpClient>(thread_.at(0), options);
+        if (is_new_origin || is_last) client_ = std::make_unique<http::HttpClient>(thread_->at(0), options);
         client_->send(std::move(request), [this, number](const absl::Status& status, http::HttpResponse response) {
           if (!status.ok()) origin_.clear();  // the next client reads the CA again
           const MutexLock response_lock(mutex_);

@@ -1,4 +1,4 @@
-// BlockingHttp is a synchronous HTTP client for AWS services. The free functions parse service URLs and XML responses,
+// BlockingHttp is a synchronous HTTP client for cloud services. The free functions parse service URLs and XML responses,
 // and sign requests with Signature Version 4; they are pure.
 #pragma once
 
@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "absl/status/statusor.h"
 #include "base/mutex.h"
@@ -30,6 +31,8 @@ std::string uri_encode(std::string_view text, Slashes slashes);
 using Query = std::map<std::string, std::string>;
 std::string encode_query(const Query& query);  // in the canonical form
 
+std::string hmac(const std::string& key, const std::string& text);  // with SHA-256
+
 struct AccessKey {
   std::string id, secret, token;
 };
@@ -38,12 +41,13 @@ void sign(http::HttpClientRequest& request, const AccessKey& key, const std::str
 
 // The texts of a document's elements by their paths, such as "/Error/Code".
 struct XmlTexts : std::multimap<std::string, std::string> {
-  std::string first(const std::string& path) const;  // empty if there is none
+  std::string first(const std::string& path) const;             // empty if there is none
+  std::vector<std::string> all(const std::string& path) const;  // in the document's order
 };
 // Returns nothing for a malformed document, and for one with a DTD or very long paths.
 std::optional<XmlTexts> parse_xml(std::string_view document);
 
-// Owns an I/O thread and one connection. Only one thread at a time may use it.
+// Owns an I/O thread and one connection, from its first request on. Only one thread at a time may use it.
 class BlockingHttp {
  public:
   // An empty `ca_file` means the system's trusted CAs.
@@ -52,6 +56,8 @@ class BlockingHttp {
 
   // The request must have a timeout. Errors: those of http::HttpClient, and Cancelled.
   absl::StatusOr<http::HttpResponse> send(const ServiceUrl& to, http::HttpClientRequest request);
+  // Ends the thread and the connection until the next request.
+  void disconnect();
   // Sleeps for `time`, or until cancel() is called.
   void wait(env::Duration time);
   // Any thread. Aborts the running call and all later ones.
@@ -60,6 +66,7 @@ class BlockingHttp {
   void allow_last_request();
 
  private:
+  const env::Clock& clock_;
   const std::string ca_file_;
   Mutex mutex_;
   CondVar changed_;
@@ -68,7 +75,7 @@ class BlockingHttp {
   uint64_t requests_ ABSL_GUARDED_BY(mutex_) = 0;
   bool responded_ ABSL_GUARDED_BY(mutex_) = false;
   absl::StatusOr<http::HttpResponse> response_ ABSL_GUARDED_BY(mutex_);
-  net::IoPool thread_;
+  std::unique_ptr<net::IoPool> thread_;
   // Used on that thread.
   std::string origin_;
   std::unique_ptr<http::HttpClient> client_;

@@ -1,4 +1,4 @@
-// open_store() returns the object store for a --backup-url: an S3 or S3-compatible bucket, or a local directory.
+// open_store() returns the object store for a --backup-url: an S3 bucket, an Azure container, or a local directory.
 #pragma once
 
 #include <memory>
@@ -10,11 +10,15 @@
 
 namespace holdfast::s3 {
 
-// s3://BUCKET/PREFIX?endpoint=URL&region=NAME&style=path|host&ca-file=PATH
+inline constexpr size_t kPartBytes = 16 << 20;  // a larger object is uploaded in parts
+
+// s3://BUCKET/PREFIX?PARAMETERS or azure://ACCOUNT/CONTAINER/PREFIX?PARAMETERS; see docs/object-stores.md.
 struct BucketUrl {
-  std::string bucket;
-  std::string prefix;  // empty, or ends with a slash
-  std::string endpoint, region, style, ca_file;
+  std::string account;  // empty for S3
+  std::string bucket;   // or container
+  std::string prefix;   // empty, or ends with a slash
+  std::string endpoint, region, style, ca_file, provider, sse, sse_kms_key_id;
+  std::optional<int64_t> as_of;  // Unix nanoseconds
 };
 // InvalidArgument if it is malformed, or has an unknown parameter.
 absl::StatusOr<BucketUrl> parse_bucket_url(std::string_view text);

@@ -145,8 +145,16 @@ class S3(BackupCase):
                        {"AWS_CONTAINER_CREDENTIALS_FULL_URI": self.endpoint, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)},
                        {"AWS_EC2_METADATA_DISABLED": "false"}):
             with mock.patch.dict(os.environ, {"AWS_EC2_METADATA_DISABLED": "true", **source}, AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY=""):
-                self.backup("list")
+                is_implicit = not source.keys() & {"AWS_PROFILE", "AWS_ENDPOINT_URL_STS"}
+                self.backup("list", status=int(is_implicit))
+                self.backup("list", self.access[0] + "&provider=aws")
+        self.proxy.requests.clear()
+        for role in ({"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""},
+                     {"AWS_ACCESS_KEY_ID": "ASIAEXAMPLE", "AWS_SESSION_TOKEN": "session"}):
+            with mock.patch.dict(os.environ, role):
+                self.assertIn("provider=aws", self.backup("list", status=1))
+        self.assertEqual(self.proxy.requests, [])
         for number in range(1100):
-            self.weed.plant(f"{self.prefix}/a%20b+c/0{number}")
+            self.weed.plant(f"{self.prefix}/a%20b+c/manifest/0{number}")
         self.assertEqual(len(self.histories()), 1)
         self.assertTrue(any("continuation-token" in request for request in self.proxy.requests))

@@ -34,11 +34,22 @@ TEST(Urls, WhatIsNotUnderstoodIsRefused) {
   const BucketUrl url = *parse_bucket_url("s3://b/p/q/?endpoint=http%3A//[::1]:80/&region=r");
   EXPECT_EQ(url.prefix, "p/q/");
   EXPECT_EQ(parse_service_url(url.endpoint)->authority(), "[::1]");
-  for (const char* bad : {"s3:/b", "gs://b", "s3://", "s3://h:9000/b", "s3://k:s@b", "s3://b/../c",
-                          "s3://b?endpoint=", "s3://b?endpiont=x", "s3://b?style=x"})
+  for (const char* bad : {"s3:/b", "gs://b", "s3://", "s3://h:9000/b", "s3://k:s@b", "s3://b/../c", "s3://b?endpoint=",
+                          "s3://b?endpiont=x", "s3://b?style=x", "s3://b?sse=x", "s3://b?sse-kms-key-id=k",
+                          "s3://b?as-of=today", "s3://b?provider=azure", "azure://a", "azure://a/c?sse=AES256"})
     EXPECT_FALSE(parse_bucket_url(bad).ok()) << bad;
   for (const char* bad : {"host:9000", "http://", "https://h:0", "https://h:70000", "https://u@h", "http://h\r\n"})
     EXPECT_FALSE(parse_service_url(bad).ok()) << bad;
+}
+
+TEST(Urls, OnlyS3ItselfCountsAsAws) {
+  for (const char* host : {"s3.amazonaws.com", "s3-fips.dualstack.us-east-1.amazonaws.com",
+                           "s3.cn-north-1.amazonaws.com.cn", "bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com"})
+    EXPECT_TRUE(is_aws_s3({.host = host})) << host;
+  for (const char* host : {"amazonaws.com", "s3.amazonaws.com.example", "s3-1.us-east-1.elb.amazonaws.com",
+                           "s3-1.elb.us-east-1.amazonaws.com"})
+    EXPECT_FALSE(is_aws_s3({.host = host})) << host;
+  EXPECT_FALSE(is_aws_s3({.is_tls = false, .host = "s3.amazonaws.com"}));
 }
 
 TEST(Xml, HasNoDoctypeAndIsWhole) {
