@@ -157,6 +157,8 @@ doctor::MemberReport Inspection::inspect() {
   if (!wal::exists(parts_.files, wal).value_or(true)) response.add_missing_files(wal + "/*.wal");
   if (!parts_.files.exists(database).value_or(true)) response.add_missing_files(database);
   self.health = {response.version(), response.rules_digest(), parts_.settings_watch.shared_settings(), {}};
+  if (const uint64_t key = response.backup().key(); response.has_backup())
+    self.health.settings["--backup-key-file"] = key == 0 ? "" : fmt::format("fingerprint {:016x}", key);
   report.view = std::move(self);
   return report;
 }

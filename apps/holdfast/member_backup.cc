@@ -4,53 +4,131 @@
 
 #include "base/errors.h"
 #include "os/system.h"
+#include "s3/restore_store.h"
 #include "s3/s3_store.h"
+#include "s3/store_probe.h"
 
 namespace holdfast::app {
 
+namespace {
+
+std::string restore_key_file(const config::ServerConfig& config) {
+  return config.restore_key_file.empty()     ? config.backup_key_file
+         : config.restore_key_file == "none" ? ""
+                                             : config.restore_key_file;
+}
+
+absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_for_check(const std::string& url, bool writes,
+                                                                    const s3::StoreParts& parts) {
+  return writes ? s3::open_store(url, parts) : s3::open_restore_store(url, parts, [](const std::string& error) {
+    return absl::UnavailableError(error);
+  });
+}
+
+}  // namespace
+
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files,
                                    const env::Clock& clock) {
-  const std::string& choice = config.restore_from_backup;
-  if (!choice.empty() && choice != "latest" && choice != "if-any" && !backup::TimelineId::parse(choice))
-    return invalid_argument(
-        "--restore-from-backup must be latest, if-any, or a history that `holdfastutl backup list` shows");
-  RETURN_IF_ERROR(backup::EncryptionKey::load(files, config.backup_key_file).status());
+  if (!config.restore_from_backup.empty())
+    RETURN_IF_ERROR(member::parse_restore_choice(config.restore_from_backup).status());
+  for (const std::string& paths : {config.backup_key_file, restore_key_file(config)})
+    RETURN_IF_ERROR(backup::load_keys(files, paths).status());
   os::SystemRandom random;
-  return s3::open_store(config.backup_url, {.files = files, .clock = clock, .random = random}).status();
+  for (const std::string& url : {config.backup_url, config.restore_source})
+    if (!url.empty())
+      RETURN_IF_ERROR(
+          open_for_check(url, url == config.backup_url, {.files = files, .clock = clock, .random = random}).status());
+  return absl::OkStatus();
+}
+
+void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
+                         CheckReport& report) {
+  os::SystemRandom random;
+  const auto check = [&](const std::string& url, const std::string& key_file, bool writes) {
+    const auto store = open_for_check(url, writes, {.files = files, .clock = clock, .random = random});
+    if (!report.expect(store.status()) || (writes && !report.expect(s3::probe_store(**store, random)))) return;
+    if (writes) report.good(fmt::format("can write, list, read and delete objects in {}", url));
+    const auto repository =
+        backup::open_repository(**store, backup::load_keys(files, key_file).value_or(backup::UserKeys()));
+    if (absl::IsNotFound(repository.status()) && (writes || config.restore_from_backup == "if-any"))
+      report.note(fmt::format("{} has no backup yet", url));
+    else if (report.expect(repository.status()))
+      report.good(fmt::format("can open the backup in {}, whose owner has the peer URLs {}", url,
+                              fmt::join(repository->manifest.owner.peer_urls, ",")));
+  };
+  if (!config.backup_url.empty()) check(config.backup_url, config.backup_key_file, true);
+  if (!config.restore_source.empty()) check(config.restore_source, restore_key_file(config), false);
+}
+
+absl::StatusOr<holdfastpb::BackupResponse> run_backup_action(backup::Uploader* uploader,
+                                                             holdfastpb::BackupRequest::Action action) {
+  if (uploader == nullptr) return failed_precondition("this member has no --backup-url");
+  if (!holdfastpb::BackupRequest::Action_IsValid(action)) return invalid_argument("unknown backup action");
+  if (action == holdfastpb::BackupRequest::SNAPSHOT) RETURN_IF_ERROR(uploader->request(backup::BackupAction::snapshot));
+  if (action == holdfastpb::BackupRequest::ADOPT) RETURN_IF_ERROR(uploader->request(backup::BackupAction::adopt));
+  const backup::Uploader::State state = uploader->state();
+  holdfastpb::BackupResponse response;
+  response.set_request(state.request.id);
+  response.set_is_pending(state.request.is_pending);
+  response.set_error(state.request.error);
+  response.set_timeline(state.timeline);
+  return response;
 }
 
 absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::ServerConfig& config,
                                                                  const cluster::Environment& environment) {
   std::unique_ptr<MemberBackup> self(new MemberBackup(config, environment));
-  auto key = backup::EncryptionKey::load(environment.files, config.backup_key_file);
-  RETURN_IF_ERROR(key.status());
-  self->key_ = *std::move(key);
-  for (auto* store : {&self->log_store_, &self->bulk_store_}) {
-    auto opened = s3::open_store(
-        config.backup_url, {.files = environment.files, .clock = environment.clock, .random = environment.random});
-    RETURN_IF_ERROR(opened.status());
-    *store = *std::move(opened);
-  }
+  const auto take = [](auto result, auto& into) {
+    if (!result.ok()) return result.status();
+    into = *std::move(result);
+    return absl::OkStatus();
+  };
+  const s3::StoreParts parts{.files = environment.files, .clock = environment.clock, .random = environment.random};
+  RETURN_IF_ERROR(take(backup::load_keys(environment.files, config.backup_key_file), self->keys_));
+  for (auto* store : {&self->log_store_, &self->bulk_store_})
+    if (!config.backup_url.empty()) RETURN_IF_ERROR(take(s3::open_store(config.backup_url, parts), *store));
+  if (config.restore_from_backup.empty()) return self;
+  RETURN_IF_ERROR(take(backup::load_keys(environment.files, restore_key_file(config)), self->restore_keys_));
+  const auto on_retry = [&log = environment.log](const std::string& error) {
+    log.warn("the restore is waiting for the object store", {{"error", error}});
+    return absl::OkStatus();
+  };
+  RETURN_IF_ERROR(take(s3::open_restore_store(config.restore_url(), parts, on_retry), self->restore_store_));
   return self;
 }
 
-member::BackupParts MemberBackup::parts() {
-  return {.log = {log_thread_, *log_store_},
-          .bulk = {bulk_thread_, *bulk_store_},
-          .options = {.interval = config_.backup_interval, .retention = config_.backup_retention, .key = key_},
-          .url = config_.backup_url,
-          .directory = s3::directory_of(config_.backup_url)};
+std::optional<member::BackupParts> MemberBackup::parts() {
+  if (log_store_ == nullptr) return std::nullopt;
+  return member::BackupParts{
+      .log = {log_thread_, *log_store_},
+      .bulk = {bulk_thread_, *bulk_store_},
+      .options = {.url = config_.backup_url,
+                  .interval = config_.backup_interval,
+                  .retention = config_.backup_retention,
+                  .keys = keys_,
+                  .reload_keys = [this] { return backup::load_keys(environment_.files, config_.backup_key_file); }}};
+}
+
+std::optional<member::RestoreSource> MemberBackup::restore_source() {
+  if (restore_store_ == nullptr) return std::nullopt;
+  return member::RestoreSource{*restore_store_, restore_keys_, config_.restore_from_backup};
+}
+
+void MemberBackup::cancel_restore() {
+  if (restore_store_ != nullptr) restore_store_->cancel();
 }
 
 void MemberBackup::describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to) {
   const backup::Uploader::State state = uploader.state();
   to.set_url(config_.backup_url);
-  to.set_history(state.timeline);
+  to.set_timeline(state.timeline);
   to.set_is_restorable(state.is_restorable);
   to.set_age_ms(state.age / std::chrono::milliseconds(1));
   to.set_interval_ms(config_.backup_interval / std::chrono::milliseconds(1));
   to.set_error(state.error);
-  to.set_rival(state.diverged_timeline);
+  to.set_is_contested(state.is_contested);
+  to.set_warning(state.warning);
+  to.set_key(state.key);
 }
 
 void MemberBackup::stop(backup::Uploader& uploader) {

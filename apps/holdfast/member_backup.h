@@ -1,8 +1,10 @@
-// MemberBackup owns the threads and object store connections of a member's continuous backup (--backup-url).
+// MemberBackup owns the threads and object store connections of a member's continuous backup (--backup-url), and
+// the connections for --restore-from-backup.
 #pragma once
 
 #include <memory>
 
+#include "apps/holdfast/check_report.h"
 #include "backup/uploader.h"
 #include "config/config.h"
 #include "member/backup_restore.h"
@@ -14,6 +16,14 @@ namespace holdfast::app {
 // Validates --backup-url, --backup-key-file and --restore-from-backup, without contacting the object store.
 absl::Status check_backup_settings(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock);
 
+// For `holdfast check`: tries each operation on the store of --backup-url, and opens the repositories with their keys.
+void check_backup_stores(const config::ServerConfig& config, env::FileSystem& files, const env::Clock& clock,
+                         CheckReport& report);
+
+// Serves the Backup RPC. `uploader` is null without --backup-url.
+absl::StatusOr<holdfastpb::BackupResponse> run_backup_action(backup::Uploader* uploader,
+                                                             holdfastpb::BackupRequest::Action action);
+
 class MemberBackup {
  public:
   // `config` must have passed check_backup_settings(), and outlive the result.
@@ -22,7 +32,9 @@ class MemberBackup {
 
   // Returns the threads, object stores and options with which the member runs its backup. The result refers to this
   // object.
-  member::BackupParts parts();
+  std::optional<member::BackupParts> parts();
+  std::optional<member::RestoreSource> restore_source();
+  void cancel_restore();  // any thread
   // Fills `to` with the backup's URL, timeline, age and error, for `holdfastctl doctor`. Thread-safe.
   void describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to);
   // Must be called before the member stops. Waits up to 3 s for the last upload, and stops the threads. Terminates the
@@ -35,8 +47,8 @@ class MemberBackup {
 
   const config::ServerConfig& config_;
   const cluster::Environment environment_;
-  backup::EncryptionKey key_;
-  std::unique_ptr<backup::ObjectStore> log_store_, bulk_store_;
+  backup::UserKeys keys_, restore_keys_;
+  std::unique_ptr<backup::ObjectStore> log_store_, bulk_store_, restore_store_;
   os::ThreadExecutor log_thread_{"backup-log", environment_.clock}, bulk_thread_{"backup-bulk", environment_.clock};
 };
 

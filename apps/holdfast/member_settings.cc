@@ -9,6 +9,7 @@
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
+#include "cluster/member_status.h"
 #include "config/go_values.h"
 #include "fmt/format.h"
 #include "http/http.h"
@@ -90,7 +91,8 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.advertise_client_urls = url_texts(config.advertise_client_urls);
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
-  member.restore_from_backup = config.restore_from_backup;
+  if (!config.restore_from_backup.empty())
+    member.restore_from_backup = config.restore_from_backup + " from " + cluster::token_digest(config.restore_url());
   member.learner_serves_clients = config.learner_serves_clients;
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);

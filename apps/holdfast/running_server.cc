@@ -169,7 +169,7 @@ struct RunningServer::Parts {
   std::vector<Port> client_ports;
   gateway::StartupProbes probes;
 
-  std::unique_ptr<MemberBackup> backup;  // null without --backup-url
+  std::unique_ptr<MemberBackup> backup;  // null without --backup-url and --restore-source
   std::unique_ptr<member::Boot> boot;
   member::Member* member = nullptr;            // owned by `boot`
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
@@ -331,7 +331,8 @@ void RunningServer::create_boot() {
                             .member_executors = std::move(executors),
                             .network = {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()},
                             .names = w.names,
-                            .backup = w.backup ? std::optional(w.backup->parts()) : std::nullopt,
+                            .backup = w.backup ? w.backup->parts() : std::nullopt,
+                            .restore = w.backup ? w.backup->restore_source() : std::nullopt,
                             .on_transition = [this](auto from, auto to) { on_transition(from, to); },
                             .on_progress = [&w](const std::string& step) { w.probes.set_step(step); }};
   if (!config_.discovery.endpoints.empty())
@@ -350,6 +351,7 @@ absl::Status RunningServer::open_member(const std::function<bool()>& interrupted
   while (opened.wait_for(kQueryInterval) != std::future_status::ready) {
     if (!interrupted()) continue;
     if (!w.boot->cancel()) continue;
+    if (w.backup) w.backup->cancel_restore();
     w.inspector.stop();  // lets the current step finish
     return absl::CancelledError("interrupted while starting");
   }
@@ -373,7 +375,7 @@ void RunningServer::on_transition(member::Boot::State from, member::Boot::State 
 }
 
 absl::Status RunningServer::open_backup() {
-  if (config_.backup_url.empty()) return absl::OkStatus();
+  if (config_.restore_url().empty()) return absl::OkStatus();
   Parts& w = *parts_;
   auto opened = MemberBackup::open(config_, {clock_, w.random, w.secrets, w.files, process_, w.metrics, log_});
   RETURN_IF_ERROR(opened.status());
@@ -547,7 +549,7 @@ void RunningServer::open_services() {
 void RunningServer::open_findings() {
   Parts& w = *parts_;
   const auto describe_backup = [&w](holdfastpb::InspectResponse& response) {
-    if (w.backup) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
+    if (w.boot->uploader() != nullptr) w.backup->describe(*w.boot->uploader(), *response.mutable_backup());
   };
   w.inspection = std::make_unique<Inspection>(Inspection::Parts{.config = config_,
                                                                 .settings = w.settings,
@@ -597,7 +599,7 @@ void RunningServer::open_monitor() {
             return durations("etcd_network_peer_round_trip_time_seconds", {{"To", fmt::format("{:x}", id.value)}});
           }});
   const auto console_metrics = [&w] {
-    if (w.backup) w.boot->uploader()->state();  // sets the age
+    if (w.boot->uploader() != nullptr) w.boot->uploader()->state();  // sets the age
     std::string text;
     for (const char* name : kConsoleMetrics) text += w.metrics.render(name);
     return text;
@@ -607,31 +609,31 @@ void RunningServer::open_monitor() {
     const size_t at = text.find("\n" + series + " ");
     return static_cast<uint64_t>(at == std::string::npos ? 0 : std::strtod(&text[at + 1 + series.size()], nullptr));
   };
-  w.monitor = std::make_unique<rpc::MonitorService>(rpc::MonitorService::Parts{
-      .rpc = w.services->rpc(),
-      .member = w.member->info(),
-      .lessor = w.member->lessor(),
-      .permissions = w.member->permissions(),
-      .watch = *w.watch,
-      .traffic = *w.traffic,
-      .first_thread = w.io.at(0),
-      .remote = w.peers->remote(),
-      .log = log_,
-      .inspect = inspect,
-      .inspector = w.inspector,
-      .reader = w.member->proposer(),
-      .operations = w.member->operations(),
-      .status = [&w] { return w.member->status(); },
-      .revision_at = [&w](int64_t time) { return w.member->revision_at(time); },
-      .backup_history = [&w] { return w.backup ? w.boot->uploader()->state().timeline : ""; },
-      .readers = w.member->readers(),
-      .quotas = w.member->prefix_quotas(),
-      .history = *w.history,
-      .console_metrics = console_metrics,
-      .scrubber = [&w] { return w.member->scrubber(); },
-      .read_metric = read_metric,
-      .findings = [&w] { return w.findings->findings(); },
-      .auditor = w.audit.get()});
+  w.monitor = std::make_unique<rpc::MonitorService>(
+      rpc::MonitorService::Parts{.rpc = w.services->rpc(),
+                                 .member = w.member->info(),
+                                 .lessor = w.member->lessor(),
+                                 .permissions = w.member->permissions(),
+                                 .watch = *w.watch,
+                                 .traffic = *w.traffic,
+                                 .first_thread = w.io.at(0),
+                                 .remote = w.peers->remote(),
+                                 .log = log_,
+                                 .inspect = inspect,
+                                 .inspector = w.inspector,
+                                 .reader = w.member->proposer(),
+                                 .operations = w.member->operations(),
+                                 .status = [&w] { return w.member->status(); },
+                                 .time_keeper = w.member->time_keeper(),
+                                 .backup = [&w](auto action) { return run_backup_action(w.boot->uploader(), action); },
+                                 .readers = w.member->readers(),
+                                 .quotas = w.member->prefix_quotas(),
+                                 .history = *w.history,
+                                 .console_metrics = console_metrics,
+                                 .scrubber = [&w] { return w.member->scrubber(); },
+                                 .read_metric = read_metric,
+                                 .findings = [&w] { return w.findings->findings(); },
+                                 .auditor = w.audit.get()});
   w.monitor->register_on(*w.grpc);
 }
 
@@ -640,7 +642,7 @@ std::string RunningServer::metrics_page(MetricsPort port) {
   Parts& w = *parts_;
   const bool keys_are_public = port == MetricsPort::client && !w.member->authenticator().enabled() &&
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
-  if (w.backup) w.boot->uploader()->state();  // sets the age
+  if (w.boot->uploader() != nullptr) w.boot->uploader()->state();  // sets the age
   os::PrometheusMetrics traffic;
   const bool names_prefixes =
       config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public);
@@ -732,7 +734,7 @@ void RunningServer::stop() {
   for (const auto& reader : w.readers) reader->stop();  // before the store, which they read
   for (const auto& worker : w.passwords) worker->stop();
   w.inspector.stop();
-  if (w.backup) w.backup->stop(*w.boot->uploader());
+  if (w.boot->uploader() != nullptr) w.backup->stop(*w.boot->uploader());
   Latch stopped;
   w.member->stop(stopped.opener());
   stopped.wait();

@@ -85,6 +85,9 @@ SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRo
   if (users == UsersAndRoles::off) open.emplace_back("keys (auth is off, so each client can change all)");
   if (users == UsersAndRoles::administrator_without_password)
     open.emplace_back("keys (an administrator's password is empty)");
+  if (!config.backup_url.empty())
+    config.backup_key_file.empty() ? open.emplace_back("backup (unencrypted)")
+                                   : safe.emplace_back("backup (encrypted)");
 
   const auto list = [](const std::vector<std::string>& parts) {
     return parts.empty() ? "nothing" : fmt::format("{}", fmt::join(parts, ", "));

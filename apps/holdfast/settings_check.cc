@@ -52,7 +52,7 @@ std::string describe_compaction(const cluster::AutoCompaction& compaction) {
 
 // Those that only a restart changes.
 std::map<std::string, std::string> fixed_settings(const config::ServerConfig& config,
-                                                  const cluster::MemberConfig& member, env::FileSystem& files) {
+                                                  const cluster::MemberConfig& member) {
   std::map<std::string, std::string> settings = {
       {"client TLS", describe_tls(config.listen_client_urls, config.client_tls)},
       {"peer TLS", describe_tls(config.listen_peer_urls, config.peer_tls)},
@@ -67,8 +67,6 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
   if (!member.jwt.private_key.empty()) settings["the priv-key of --auth-token"] = fingerprint(member.jwt.private_key);
   if (config.backup_url.empty()) return settings;
   settings["--backup-retention"] = flag_text(config, "backup-retention");
-  if (const auto key = backup::EncryptionKey::load(files, config.backup_key_file); key.ok())
-    settings["--backup-key-file"] = fingerprint(key->derive("fingerprint"));
   return settings;
 }
 
@@ -137,7 +135,7 @@ absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConf
   RETURN_IF_ERROR(settings.status());
   RETURN_IF_ERROR(read_auth_settings(config, files, log, *settings));
   if (settings->auth_token_type == "jwt") RETURN_IF_ERROR(auth::JsonWebTokens::create(settings->jwt, clock).status());
-  if (!config.backup_url.empty()) RETURN_IF_ERROR(check_backup_settings(config, files, clock));
+  RETURN_IF_ERROR(check_backup_settings(config, files, clock));
   return settings;
 }
 
@@ -210,7 +208,7 @@ SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::
       read_again_(std::move(read_again)),
       files_(files),
       clock_(clock),
-      shared_(fixed_settings(config, member, files)),
+      shared_(fixed_settings(config, member)),
       paths_(named_files(config)),
       can_read_again_(!has_pipe(paths_)) {
   check(0);
@@ -280,7 +278,7 @@ absl::Status SettingsWatch::predict_restart() {
   NullLogger quiet;
   const auto member = validate_settings(next.config, files_, clock_, quiet);
   RETURN_IF_ERROR(member.status());
-  for (const auto& [name, value] : fixed_settings(next.config, *member, files_))
+  for (const auto& [name, value] : fixed_settings(next.config, *member))
     if (shared_.contains(name) && shared_[name] != value && std::ranges::count(pending_, name) == 0)
       pending_.push_back(name);
   for (const auto& [prefix, tls] : tls_in_use(next.config)) RETURN_IF_ERROR(load_key_pairs(tls));

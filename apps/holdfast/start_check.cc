@@ -13,6 +13,7 @@
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
+#include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/peer_check.h"
 #include "apps/holdfast/security_summary.h"
@@ -81,6 +82,10 @@ class StartCheck {
     report_.begin("disk");
     check_disk(settings_.data_dir);
     if (!settings_.wal_dir.empty()) check_disk(settings_.wal_dir);
+    if (!config_.restore_url().empty()) {
+      report_.begin("backup");
+      check_backup_stores(config_, files_, clock_, report_);
+    }
     report_.begin("data");
     return check_data();
   }

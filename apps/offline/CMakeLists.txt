@@ -5,4 +5,4 @@ target_link_libraries(holdfast_offline
                       PUBLIC holdfast_backend holdfast_cli holdfast_wal holdfast_membership holdfast_mvcc
                              holdfast_recovery holdfast_startup holdfast_net holdfast_os holdfast_backup holdfast_s3 holdfast_config
                              holdfast_rpc
-                      PRIVATE OpenSSL::Crypto absl::time)
+                      PRIVATE OpenSSL::Crypto)

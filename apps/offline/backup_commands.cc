@@ -4,9 +4,9 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "absl/time/time.h"
 #include "apps/offline/snapshot_commands.h"
 #include "backend/lmdb_engine.h"
+#include "backup/ownership.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/table.h"
@@ -14,7 +14,7 @@
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "recovery/new_cluster.h"
-#include "s3/s3_store.h"
+#include "s3/restore_store.h"
 
 namespace holdfast::utl {
 
@@ -33,69 +33,119 @@ void handle_interrupts(void (*handler)(int)) {
 
 [[noreturn]] void refuse_flags(std::string why) { throw cli::Exit{cli::kExitBadArguments, std::move(why)}; }
 
-struct BackupOptions {
+struct BackupFlags {
   BackupAccess access;
   RestoreOptions member;
   std::string output;
-  bool keeps_revision = false;
+  uint64_t new_revision = 0;
+  bool keeps_revision = false, is_trial = false;
 };
 
-backup::Catalog chosen_timelines(BackupAccess& access) {
-  backup::Catalog catalog = access.read_catalog();
+backup::Catalog chosen_timelines(BackupAccess& access, bool is_key_optional) {
+  backup::Catalog catalog = access.read_catalog(is_key_optional);
   if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no backup at this URL"};
   if (!access.timeline.empty())
-    std::erase_if(catalog, [&](const auto& each) { return each.id.text() != access.timeline; });
-  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no history " + access.timeline};
+    std::erase_if(catalog, [&](const auto& each) { return each.info.name != access.timeline; });
+  if (catalog.empty()) throw cli::Exit{cli::kExitError, "there is no timeline " + access.timeline};
   return catalog;
 }
 
 void list_backup(BackupAccess& access, Format format) {
   cli::Rows rows;
   std::vector<std::string> objects;
-  for (const backup::StoredTimeline& timeline : chosen_timelines(access)) {
-    for (const absl::Status& fault : timeline.faults) access.console.log.warn(message(fault));
-    if (!timeline.head || timeline.snapshots.empty()) {
-      access.console.log.warn(fmt::format("{} has no snapshot, so it can't be restored", timeline.id.text()));
+  const backup::Catalog catalog = chosen_timelines(access, true);
+  const backup::Manifest& manifest = access.manifest();
+  const std::string key = manifest.key == 0 ? "none" : fmt::format("{:016x}", manifest.key);
+  const auto time_text = [](int64_t time) { return time == 0 ? "unknown" : utc_text(time); };
+  for (const backup::StoredTimeline& timeline : catalog) {
+    const backup::Timeline& info = timeline.info;
+    if (timeline.snapshots.empty()) {
+      access.console.log.warn(fmt::format("{} can't be restored: {}", info.name,
+                                          timeline.error.ok() ? "it has no snapshot" : message(timeline.error)));
       continue;
     }
-    if (const auto gap = timeline.last_gap_after(timeline.snapshots.front().sequence))
-      access.console.log.warn(fmt::format("the object {} is missing; `backup verify` shows what can be restored",
-                                          backup::name_of(timeline.id, backup::ObjectKind::log, *gap)));
-    const backup::RestorePoint first = timeline.snapshots.front().reached, last = timeline.head->reached;
-    const auto& row = rows.emplace_back(
-        std::vector{timeline.id.text(), utc_text(first.time), utc_text(last.time), std::to_string(first.revision.value),
-                    std::to_string(last.revision.value), std::to_string(timeline.snapshots.size()),
-                    timeline.head->key_id == 0 ? "none" : fmt::format("{:016x}", timeline.head->key_id)});
+    if (backup::end_of_chain(timeline.recent_logs, timeline.snapshots.back().end.index) < timeline.head()->end.index)
+      access.console.log.warn(
+          fmt::format("a log object of {} is missing; `backup verify` shows what can be restored", info.name));
+    const backup::RestorePoint first = timeline.snapshots.front().reached;
+    const auto& row = rows.emplace_back(std::vector<std::string>{
+        info.name,
+        info.has_ended            ? "ended"
+        : manifest.is_contested() ? "contested"
+                                  : "latest",
+        info.parent.empty() ? info.cause : fmt::format("{}, from {}@{}", info.cause, info.parent, info.branch.value),
+        time_text(first.time), time_text(timeline.last_time()), std::to_string(first.revision.value),
+        std::to_string(timeline.head()->reached.revision.value), std::to_string(timeline.snapshots.size())});
     objects.push_back(fmt::format(
-        R"({{"history":"{}","firstTime":"{}","lastTime":"{}","firstRevision":{},"lastRevision":{},"snapshots":{},"key":"{}"}})",
-        row[0], row[1], row[2], row[3], row[4], row[5], row[6]));
+        R"({{"timeline":"{0}","history":"{0}","state":"{1}","parent":{2},"cause":{3},"firstTime":"{4}","lastTime":"{5}",)"
+        R"("firstRevision":{6},"lastRevision":{7},"snapshots":{8},"key":"{9}"}})",
+        row[0], row[1], go_quote(info.parent), go_quote(info.cause), row[3], row[4], row[5], row[6], row[7], key));
   }
-  if (format == Format::json)
-    fmt::print("[{}]\n", fmt::join(objects, ","));
-  else
-    fmt::print("{}",
-               cli::table({"history", "first time", "last time", "first revision", "last revision", "snapshots", "key"},
-                          rows));
+  if (format == Format::json) return fmt::print("[{}]\n", fmt::join(objects, ","));
+  fmt::print("Owner: {}\nKey: {}{}\nRetention: {}\n{}", fmt::join(manifest.owner.peer_urls, ","), key,
+             access.reader().keys.names.empty() ? " (not given, so this list isn't authenticated)" : "",
+             manifest.retention == env::Duration() ? "forever" : go_duration(manifest.retention),
+             cli::table({"timeline", "state", "origin", "first time", "last time", "first revision", "last revision",
+                         "snapshots"},
+                        rows));
 }
 
-void verify_backup(BackupAccess& access) {
+// A replay from the previous snapshot doesn't use the newest one, so the two check each other.
+void try_restore(BackupAccess& access, const backup::StoredTimeline& timeline) {
+  const auto hash_from = [&](size_t snapshot) {
+    backup::StoredTimeline reduced = timeline;
+    reduced.snapshots = {timeline.snapshots[snapshot]};
+    const backup::BackupReader reader = access.reader();
+    reduced.recent_logs =
+        expect_value(backup::list_logs(reader.store, reader.keys, timeline, reduced.snapshots[0].sequence)).objects;
+    std::erase_if(reduced.recent_logs, [&](const auto& each) { return each.end.index > timeline.head()->end.index; });
+    return expect_value(access.restore_temporarily(reduced, {}).machine->store().hash_kv(Revision(0)));
+  };
+  const mvcc::HashResult hash = hash_from(timeline.snapshots.size() - 1);
+  fmt::print("  a trial restore of revision {} has the hash {}\n", hash.current_revision.value, hash.hash);
+  if (timeline.snapshots.size() == 1) return;
+  if (hash_from(timeline.snapshots.size() - 2) != hash)
+    throw cli::Exit{cli::kExitError, "a replay from the previous snapshot gives other data",
+                    "Compare the members with `holdfastctl doctor`."};
+  fmt::print("  a replay from the previous snapshot has the same hash\n");
+}
+
+void verify_backup(BackupAccess& access, bool is_trial) {
   bool is_sound = true;
-  for (const backup::StoredTimeline& timeline : chosen_timelines(access)) {
+  for (const backup::StoredTimeline& timeline : chosen_timelines(access, false)) {
+    const bool is_needed = !timeline.info.has_ended || !access.timeline.empty();
     const backup::Verification found = expect_value(backup::verify(access.reader(), timeline));
-    fmt::print("{}: {} objects are sound\n", timeline.id.text(), found.objects);
-    for (const absl::Status& fault : found.faults) fmt::print("  fault: {}\n", message(fault));
+    fmt::print("{}: {} objects are intact\n", timeline.info.name, found.objects);
+    for (const absl::Status& fault : found.faults)
+      fmt::print("  {}: {}\n", is_needed ? "error" : "warning", message(fault));
     for (const auto& [first, last] : found.ranges)
       fmt::print("  restorable from {} to {}\n", first.text(), last.text());
-    is_sound = is_sound && found.faults.empty();
+    is_sound = is_sound && (found.faults.empty() || !is_needed);
+    if (is_trial && is_needed && found.faults.empty()) try_restore(access, timeline);
   }
-  fmt::print("Not checked: whether objects after the last one were lost, and the replay, which only a restore runs.\n");
+  fmt::print("Not checked: {}whether the backup equals the cluster (`holdfastctl backup verify`).\n",
+             is_trial ? "" : "the replay (--trial), and ");
   if (!is_sound)
-    throw cli::Exit{cli::kExitError, "the backup has faults",
-                    "--history checks one history alone. If you move a damaged object away, the cluster makes a new "
-                    "snapshot when it needs one."};
+    throw cli::Exit{cli::kExitError, "the backup has lost restore points",
+                    "`holdfastctl backup snapshot` makes the latest one independent of older objects."};
 }
 
-void restore_backup(BackupOptions& options) {
+// All members of a cluster must start at the same revision, but the default depends on the time.
+Revision choose_revision(const BackupFlags& options, const backup::Catalog& catalog) {
+  if (options.keeps_revision && options.new_revision != 0)
+    refuse_flags("give either --keep-revision or --new-revision");
+  if (options.keeps_revision) return Revision(0);
+  const Revision fresh =
+      backup::revision_after(catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds());
+  if (options.new_revision == 0 && options.member.initial_cluster.find(',') == std::string::npos) return fresh;
+  const Revision given(static_cast<int64_t>(options.new_revision));
+  if (given < backup::revision_after(catalog, options.access.manifest(), 0))
+    refuse_flags(
+        fmt::format("all members must start at the same unused revision; give each --new-revision={}", fresh.value));
+  return given;
+}
+
+void restore_backup(BackupFlags& options) {
   BackupAccess& access = options.access;
   Console& console = access.console;
   if (options.output.empty() == options.member.dir.path.empty()) refuse_flags("give either --data-dir or --output");
@@ -106,10 +156,7 @@ void restore_backup(BackupOptions& options) {
     throw cli::Exit{cli::kExitError, options.output + " exists already"};
   const backup::Catalog catalog = access.read_catalog();
   const backup::StoredTimeline& timeline = *expect_value(backup::choose_timeline(catalog, access.timeline, target));
-  const Revision revision = options.keeps_revision ? Revision(0) : backup::revision_after(catalog);
-  if (catalog.size() > 1 && access.timeline.empty())
-    console.log.warn(
-        fmt::format("{} was chosen among {} histories; `backup list` shows them", timeline.id.text(), catalog.size()));
+  const Revision revision = choose_revision(options, catalog);
   backup::Restored restored;
   Index last_index;
   const auto restore_into = [&](const backup::RestoreWorkspace& place) {
@@ -125,8 +172,12 @@ void restore_backup(BackupOptions& options) {
       const backup::RestoreWorkspace place = access.place(directory);
       restore_into(place);
       RETURN_IF_ERROR(console.files.rename(place.database(), config.backend_path()));
+      RETURN_IF_ERROR(
+          backup::write_backup_record(console.files, config.member_dir(),
+                                      {.origin = {access.manifest().id, timeline.info.name,
+                                                  restored.restore_point.revision, catalog.back().info.name}}));
       // The IDs are derived from the token, so neither the old members nor those from another restore point can join.
-      config.initial_cluster_token += fmt::format(" {} {} {}", timeline.id.text(), last_index.value, revision.value);
+      config.initial_cluster_token += fmt::format(" {} {} {}", timeline.info.name, last_index.value, revision.value);
       return recovery::create_cluster(place.environment, config,
                                       *expect_value(place.open_engine(config.backend_path())), revision);
     }));
@@ -141,7 +192,7 @@ void restore_backup(BackupOptions& options) {
     expect(access.reader().progress(""));
     expect(env::rename_durably(console.files, directory.path() + "/output", options.output));
   }
-  fmt::print("Restored {} from {}, after replaying {} entries.\n", restored.restore_point.text(), timeline.id.text(),
+  fmt::print("Restored {} from {}, after replaying {} entries.\n", restored.restore_point.text(), timeline.info.name,
              restored.entries);
   if (revision) fmt::print("The revision is now {}, and all older ones are compacted.\n", revision.value);
 }
@@ -161,9 +212,12 @@ ScratchDirectory::~ScratchDirectory() {
 }
 
 std::vector<cli::Flag> BackupAccess::store_flags() {
-  return {{"backup-url", &url, "`URL` or directory of the backup, as for the server"},
-          {"backup-key-file", &key_file_, "`FILE` with the key, if the backup is encrypted"},
-          {"history", &timeline, "`NAME` of one history of the backup"}};
+  std::vector<cli::Flag> flags = {{"backup-url", &url, "`URL` or directory of the backup, as for the server"},
+                                  {"backup-key-file", &key_file_, "`FILE` with the key, if the backup is encrypted"},
+                                  {"timeline", &timeline, "`NAME` of one timeline of the backup"},
+                                  {"history", &timeline, "the former name of --timeline"}};
+  flags.back().hidden = true;
+  return flags;
 }
 
 std::vector<cli::Flag> BackupAccess::target_flags() {
@@ -184,30 +238,51 @@ backup::RestoreTarget BackupAccess::target() const {
   if (time_ == kUnset) return {};
   if (const auto ago = config::parse_go_duration(time_); ago.ok() && *ago > env::Duration())
     return {.time = console.clock.unix_nanoseconds() - ago->count()};
-  absl::Time time;
-  if (!absl::ParseTime(absl::RFC3339_full, time_, &time, nullptr) &&
-      !absl::ParseTime("%Y-%m-%d %H:%M:%E*S%Ez", time_, &time, nullptr))
+  const std::optional<int64_t> time = backup::parse_time(time_);
+  if (!time)
     refuse_flags("--to-time must be a time with its zone, such as 2026-12-25T10:00:00Z, or how long ago, such as 15m");
-  return {.time = absl::ToUnixNanos(time)};
+  return {.time = time};
 }
 
 bool BackupAccess::is_time_relative() const { return config::parse_go_duration(time_).ok(); }
 
-backup::BackupReader BackupAccess::reader() {
-  if (store_ == nullptr) {
-    key_ = expect_value(backup::EncryptionKey::load(console.files, key_file_));
-    store_ = expect_value(s3::open_store(url, {.files = console.files, .clock = console.clock, .random = random_}));
+absl::Status BackupAccess::show_progress(const std::string& step) {
+  if (const env::Instant now = console.clock.now(); now - shown_at_ >= std::chrono::seconds(2)) {
+    fmt::print(stderr, "{}\n", step);
+    shown_at_ = now;
   }
-  return {*store_, key_, [this, shown = console.clock.now()](const std::string& step) mutable {
-            if (const env::Instant now = console.clock.now(); now - shown >= std::chrono::seconds(2)) {
-              fmt::print(stderr, "{}\n", step);
-              shown = now;
-            }
-            return is_interrupted ? absl::CancelledError("interrupted") : absl::OkStatus();
-          }};
+  return is_interrupted ? absl::CancelledError("interrupted") : absl::OkStatus();
 }
 
-backup::Catalog BackupAccess::read_catalog() { return expect_value(backup::read_catalog(reader().store)); }
+backup::BackupReader BackupAccess::reader() {
+  return {*store_, repository_.keys, [this](const std::string& step) { return show_progress(step); }};
+}
+
+// A named timeline needs no lineage, so an older manifest is good enough.
+backup::Catalog BackupAccess::read_catalog(bool is_key_optional) {
+  using enum backup::Trust;
+  const backup::UserKeys keys = expect_value(backup::load_keys(console.files, key_file_));
+  if (store_ == nullptr)
+    store_ = expect_value(
+        s3::open_restore_store(url, {.files = console.files, .clock = console.clock, .random = random_},
+                               [this](const std::string& error) { return show_progress("retrying: " + error); }));
+  auto opened = backup::open_repository(*store_, keys, is_key_optional && keys.empty() ? unverified : newest);
+  if (backup::is_unusable(opened.status()) && !timeline.empty()) {
+    console.log.warn(fmt::format("{}. Trying an older manifest, which may lack timelines and their revisions",
+                                 message(opened.status())));
+    opened = backup::open_repository(*store_, keys, readable);
+  }
+  repository_ = expect_value(std::move(opened));
+  return backup::read_catalog(*store_, repository_);
+}
+
+backup::Restored BackupAccess::restore_temporarily(const backup::StoredTimeline& stored,
+                                                   const backup::RestoreTarget& to,
+                                                   const backup::ReplayOptions& options) {
+  const char* const temporary = std::getenv("TMPDIR");
+  const ScratchDirectory directory(console.files, temporary != nullptr && *temporary != 0 ? temporary : "/tmp");
+  return expect_value(backup::restore(reader(), place(directory), stored, to, options));
+}
 
 backup::RestoreWorkspace BackupAccess::place(const ScratchDirectory& directory) {
   return {console.wal_environment(), console.process,
@@ -218,40 +293,50 @@ backup::RestoreWorkspace BackupAccess::place(const ScratchDirectory& directory) 
           directory.path()};
 }
 
-cli::Command backup_command(const std::string& format) {
-  const auto options = std::make_shared<BackupOptions>();  // shared by the flags and the functions
-  const auto without_arguments = [](std::function<void()> run) {
-    return [run = std::move(run)](const cli::Arguments& arguments) {
-      if (!arguments.empty())
-        refuse_flags(fmt::format("unexpected argument {}; this command has only flags", go_quote(arguments[0])));
-      run();
-    };
+std::function<void(const cli::Arguments&)> without_arguments(std::function<void()> run) {
+  return [run = std::move(run)](const cli::Arguments& arguments) {
+    if (!arguments.empty())
+      refuse_flags(fmt::format("unexpected argument {}; this command has only flags", go_quote(arguments[0])));
+    run();
   };
-  cli::Command restore{
-      .usage = "restore",
-      .summary = "Make a data directory or a snapshot with the state of any moment",
-      .description =
-          "Make a data directory or a snapshot with the state of a moment, by default the latest. The disk needs room\n"
-          "for two copies of the database. For a cluster of several members, restore all before you start one, with "
-          "the\n"
-          "same --initial-cluster. Members that have restored different moments refuse each other.",
-      .flags = options->access.target_flags(),
-      .run = without_arguments([options] { restore_backup(*options); })};
+}
+
+cli::Command backup_command(const std::string& format) {
+  const auto options = std::make_shared<BackupFlags>();  // shared by the flags and the functions
+  cli::Command restore{.usage = "restore",
+                       .summary = "Restore a data directory or a snapshot to a point in time",
+                       .description =
+                           "Create a data directory or a snapshot with the state at a time or revision, by default the "
+                           "latest. The backup\n"
+                           "is only read. The disk needs room for two copies of the database. For a cluster of several "
+                           "members, restore\n"
+                           "all with the same --initial-cluster and --new-revision before you start one.",
+                       .flags = options->access.target_flags(),
+                       .run = without_arguments([options] { restore_backup(*options); })};
   restore.flags.emplace_back("output", &options->output, "snapshot `FILE` to create, which etcd can restore too");
   restore.flags.emplace_back("data-dir", &options->member.dir.path, "data `DIRECTORY` to create");
   restore.flags.emplace_back("keep-revision", &options->keeps_revision,
                              "neither raise the revision nor compact; clients with a cache won't notice the restore");
+  restore.flags.emplace_back(
+      "new-revision", &options->new_revision, 0, INT64_MAX / 4,
+      "first `REVISION` of the new cluster; the default is one that no earlier restore has used");
   for (cli::Flag& flag : new_member_flags(options->member)) restore.flags.push_back(std::move(flag));
   cli::Command command{.usage = "backup <subcommand>",
                        .summary = "List, verify and restore a continuous backup",
                        .family_flags = options->access.store_flags()};
   command.commands = {
       {.usage = "list",
-       .summary = "Show the first and the last moment of each history",
+       .summary = "Show the owner, and the range of each timeline",
        .run = without_arguments([options, &format] { list_backup(options->access, output_format(format)); })},
       {.usage = "verify",
-       .summary = "Read all objects, and show which moments can be restored",
-       .run = without_arguments([options] { verify_backup(options->access); })},
+       .summary = "Read all objects, and show what can be restored",
+       .flags = {{"trial", &options->is_trial,
+                  "also restore the latest state in $TMPDIR from two snapshots, and compare the hashes"}},
+       .run = without_arguments([options] { verify_backup(options->access, options->is_trial); })},
+      {.usage = "new-revision",
+       .summary = "Print an unused revision, for restoring several members",
+       .run = without_arguments(
+           [options] { fmt::print("{}\n", choose_revision(*options, options->access.read_catalog()).value); })},
       std::move(restore)};
   return command;
 }

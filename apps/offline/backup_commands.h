@@ -31,7 +31,7 @@ class ScratchDirectory {
 // Call the other methods after parsing.
 class BackupAccess {
  public:
-  // Declares the flags that select the backup: --backup-url, --backup-key-file and --history.
+  // Declares the flags that select the backup: --backup-url, --backup-key-file and --timeline.
   std::vector<cli::Flag> store_flags();
   // Declares the flags that select the restore point: --to-time and --to-revision.
   std::vector<cli::Flag> target_flags();
@@ -41,26 +41,33 @@ class BackupAccess {
   backup::RestoreTarget target() const;
   // True if --to-time is a duration before now, such as "15m", instead of a timestamp.
   bool is_time_relative() const;
-  // Returns a reader for the backup, which prints its progress to standard error. The first call loads the encryption
-  // key and opens the object store. This object must outlive the reader.
+  // Reads the manifest, and lists all timelines, regardless of --timeline. The store is only read. With `is_key_optional`,
+  // an encrypted backup can be listed without its key, but then nothing is authenticated.
+  backup::Catalog read_catalog(bool is_key_optional = false);
+  // After read_catalog(). The reader prints its progress to standard error. This object must outlive it.
   backup::BackupReader reader();
-  // Lists all timelines in the backup, regardless of --history.
-  backup::Catalog read_catalog();
+  const backup::Manifest& manifest() const { return repository_.manifest; }
+  // Restores into $TMPDIR, whose files are gone once the result is.
+  backup::Restored restore_temporarily(const backup::StoredTimeline& stored, const backup::RestoreTarget& to,
+                                       const backup::ReplayOptions& options = {});
   // Returns the workspace that backup::restore() needs to build the restored database inside `directory`.
   backup::RestoreWorkspace place(const ScratchDirectory& directory);
 
   Console console;
-  // The values of --backup-url and --history. A backup can hold several timelines, each a series of snapshots and Raft
-  // log entries of one cluster. `timeline` names one, such as "cdf818194e3a8c32-1"; empty if the user chose none.
+  // The values of --backup-url and --timeline. A backup can hold several timelines, each a series of snapshots and Raft
+  // log entries of one cluster. `timeline` names one, such as "1-5f0c19aa"; empty if the user chose none.
   std::string url, timeline;
 
  private:
+  absl::Status show_progress(const std::string& step);
+
   // Marks a flag that wasn't given. Differs from the empty string, so that `--to-time=$UNSET` is an error instead of
   // meaning "latest".
   static constexpr std::string_view kUnset = "none";
   std::string key_file_, time_{kUnset}, revision_{kUnset};
   os::SystemRandom random_;
-  backup::EncryptionKey key_;
+  backup::Repository repository_;
+  env::Instant shown_at_ = console.clock.now();
   std::unique_ptr<backup::ObjectStore> store_;
 };
 
@@ -70,6 +77,9 @@ T expect_value(absl::StatusOr<T> value) {
   expect(value.status());
   return *std::move(value);
 }
+
+// Returns the function of a command that has only flags.
+std::function<void(const cli::Arguments&)> without_arguments(std::function<void()> run);
 
 // Creates `backup` with its subcommands `list`, `verify` and `restore`. `format` is the string that --write-out is
 // parsed into; it must outlive the command.

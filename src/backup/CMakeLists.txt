@@ -1,4 +1,5 @@
 holdfast_library(backup
-  SOURCES apply_recorder.cc catalog.cc guarded_snapshot.cc object_format.cc object_store.cc restore.cc uploader.cc
-  DEPENDS base env raft wal backend mvcc api apply cluster recovery consensus
-  PACKAGES absl::status absl::statusor absl::strings OpenSSL::Crypto PkgConfig::ZSTD)
+  SOURCES apply_recorder.cc auditor.cc backup_health.cc catalog.cc guarded_snapshot.cc log_appender.cc object_format.cc object_store.cc
+          ownership.cc repository.cc repository_writer.cc restore.cc uploader.cc
+  DEPENDS base env json raft wal backend mvcc api apply cluster recovery consensus jobs
+  PACKAGES absl::status absl::statusor absl::strings absl::time OpenSSL::Crypto PkgConfig::ZSTD)

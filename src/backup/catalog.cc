@@ -1,9 +1,9 @@
 #include "backup/catalog.h"
 
 #include <algorithm>
-#include <charconv>
 
-#include "base/coverage_probe.h"
+#include "absl/strings/numbers.h"
+#include "absl/time/time.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 
@@ -11,177 +11,199 @@ namespace holdfast::backup {
 
 namespace {
 
-constexpr size_t kSequenceDigits = 12;
+// Two writers that overlap count on their own until they next list the timeline.
+constexpr uint64_t kSequenceDriftMax = 100;
 
-std::optional<uint64_t> parse_sequence(std::string_view name) {
-  uint64_t sequence = 0;
-  if (name.size() != kSequenceDigits || std::from_chars(name.begin(), name.end(), sequence).ptr != name.end())
-    return std::nullopt;
-  return sequence;
+void sort_objects(Objects& objects) {
+  std::ranges::sort(objects, {},
+                    [](const ObjectInfo& each) { return std::tuple(each.end.index, each.uptime, each.nonce); });
 }
 
-// If the last object is corrupt, the replay finds out whether it is needed.
-bool has_target(const StoredTimeline& timeline, const RestoreTarget& target) {
-  return timeline.head && !timeline.snapshots.empty() && !target.is_before(timeline.snapshots.front().reached) &&
-         (target.is_latest() || target.is_reached_at(timeline.head->reached) ||
-          timeline.head->sequence != timeline.last_sequence);
+bool contains_target(const StoredTimeline& timeline, const RestoreTarget& target) {
+  if (!timeline.error.ok())
+    return !target.is_before({timeline.info.began.time, timeline.info.first_revision});  // perhaps
+  if (timeline.snapshots.empty()) return false;
+  RestorePoint first = timeline.snapshots.front().reached;
+  if (first.time == 0) first.time = timeline.info.began.time;
+  const int64_t last_time = timeline.last_time();
+  const bool has_unknown_end = target.time && last_time == 0;  // the replay finds out
+  return target.is_latest() ||
+         (!target.is_before(first) &&
+          (has_unknown_end || target.is_reached_at({last_time, timeline.head()->reached.revision})));
 }
 
 absl::Status refuse_choice(std::string text, const Catalog& catalog) {
   for (const StoredTimeline& timeline : catalog) {
-    text += fmt::format("\n  {}: ", timeline.id.text());
-    if (timeline.head && !timeline.snapshots.empty())
-      text += fmt::format("from {} to {}", timeline.snapshots.front().reached.text(), timeline.head->reached.text());
+    text += fmt::format("\n  {}: ", timeline.info.name);
+    if (!timeline.error.ok())
+      text += message(timeline.error);
+    else if (timeline.snapshots.empty())
+      text += "nothing, because a snapshot is missing in " + object_directory(timeline.info.name, ObjectKind::snapshot);
     else
-      text += "nothing, because a snapshot is missing in " + object_directory(timeline.id, ObjectKind::snapshot);
-    if (!timeline.faults.empty()) text += fmt::format("; {}", message(timeline.faults.front()));
+      text += fmt::format("from {} to {}", timeline.snapshots.front().reached.text(), timeline.head()->reached.text());
   }
   return failed_precondition(text);
 }
 
-// The snapshots go first, so that an interrupted deletion leaves nothing that looks complete.
-absl::Status delete_before(ObjectStore& store, const TimelineId& id, uint64_t sequence, uint64_t partial_sequence) {
-  for (const ObjectKind kind : {ObjectKind::snapshot, ObjectKind::log}) {
-    const auto names = store.list(object_directory(id, kind));
-    RETURN_IF_ERROR(names.status());
-    for (const std::string& name : *names) {
-      const size_t suffix = name.find(kPartialSuffix);
-      const uint64_t limit = suffix == std::string::npos ? sequence : partial_sequence;
-      if (parse_sequence(name.substr(0, suffix)).value_or(limit) >= limit) continue;
-      coverage_probe<"backup.object_expired">();
-      RETURN_IF_ERROR(store.remove(object_directory(id, kind) + name));
-    }
-  }
+absl::Status fill_timeline(ObjectStore& store, const RepositoryKeys& keys, StoredTimeline& timeline) {
+  auto snapshots = list_objects(store, keys, object_directory(timeline.info.name, ObjectKind::snapshot));
+  RETURN_IF_ERROR(snapshots.status());
+  const auto shards = store.list(object_directory(timeline.info.name, ObjectKind::log));
+  RETURN_IF_ERROR(shards.status());
+  for (const std::string& name : *shards)
+    if (uint64_t shard = 0; absl::SimpleAtoi(name, &shard) && name == fmt::format("{:09}", shard))
+      timeline.shards.push_back(shard);
+  auto logs = list_logs(store, keys, timeline, snapshots->objects.empty() ? 0 : snapshots->objects.back().sequence);
+  RETURN_IF_ERROR(logs.status());
+  timeline.snapshots = std::move(snapshots->objects);
+  timeline.recent_logs = std::move(logs->objects);
+  timeline.foreign = std::max(snapshots->foreign, logs->foreign);
   return absl::OkStatus();
 }
 
 }  // namespace
 
-bool continues(const StoredTimeline& later, const StoredTimeline& earlier) {
-  if (!later.head || !earlier.head) return false;
-  const ObjectHeader &a = *earlier.head, &b = *later.head;
-  // While the members get a new key one by one, they write two timelines.
-  const bool has_new_key = a.timeline.cluster == b.timeline.cluster && a.key_id != b.key_id &&
-                           b.began.revision > Revision(1) && b.began.revision >= a.began.revision;
-  const RestorePoint& limit = has_new_key ? b.reached : b.began;
-  return a.began.time < b.began.time && a.reached.time <= limit.time + kClockSkewMax &&
-         a.reached.revision <= limit.revision;
+absl::StatusOr<Listing> list_objects(ObjectStore& store, const RepositoryKeys& keys, const std::string& directory) {
+  const auto files = store.list(directory);
+  RETURN_IF_ERROR(files.status());
+  Listing listing;
+  for (const std::string& file : *files) {
+    const size_t suffix = file.find(kPartialSuffix);
+    std::optional<ObjectInfo> object = ObjectInfo::parse(keys, directory, file.substr(0, suffix));
+    if (object)
+      (suffix == std::string::npos ? listing.objects : listing.partial).emplace_back(*std::move(object)).name =
+          directory + file;
+    else if (!file.starts_with('.'))  // as NFS creates them
+      listing.foreign = directory + file;
+  }
+  sort_objects(listing.objects);
+  return listing;
 }
 
-std::optional<uint64_t> StoredTimeline::last_gap_after(uint64_t sequence) const {
-  uint64_t expected = last_sequence;
-  for (auto log = logs.rbegin(); log != logs.rend() && *log == expected && expected > sequence; ++log) --expected;
-  return expected > sequence ? std::optional(expected) : std::nullopt;
+absl::StatusOr<Listing> list_logs(ObjectStore& store, const RepositoryKeys& keys, const StoredTimeline& timeline,
+                                  uint64_t first_sequence, uint64_t last_sequence) {
+  Listing all;
+  for (const uint64_t shard : timeline.shards) {
+    const uint64_t begin = shard * kShardObjects;
+    if (begin + kShardObjects + kSequenceDriftMax <= first_sequence ||
+        begin - std::min(begin, kSequenceDriftMax) > last_sequence)
+      continue;
+    auto listing = list_objects(store, keys, shard_directory(timeline.info.name, shard));
+    RETURN_IF_ERROR(listing.status());
+    std::ranges::move(listing->objects, std::back_inserter(all.objects));
+    all.foreign = std::max(all.foreign, listing->foreign);
+  }
+  sort_objects(all.objects);
+  return all;
 }
 
-absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store) {
-  const auto names = store.list("");
-  RETURN_IF_ERROR(names.status());
-  std::vector<TimelineId> ids;
-  for (const std::string& name : *names)
-    if (const auto id = TimelineId::parse(name)) ids.push_back(*id);
-  std::ranges::sort(ids);
-  return ids;
+const ObjectInfo* StoredTimeline::head() const {
+  if (!recent_logs.empty() && (snapshots.empty() || recent_logs.back().end.index >= snapshots.back().end.index))
+    return &recent_logs.back();
+  return snapshots.empty() ? nullptr : &snapshots.back();
 }
 
-absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind) {
-  const auto names = store.list(object_directory(timeline, kind));
-  RETURN_IF_ERROR(names.status());
-  std::vector<uint64_t> sequences;
-  for (const std::string& name : *names)
-    if (const auto sequence = parse_sequence(name)) sequences.push_back(*sequence);
-  return sequences;
+int64_t StoredTimeline::last_time() const {
+  int64_t time = 0;
+  for (const Objects* objects : {&snapshots, &recent_logs})
+    for (const ObjectInfo& each : *objects) time = std::max(time, each.reached.time);
+  return time;
 }
 
-absl::StatusOr<StoredTimeline> read_timeline(ObjectStore& store, const TimelineId& id) {
-  const auto snapshots = list_sequences(store, id, ObjectKind::snapshot);
-  RETURN_IF_ERROR(snapshots.status());
-  auto logs = list_sequences(store, id, ObjectKind::log);
-  RETURN_IF_ERROR(logs.status());
-  StoredTimeline timeline{.id = id, .logs = *std::move(logs)};
-  const auto take = [&](ObjectKind kind, uint64_t sequence) {
-    timeline.last_sequence = std::max(timeline.last_sequence, sequence);
-    const absl::StatusOr<ObjectHeader> header = read_header(store, name_of(id, kind, sequence));
-    if (!header.ok()) {
-      if (!is_lost(header.status()) && !absl::IsUnimplemented(header.status())) return header.status();
-      timeline.faults.push_back(header.status());
-      return absl::OkStatus();
-    }
-    if (kind == ObjectKind::snapshot) timeline.snapshots.push_back(*header);
-    if (!timeline.head || timeline.head->sequence < sequence) timeline.head = *header;
-    return absl::OkStatus();
-  };
-  for (auto log = timeline.logs.rbegin(); log != timeline.logs.rend() && !timeline.head; ++log)
-    RETURN_IF_ERROR(take(ObjectKind::log, *log));
-  for (const uint64_t sequence : *snapshots) RETURN_IF_ERROR(take(ObjectKind::snapshot, sequence));
+StoredTimeline list_timeline(ObjectStore& store, const RepositoryKeys& keys, const Timeline& info) {
+  StoredTimeline timeline{info};
+  timeline.error = fill_timeline(store, keys, timeline);
   return timeline;
 }
 
-absl::StatusOr<Catalog> read_catalog(ObjectStore& store) {
-  const auto ids = list_timelines(store);
-  RETURN_IF_ERROR(ids.status());
+Catalog read_catalog(ObjectStore& store, const Repository& repository) {
   Catalog catalog;
-  for (const TimelineId& id : *ids) {
-    auto timeline = read_timeline(store, id);
-    RETURN_IF_ERROR(timeline.status());
-    if (timeline->head || !timeline->faults.empty()) catalog.push_back(*std::move(timeline));
-  }
-  std::ranges::stable_sort(catalog, {},
-                           [](const StoredTimeline& each) { return each.head ? each.head->began.time : 0; });
+  for (const Timeline& info : repository.manifest.timelines)
+    catalog.push_back(list_timeline(store, repository.keys, info));
   return catalog;
+}
+
+Objects chain_after(const Objects& logs, Index index) {
+  // An object is worth considering only if it begins earlier than all that end later.
+  std::vector<const ObjectInfo*> useful;
+  for (auto log = logs.rbegin(); log != logs.rend() && log->end.index > index; ++log)
+    if (useful.empty() || log->after < useful.back()->after) useful.push_back(&*log);
+  Objects chain;
+  for (auto log = useful.rbegin(); log != useful.rend() && (*log)->after <= index; ++log)
+    if (std::next(log) == useful.rend() || (*std::next(log))->after > index)
+      index = chain.emplace_back(**log).end.index;
+  return chain;
+}
+
+Index end_of_chain(const Objects& logs, Index index) {
+  const Objects chain = chain_after(logs, index);
+  return chain.empty() ? index : chain.back().end.index;
+}
+
+std::optional<int64_t> parse_time(const std::string& text) {
+  absl::Time time;
+  if (!absl::ParseTime(absl::RFC3339_full, text, &time, nullptr) &&
+      !absl::ParseTime("%Y-%m-%d %H:%M:%E*S%Ez", text, &time, nullptr))
+    return std::nullopt;
+  return absl::ToUnixNanos(time);
 }
 
 absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
                                                       const RestoreTarget& target) {
   if (catalog.empty()) return absl::NotFoundError("there is no backup at this URL");
   std::vector<const StoredTimeline*> found;
-  for (const StoredTimeline& timeline : catalog)
-    if (name.empty() || timeline.id.text() == name) found.push_back(&timeline);
-  if (found.empty()) return refuse_choice(fmt::format("there is no history {}. The backup has:", name), catalog);
-  // A newer timeline that can't be restored must not make an older one pass for the latest.
-  std::erase_if(found, [&, newest = found.back()](const StoredTimeline* each) {
-    return target.is_latest() ? each != newest && continues(*newest, *each) : !has_target(*each, target);
-  });
+  for (const StoredTimeline& each : catalog)
+    if (!name.empty()        ? each.info.name == name
+        : target.is_latest() ? !each.info.has_ended
+                             : contains_target(each, target))
+      found.push_back(&each);
   if (found.size() > 1)
-    return refuse_choice("several histories fit, which may be of different clusters. Name one of them:", catalog);
-  if (target.is_latest() && name.empty() && catalog.size() > 1 && found.front()->snapshots.empty())
-    return refuse_choice("the newest history has no snapshot. To do without its changes, name an earlier one:",
+    return refuse_choice(
+        target.is_latest()
+            ? "two clusters claim this backup, so either may be the latest. Name one timeline:"
+            : "several timelines may contain that restore point, because clusters or clocks overlapped. Name one:",
+        catalog);
+  if (found.empty() && !name.empty())
+    return refuse_choice(fmt::format("there is no timeline {}. The backup has:", name), catalog);
+  if (found.empty() || !contains_target(*found.front(), target))
+    return refuse_choice(target.time ? "no confirmed clock places that time in the backup. It has:"
+                                     : "that restore point isn't in the backup. It has:",
                          catalog);
-  if (found.empty() || !has_target(*found.front(), target))
-    return refuse_choice("that moment can't be restored. The backup has:", catalog);
+  RETURN_IF_ERROR(found.front()->error);
   return found.front();
 }
 
-absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline) {
-  const auto ids = list_timelines(store);
-  RETURN_IF_ERROR(ids.status());
-  for (const TimelineId& id : *ids) {
-    if (id == timeline.id) continue;
-    const auto other = read_timeline(store, id);
-    RETURN_IF_ERROR(other.status());
-    if ((other->head || !other->faults.empty()) && !continues(timeline, *other)) return id.text();
-  }
-  return "";
+Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& target) {
+  const auto later =
+      std::ranges::find_if(timeline.snapshots, [&](const ObjectInfo& each) { return target.is_before(each.reached); });
+  Objects usable(std::make_reverse_iterator(later), timeline.snapshots.rend());
+  // A snapshot at the wanted revision may have later compactions, leases and users. One without a time may be too late.
+  const auto earlier = std::ranges::find_if(usable, [&](const ObjectInfo& each) {
+    return target.time ? each.reached.time != 0 : !target.is_reached_at(each.reached);
+  });
+  std::reverse(usable.begin(), earlier == usable.end() ? earlier : earlier + 1);
+  return usable;
 }
 
-Revision revision_after(const Catalog& catalog) {
+Revision revision_after(const Catalog& catalog, const Manifest& manifest, int64_t now) {
   constexpr int64_t kUnsavedRevisionsMax = 1'000'000'000;
   Revision highest;
-  for (const StoredTimeline& timeline : catalog)
-    if (timeline.head && timeline.head->reached.revision.value < INT64_MAX / 2)
-      highest = std::max(highest, timeline.head->reached.revision);
-  // Rounded up, so that all members get the same one, even while the old cluster still writes.
-  return Revision((highest.value / kUnsavedRevisionsMax + 2) * kUnsavedRevisionsMax);
+  for (const StoredTimeline& each : catalog)
+    highest =
+        std::max({highest, each.info.first_revision, each.head() != nullptr ? each.head()->reached.revision : highest});
+  return highest + kUnsavedRevisionsMax + std::max<int64_t>(now - manifest.created, 0) / 1000;
 }
 
-absl::Status delete_expired(ObjectStore& store, const StoredTimeline& timeline, int64_t cutoff) {
-  if (timeline.snapshots.empty()) return absl::OkStatus();
-  uint64_t first_needed = 0;
-  for (const ObjectHeader& snapshot : timeline.snapshots) {
-    if (snapshot.reached.time > cutoff) break;
-    first_needed = snapshot.sequence;
-  }
-  return delete_before(store, timeline.id, first_needed, timeline.snapshots.back().sequence);
+bool has_expired(Timestamp then, Timestamp now, env::Duration retention) {
+  return retention > env::Duration() && then.time != 0 && now.time - then.time >= retention.count() &&
+         now.uptime - then.uptime >= retention;
+}
+
+const ObjectInfo* oldest_needed_snapshot(const Objects& snapshots, Timestamp now, env::Duration retention) {
+  const ObjectInfo* oldest = nullptr;
+  for (size_t i = 0; i + 1 < snapshots.size(); ++i)
+    if (has_expired({snapshots[i].reached.time, snapshots[i].uptime}, now, retention)) oldest = &snapshots[i];
+  return oldest;
 }
 
 }  // namespace holdfast::backup

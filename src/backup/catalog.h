@@ -1,47 +1,48 @@
-// These functions list the timelines in a backup (a timeline is a gapless range of one cluster's Raft log, stored as
-// numbered log objects and snapshots; see object_format.h), choose the timeline for a restore, and delete expired
-// objects. They read only names and headers, so they need no encryption key. They block on the object store, and return
-// its errors.
+// A Catalog lists the objects of a backup's timelines. The functions that take an ObjectStore only list names, block, and
+// return the store's errors. The others are pure, and choose what to restore and what has expired.
 #pragma once
 
 #include <optional>
 #include <string>
 #include <vector>
 
-#include "absl/status/statusor.h"
-#include "backup/object_format.h"
-#include "env/clock.h"
+#include "backup/repository.h"
 
 namespace holdfast::backup {
 
-// The maximum clock skew assumed between members, in nanoseconds.
-inline constexpr int64_t kClockSkewMax = env::Duration(std::chrono::seconds(2)).count();
+using Objects = std::vector<ObjectInfo>;  // ascending by their last index
+
+// The entries of one directory.
+struct Listing {
+  Objects objects;
+  Objects partial;      // uploads that a crash has left; ObjectInfo::name has the suffix
+  std::string foreign;  // one of the names that the owner hasn't written, or empty
+};
+absl::StatusOr<Listing> list_objects(ObjectStore& store, const RepositoryKeys& keys, const std::string& directory);
 
 struct StoredTimeline {
-  TimelineId id;
-  std::vector<uint64_t> logs;           // sequence numbers, ascending
-  std::vector<ObjectHeader> snapshots;  // the readable ones, ascending
-  std::optional<ObjectHeader> head;     // the newest readable object
-  uint64_t last_sequence = 0;           // of any object
-  std::vector<absl::Status> faults;     // of the headers that couldn't be read
+  Timeline info;
+  Objects snapshots = {};
+  std::vector<uint64_t> shards = {};  // ascending
+  Objects recent_logs = {};           // at least those after the newest snapshot
+  std::string foreign = {};           // see Listing
+  absl::Status error = {};            // why it couldn't be listed
 
-  // Returns the highest sequence number above `sequence` whose log object is missing; nothing if there is no gap.
-  std::optional<uint64_t> last_gap_after(uint64_t sequence) const;
+  const ObjectInfo* head() const;  // the object with the highest index; null if there is none
+  int64_t last_time() const;       // 0: unknown
 };
+StoredTimeline list_timeline(ObjectStore& store, const RepositoryKeys& keys, const Timeline& info);
+// Returns at least the log objects from the one at `first_sequence` to the one at `last_sequence`.
+absl::StatusOr<Listing> list_logs(ObjectStore& store, const RepositoryKeys& keys, const StoredTimeline& timeline,
+                                  uint64_t first_sequence, uint64_t last_sequence = UINT64_MAX);
 
-// True if `later` began at or after the time and revision at which `earlier` ended, allowing for clock skew. The two
-// may overlap if the cluster changed its encryption key.
-bool continues(const StoredTimeline& later, const StoredTimeline& earlier);
+using Catalog = std::vector<StoredTimeline>;  // in the order of the manifest
+Catalog read_catalog(ObjectStore& store, const Repository& repository);
 
-// These list the timeline IDs, and the sequence numbers of a timeline's objects, in ascending order. Other names in the
-// store are ignored.
-absl::StatusOr<std::vector<TimelineId>> list_timelines(ObjectStore& store);
-absl::StatusOr<std::vector<uint64_t>> list_sequences(ObjectStore& store, const TimelineId& timeline, ObjectKind kind);
-
-absl::StatusOr<StoredTimeline> read_timeline(ObjectStore& store, const TimelineId& id);
-// Returns all timelines that have objects, in the order of their beginnings.
-using Catalog = std::vector<StoredTimeline>;
-absl::StatusOr<Catalog> read_catalog(ObjectStore& store);
+// Returns the fewest of `logs` that have the entries after `index`, up to the first gap. They may overlap.
+Objects chain_after(const Objects& logs, Index index);
+// Returns the last index that can be reached from `index`.
+Index end_of_chain(const Objects& logs, Index index);
 
 // The point to restore to. At most one field may be set; none means the latest.
 struct RestoreTarget {
@@ -49,30 +50,31 @@ struct RestoreTarget {
   std::optional<Revision> revision = {};
 
   bool is_latest() const { return !time && !revision; }
-  bool is_before(const RestorePoint& restore_point) const {
-    return (time && *time < restore_point.time) || (revision && *revision < restore_point.revision);
+  // For a time, both are false if that of `point` is unknown.
+  bool is_before(const RestorePoint& point) const {
+    return (time && point.time != 0 && *time < point.time) || (revision && *revision < point.revision);
   }
-  bool is_reached_at(const RestorePoint& restore_point) const {
-    return (time && *time <= restore_point.time) || (revision && *revision <= restore_point.revision);
+  bool is_reached_at(const RestorePoint& point) const {
+    return (time && point.time != 0 && *time <= point.time) || (revision && *revision <= point.revision);
   }
 };
+// Parses a time with its zone, such as "2026-12-25T10:00:00Z", to Unix nanoseconds.
+std::optional<int64_t> parse_time(const std::string& text);
 
-// Returns the timeline from which to restore `target`. `name` selects a timeline by its TimelineId::text(). It may be
-// empty if the choice is unambiguous: only one timeline contains `target`, or the target is "latest" and the newest
-// timeline continues() all others. Errors: NotFound for an empty catalog, otherwise FailedPrecondition, listing the
-// available restore points.
+// Returns the timeline from which to restore `target`. `name` may be empty if only one contains the target. The latest
+// is the one that hasn't ended. Errors: NotFound for an empty catalog, otherwise FailedPrecondition, with the choices.
 absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, const std::string& name,
                                                       const RestoreTarget& target);
+// Returns the snapshots from which a replay may reach `target`, the best first.
+Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& target);
 
-// Returns the name of another timeline that `timeline` doesn't continue (see continues()), or an empty string. If there
-// is one, a restore of the latest state of `timeline` must select it by name.
-absl::StatusOr<std::string> find_diverged_timeline(ObjectStore& store, const StoredTimeline& timeline);
+// Returns a revision above all that clients of these timelines may have seen. It grows by a million each second, so it
+// is also above those of earlier restores, which the repository may know nothing about.
+Revision revision_after(const Catalog& catalog, const Manifest& manifest, int64_t now);
 
-// Returns a revision above all that clients of these timelines may have seen.
-Revision revision_after(const Catalog& catalog);
-
-// Deletes the objects that no restore to `cutoff` (Unix nanoseconds) or later needs, and partial uploads left by
-// crashes. Other timelines stay, because nothing proves that they belong to the same cluster.
-absl::Status delete_expired(ObjectStore& store, const StoredTimeline& timeline, int64_t cutoff);
+// True if both clocks say that `then` is at least `retention` ago.
+bool has_expired(Timestamp then, Timestamp now, env::Duration retention);
+// Returns the snapshot before which nothing is needed, or null. At least two snapshots remain.
+const ObjectInfo* oldest_needed_snapshot(const Objects& snapshots, Timestamp now, env::Duration retention);
 
 }  // namespace holdfast::backup

@@ -2,10 +2,10 @@
 
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
-#include <openssl/sha.h>
 #include <zstd.h>
 
 #include <algorithm>
+#include <array>
 #include <charconv>
 
 #include "base/check.h"
@@ -20,12 +20,9 @@ namespace holdfast::backup {
 namespace {
 
 constexpr std::string_view kMagic = "HFBACKUP";
-constexpr uint64_t kFormat = 1;
-constexpr size_t kNumberBytes = 8, kTagBytes = 16, kKeyBytes = 32;
+constexpr size_t kNumberBytes = 8, kSaltBytes = 16, kHeaderBytes = 32, kSignatureBytes = 17;
 // Limits the memory of a reader. The writer splits larger frames.
 constexpr size_t kFrameBytesMax = 1 << 20;
-// An object is fetched in ranges of this size, so that a broken connection repeats little.
-constexpr size_t kRangeBytes = 8 << 20;
 // A batch may end with a request of the largest size that Protobuf allows.
 constexpr size_t kBatchBytesMax = size_t{2200} << 20;
 // More log entries or time index entries than an uploader puts into a batch.
@@ -35,7 +32,7 @@ constexpr int kCompressionLevel = 1;
 const unsigned char* raw(std::string_view text) { return reinterpret_cast<const unsigned char*>(&*text.begin()); }
 
 absl::Status corrupted(const std::string& name, std::string_view why) {
-  return absl::DataLossError(fmt::format("the object {} is damaged: {}", name, why));
+  return absl::DataLossError(fmt::format("the object {} is corrupt: {}", name, why));
 }
 
 absl::StatusOr<std::string> read_range(ObjectStore& store, const std::string& name, uint64_t offset, size_t size) {
@@ -44,52 +41,12 @@ absl::StatusOr<std::string> read_range(ObjectStore& store, const std::string& na
   return bytes;
 }
 
-template <class Header, class Visit>
-void visit_fields(Header& h, Visit visit) {
-  const auto each = [&](auto&... field) { (visit(field), ...); };
-  each(h.timeline.cluster.value, h.timeline.number, h.sequence, h.key_id, h.salt[0], h.salt[1], h.began.time,
-       h.began.revision.value, h.previous.index.value, h.previous.digest, h.end.index.value, h.end.digest,
-       h.reached.time, h.reached.revision.value, h.log_bytes);
-}
+}  // namespace
 
-std::string encode_header(const ObjectHeader& header) {
-  std::string out(kMagic);
-  wire::append_le64(out, kFormat << 8 | static_cast<uint64_t>(header.kind));
-  visit_fields(header, [&](auto field) { wire::append_le64(out, static_cast<uint64_t>(field)); });
-  wire::append_le64(out, crc32c_extend(0, out));
-  CHECK(out.size() == kHeaderBytes);
-  return out;
-}
-
-absl::StatusOr<ObjectHeader> decode_header(const std::string& bytes, const std::string& name) {
-  constexpr size_t kChecked = kHeaderBytes - kNumberBytes;
-  if (bytes.size() != kHeaderBytes || !bytes.starts_with(kMagic) ||
-      wire::read_le64(&bytes[kChecked]) != crc32c_extend(0, std::string_view(bytes).substr(0, kChecked)))
-    return corrupted(name, "it has no valid header");
-  size_t at = kMagic.size();
-  const uint64_t format = wire::read_le64(&bytes[at]);
-  if ((format & ~uint64_t{1}) != kFormat << 8)
-    return absl::UnimplementedError(fmt::format("the object {} needs a later version of Holdfast", name));
-  ObjectHeader header{.kind = static_cast<ObjectKind>(format & 1)};
-  visit_fields(header, [&]<class Number>(Number& field) {
-    at += kNumberBytes;
-    field = static_cast<Number>(wire::read_le64(&bytes[at]));
-  });
-  if (header.name() != name) return corrupted(name, "it is a copy of " + header.name());
-  // So that sums and differences of them can't overflow.
-  for (const int64_t each :
-       {header.began.time, header.began.revision.value, header.reached.time, header.reached.revision.value})
-    if (each < 0 || each > INT64_MAX / 4 * 3) return corrupted(name, "a time or revision is out of range");
-  return header;
-}
-
-enum class Direction : uint8_t { decrypt, encrypt };
-
-// Works in place. The tag is at the end of `frame`. Returns false if it is wrong.
-bool run_cipher(Direction direction, const std::string& key, uint64_t number, std::span<char> frame) {
+bool run_cipher(Direction direction, const std::string& key, uint64_t nonce, std::span<char> frame) {
   if (frame.size() < kTagBytes) return false;
-  std::string nonce(4, '\0');
-  wire::append_le64(nonce, number);
+  std::string iv(4, '\0');
+  wire::append_le64(iv, nonce);
   const std::unique_ptr<EVP_CIPHER_CTX, decltype(&EVP_CIPHER_CTX_free)> owner(EVP_CIPHER_CTX_new(),
                                                                               EVP_CIPHER_CTX_free);
   EVP_CIPHER_CTX* const cipher = owner.get();
@@ -97,90 +54,94 @@ bool run_cipher(Direction direction, const std::string& key, uint64_t number, st
   const auto size = static_cast<int>(frame.size() - kTagBytes);
   const bool encrypts = direction == Direction::encrypt;
   int written = 0;
-  return EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), nullptr, raw(key), raw(nonce), encrypts ? 1 : 0) == 1 &&
+  return EVP_CipherInit_ex(cipher, EVP_aes_256_gcm(), nullptr, raw(key), raw(iv), encrypts ? 1 : 0) == 1 &&
          EVP_CipherUpdate(cipher, data, &written, data, size) == 1 &&
          (encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_SET_TAG, kTagBytes, data + size) == 1) &&
          EVP_CipherFinal_ex(cipher, data + size, &written) == 1 &&
          (!encrypts || EVP_CIPHER_CTX_ctrl(cipher, EVP_CTRL_AEAD_GET_TAG, kTagBytes, data + size) == 1);
 }
 
-}  // namespace
-
-absl::StatusOr<EncryptionKey> EncryptionKey::load(env::FileSystem& files, const std::string& path) {
-  if (path.empty()) return EncryptionKey();
-  const absl::StatusOr<std::string> text = env::read_file(files, path, 64 << 10);
-  if (!text.ok()) return invalid_argument(fmt::format("--backup-key-file: {}", message(text.status())));
-  if (trim(*text).size() < kKeyBytes)
-    return invalid_argument(fmt::format(
-        "--backup-key-file: {} has fewer than {} characters; `openssl rand -hex 32` makes a key", path, kKeyBytes));
-  return EncryptionKey(trim(*text));
-}
-
-uint64_t EncryptionKey::id() const { return secret_.empty() ? 0 : wire::read_le64(derive("key ID").data()) | 1; }
-
-std::string EncryptionKey::derive(std::string_view purpose) const {
-  if (secret_.empty()) return "";
+std::string derive_key(std::string_view secret, std::string_view purpose) {
   std::string key(kKeyBytes, '\0');
-  CHECK(HMAC(EVP_sha256(), secret_.data(), static_cast<int>(secret_.size()), raw(purpose), purpose.size(),
+  CHECK(HMAC(EVP_sha256(), raw(secret), static_cast<int>(secret.size()), raw(purpose), purpose.size(),
              reinterpret_cast<unsigned char*>(key.data()), nullptr) != nullptr);
   return key;
 }
 
-std::string TimelineId::text() const { return fmt::format("{:x}-{}", cluster.value, number); }
-
-std::optional<TimelineId> TimelineId::parse(std::string_view text) {
-  TimelineId id;
-  const char* const dash = std::from_chars(text.begin(), text.end(), id.cluster.value, 16).ptr;
-  if (dash != text.end()) std::from_chars(dash + 1, text.end(), id.number);
-  return id.text() == text && id.number <= UINT32_MAX ? std::optional(id) : std::nullopt;
+uint64_t short_mac(std::string_view secret, std::string_view text) {
+  return wire::read_le64(derive_key(secret, text).data());
 }
 
-std::string object_directory(const TimelineId& timeline, ObjectKind kind) {
-  return timeline.text() + (kind == ObjectKind::log ? "/log/" : "/snapshots/");
+std::string RepositoryKeys::sign(const std::string& name) const {
+  return fmt::format("{}-{:016x}", name, short_mac(names, "name " + name));
 }
 
-std::string name_of(const TimelineId& timeline, ObjectKind kind, uint64_t sequence) {
-  return fmt::format("{}{:012}", object_directory(timeline, kind), sequence);
+bool RepositoryKeys::has_signed(const std::string& name) const {
+  return names.empty() || name == sign(name.substr(0, name.size() - kSignatureBytes));
 }
 
-LogPosition position_of(const raft::Entry& entry, const EncryptionKey& key) {
-  std::string bytes;
+std::string object_directory(const std::string& timeline, ObjectKind kind) {
+  return timeline + (kind == ObjectKind::log ? "/log/" : "/snapshots/");
+}
+
+std::string shard_directory(const std::string& timeline, uint64_t shard) {
+  return fmt::format("{}/log/{:09}/", timeline, shard);
+}
+
+void ObjectInfo::choose_name(const RepositoryKeys& keys, env::SecretRandom& random) {
+  random.fill(&nonce, sizeof nonce);
+  name = keys.sign(fmt::format(
+      "{}{:012x}-{:x}-{:x}-{:x}-{:x}-{:x}-{:x}-{:x}-{:x}",
+      kind == ObjectKind::log ? shard_directory(timeline, sequence / kShardObjects) : object_directory(timeline, kind),
+      sequence, after.value, end.index.value, reached.revision.value, reached.time, uptime.count(), log_bytes,
+      end.digest, nonce));
+}
+
+std::optional<ObjectInfo> ObjectInfo::parse(const RepositoryKeys& keys, const std::string& directory,
+                                            const std::string& file) {
+  ObjectInfo object{.kind = directory.ends_with("/snapshots/") ? ObjectKind::snapshot : ObjectKind::log,
+                    .timeline = directory.substr(0, directory.find('/')),
+                    .name = directory + file};
+  std::string_view rest = file;
+  const auto take = [&]<class Number>(Number& field, uint64_t most = INT64_MAX / 2) {  // so that sums can't overflow
+    uint64_t number = UINT64_MAX;
+    const char* const end = std::from_chars(rest.begin(), rest.end(), number, 16).ptr;
+    if (end == rest.end() || *end != '-' || number > most) return false;
+    rest = {end + 1, rest.end()};
+    field = Number(number);
+    return true;
+  };
+  const bool is_valid = take(object.sequence) && take(object.after) && take(object.end.index) &&
+                        take(object.reached.revision.value) && take(object.reached.time) && take(object.uptime) &&
+                        take(object.log_bytes) && take(object.end.digest, UINT64_MAX) && take(object.nonce, UINT64_MAX);
+  if (!is_valid || rest.size() != kSignatureBytes - 1 || !keys.has_signed(object.name)) return std::nullopt;
+  return object;
+}
+
+LogPosition position_of(const raft::Entry& entry, const RepositoryKeys& keys) {
+  std::string bytes = "entry ";
   encode_entry(entry, bytes);
-  bytes += key.derive("position");
-  std::array<char, SHA256_DIGEST_LENGTH> digest = {};
-  SHA256(raw(bytes), bytes.size(), reinterpret_cast<unsigned char*>(digest.data()));
-  return {entry.index, wire::read_le64(digest.data())};
+  return {entry.index, short_mac(keys.names, bytes)};
 }
 
-std::string RestorePoint::text() const { return fmt::format("revision {} at {}", revision.value, utc_text(time)); }
-
-absl::StatusOr<ObjectHeader> read_header(ObjectStore& store, const std::string& name) {
-  const absl::StatusOr<std::string> bytes = read_range(store, name, 0, kHeaderBytes);
-  return bytes.ok() ? decode_header(*bytes, name) : bytes.status();
+std::string RestorePoint::text() const {
+  return fmt::format("revision {} at {}", revision.value, time == 0 ? "an unknown time" : utc_text(time));
 }
 
-absl::Status check_key(const ObjectHeader& header, const EncryptionKey& key) {
-  if (header.key_id == key.id()) return absl::OkStatus();
-  const std::string why =
-      header.key_id == 0 ? "isn't encrypted, so anybody may have written it; leave out --backup-key-file to accept that"
-      : key.id() == 0    ? "is encrypted; name its key with --backup-key-file"
-                         : fmt::format("needs the key {:016x}, but --backup-key-file has the wrong key {:016x}",
-                                       header.key_id, key.id());
-  return absl::UnauthenticatedError(fmt::format("the object {} {}", header.name(), why));
-}
-
-absl::StatusOr<ObjectWriter> ObjectWriter::create(ObjectStore& store, const EncryptionKey& key,
-                                                  const ObjectHeader& header) {
-  CHECK(header.key_id == key.id());
-  auto upload = store.create(header.name());
+absl::StatusOr<ObjectWriter> ObjectWriter::create(ObjectStore& store, const RepositoryKeys& keys,
+                                                  const std::string& name, env::SecretRandom& random) {
+  auto upload = store.create(name);
   RETURN_IF_ERROR(upload.status());
-  const std::string bytes = encode_header(header);
-  RETURN_IF_ERROR((*upload)->write(bytes));
+  std::string header(kMagic);
+  wire::append_le64(header, keys.data.size());
+  header.resize(kHeaderBytes);
+  random.fill(&header[kHeaderBytes - kSaltBytes], kSaltBytes);
+  RETURN_IF_ERROR((*upload)->write(header));
   ObjectWriter writer;
   writer.upload_ = *std::move(upload);
-  writer.key_ = key.derive(bytes);
-  writer.crc_ = crc32c_extend(0, std::string_view(bytes).substr(0, kHeaderBytes - kNumberBytes));
-  writer.stored_bytes_ = bytes.size();
+  if (!keys.data.empty()) writer.key_ = derive_key(keys.data.back(), name + header);
+  writer.crc_ = crc32c_extend(0, name + header);
+  writer.stored_bytes_ = header.size();
   return writer;
 }
 
@@ -210,19 +171,34 @@ absl::Status ObjectWriter::finish() {
   return upload_->finish();
 }
 
-absl::StatusOr<ObjectReader> ObjectReader::open(ObjectStore& store, const EncryptionKey& key, const std::string& name) {
+absl::StatusOr<ObjectReader> ObjectReader::open(ObjectStore& store, const RepositoryKeys& keys,
+                                                const std::string& name) {
   ObjectReader reader;
   reader.store_ = &store;
   reader.name_ = name;
-  const absl::StatusOr<std::string> bytes = reader.take(kHeaderBytes);
-  RETURN_IF_ERROR(bytes.status());
-  const absl::StatusOr<ObjectHeader> header = decode_header(*bytes, name);
+  const absl::StatusOr<std::string> header = reader.take(kHeaderBytes);
   RETURN_IF_ERROR(header.status());
-  RETURN_IF_ERROR(check_key(*header, key));
-  reader.header_ = *header;
-  reader.key_ = key.derive(*bytes);
-  reader.crc_ = crc32c_extend(0, std::string_view(*bytes).substr(0, kHeaderBytes - kNumberBytes));
+  reader.crc_ = crc32c_extend(0, name + *header);
+  const uint64_t key = wire::read_le64(&(*header)[kMagic.size()]);
+  if (!header->starts_with(kMagic) || (key == 0) != keys.data.empty()) return corrupted(name, "it has no valid header");
+  if (key > keys.data.size()) {
+    RETURN_IF_ERROR(reader.next_compressed_frame().status());  // its checksum covers the header
+    return absl::UnauthenticatedError(fmt::format("the object {} was written after a key rotation", name));
+  }
+  if (key > 0) reader.key_ = derive_key(keys.data[key - 1], name + *header);
   return reader;
+}
+
+absl::StatusOr<uint64_t> ObjectReader::check(ObjectStore& store, const RepositoryKeys& keys, const std::string& name,
+                                             uint64_t frames_max) {
+  absl::StatusOr<ObjectReader> reader = open(store, keys, name);
+  RETURN_IF_ERROR(reader.status());
+  for (; frames_max > 0; --frames_max) {
+    const absl::StatusOr<std::string> frame = reader->next_compressed_frame();
+    RETURN_IF_ERROR(frame.status());
+    if (ZSTD_getFrameContentSize(frame->data(), frame->size()) == 0) break;
+  }
+  return reader->offset_;
 }
 
 absl::StatusOr<std::string> ObjectReader::take(size_t size) {
@@ -236,11 +212,11 @@ absl::StatusOr<std::string> ObjectReader::take(size_t size) {
   return buffer_.substr(std::exchange(taken_, taken_ + size), size);
 }
 
-absl::StatusOr<std::string> ObjectReader::next_frame() {
+absl::StatusOr<std::string> ObjectReader::next_compressed_frame() {
   const absl::StatusOr<std::string> front = take(kNumberBytes);
   RETURN_IF_ERROR(front.status());
   const uint64_t crc_and_size = wire::read_le64(front->data());
-  size_t size = crc_and_size & UINT32_MAX;
+  const size_t size = crc_and_size & UINT32_MAX;
   if (size > ZSTD_compressBound(kFrameBytesMax) + kTagBytes) return corrupted(name_, "a length is wrong");
   absl::StatusOr<std::string> frame = take(size);
   RETURN_IF_ERROR(frame.status());
@@ -248,13 +224,26 @@ absl::StatusOr<std::string> ObjectReader::next_frame() {
   if (crc_ != crc_and_size >> 32) return corrupted(name_, "a checksum is wrong");
   if (!key_.empty()) {
     if (!run_cipher(Direction::decrypt, key_, frames_++, *frame)) return corrupted(name_, "somebody has changed it");
-    size -= kTagBytes;
+    frame->resize(size - kTagBytes);
   }
+  return frame;
+}
+
+absl::StatusOr<std::string> ObjectReader::next_frame() {
+  const absl::StatusOr<std::string> frame = next_compressed_frame();
+  RETURN_IF_ERROR(frame.status());
+  const size_t size = frame->size();
   const uint64_t length = ZSTD_getFrameContentSize(frame->data(), size);
   std::string bytes(std::min<uint64_t>(length, kFrameBytesMax), '\0');
   if (length != bytes.size() || ZSTD_decompress(bytes.data(), bytes.size(), frame->data(), size) != length)
     return corrupted(name_, "it can't be decompressed");
   return bytes;
+}
+
+absl::Status read_back(ObjectStore& store, const RepositoryKeys& keys, const std::string& name) {
+  absl::Status status = ObjectReader::check(store, keys, name).status();
+  if (absl::IsDataLoss(status)) store.remove({name}).IgnoreError();
+  return status;
 }
 
 // The numbers are stored as differences, which compress better.
@@ -269,7 +258,6 @@ void encode_time_index(std::span<const TimeIndexEntry> time_index, std::string& 
     writer.varint(mark.rules.release.minor);
     writer.varint(mark.rules.release.patch);
     writer.varint(mark.rules.last_alarm);
-    writer.varint(mark.is_late ? 1 : 0);
     last = mark;
   }
 }
@@ -295,11 +283,11 @@ std::optional<LogBatch> decode_batch(std::string_view bytes, Index previous) {
     index += number(UINT64_MAX - index);
     time += number();
     revision += number();
+    is_valid = is_valid && std::max(time, revision) <= INT64_MAX / 2;
     batch.time_index.push_back({Index(index),
                                 {static_cast<int64_t>(time), Revision(static_cast<int64_t>(revision))},
                                 {{static_cast<uint16_t>(number(UINT16_MAX)), static_cast<uint16_t>(number(UINT16_MAX))},
-                                 static_cast<uint8_t>(number(UINT8_MAX))},
-                                number(1) == 1});
+                                 static_cast<uint8_t>(number(UINT8_MAX))}});
   }
   while (is_valid && !bytes.empty()) {
     const Term term(number());
@@ -313,19 +301,21 @@ std::optional<LogBatch> decode_batch(std::string_view bytes, Index previous) {
   return batch;
 }
 
-absl::StatusOr<LogBatch> read_batch(ObjectReader& reader, const EncryptionKey& key) {
-  const ObjectHeader& header = reader.header();
+absl::StatusOr<LogObject> read_log_object(ObjectStore& store, const RepositoryKeys& keys, const ObjectInfo& object) {
+  absl::StatusOr<ObjectReader> reader = ObjectReader::open(store, keys, object.name);
+  RETURN_IF_ERROR(reader.status());
   std::string bytes;
   for (;;) {
-    const absl::StatusOr<std::string> frame = reader.next_frame();
+    const absl::StatusOr<std::string> frame = reader->next_frame();
     RETURN_IF_ERROR(frame.status());
     if (frame->empty()) break;
-    if (bytes.append(*frame).size() > kBatchBytesMax) return corrupted(header.name(), "it is too large");
+    if (bytes.append(*frame).size() > kBatchBytesMax) return corrupted(object.name, "it is too large");
   }
-  std::optional<LogBatch> batch = decode_batch(bytes, header.previous.index);
-  if (!batch || header.end != (batch->entries.empty() ? header.previous : position_of(batch->entries.back(), key)))
-    return corrupted(header.name(), "its entries are malformed");
-  return *std::move(batch);
+  std::optional<LogBatch> batch =
+      decode_batch(std::string_view(bytes).substr(std::min(bytes.size(), kNumberBytes)), object.after);
+  if (!batch || batch->entries.empty() || object.end != position_of(batch->entries.back(), keys))
+    return corrupted(object.name, "its entries are malformed");
+  return LogObject{{object.after, wire::read_le64(bytes.data())}, *std::move(batch)};
 }
 
 }  // namespace holdfast::backup

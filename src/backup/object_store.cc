@@ -17,6 +17,7 @@ class DirectoryStore final : public ObjectStore {
 
   absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override {
     const std::string path = root_ + name;
+    RETURN_IF_ERROR(check_root());
     RETURN_IF_ERROR(make_directory(env::parent_of(path)));
     const std::string partial = fmt::format("{}{}{}", path, kPartialSuffix, random_.next());
     auto file = files_.open(partial, env::OpenMode::create);
@@ -27,6 +28,7 @@ class DirectoryStore final : public ObjectStore {
   absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override {
     RETURN_IF_ERROR(check_running());
     const auto file = files_.open(root_ + name, env::OpenMode::read);
+    if (absl::IsNotFound(file.status())) RETURN_IF_ERROR(check_root());
     RETURN_IF_ERROR(file.status());
     const absl::StatusOr<uint64_t> length = (*file)->size();
     RETURN_IF_ERROR(length.status());
@@ -39,15 +41,19 @@ class DirectoryStore final : public ObjectStore {
 
   absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override {
     auto names = files_.list(root_ + directory);
-    return absl::IsNotFound(names.status()) ? std::vector<std::string>() : names;
+    if (names.ok()) return names;
+    RETURN_IF_ERROR(check_root());
+    const bool is_absent =
+        absl::IsNotFound(names.status()) ||
+        (!directory.empty() && !files_.is_directory(root_ + directory.substr(0, directory.size() - 1)).value_or(true));
+    return is_absent ? std::vector<std::string>() : names;
   }
 
-  absl::Status remove(const std::string& name) override {
-    RETURN_IF_ERROR(check_running());
-    if (const absl::Status status = files_.remove(root_ + name); !absl::IsNotFound(status)) RETURN_IF_ERROR(status);
-    // As in a bucket, directories disappear with their last object.
-    std::string directory = env::parent_of(name);
-    while (directory != "." && files_.remove(root_ + directory).ok()) directory = env::parent_of(directory);
+  absl::Status remove(const std::vector<std::string>& names) override {
+    for (const std::string& name : names) {
+      RETURN_IF_ERROR(check_running());
+      RETURN_IF_ERROR(remove_file(name));
+    }
     return absl::OkStatus();
   }
 
@@ -58,7 +64,9 @@ class DirectoryStore final : public ObjectStore {
    public:
     FileUpload(DirectoryStore& store, std::string path, std::string partial, std::unique_ptr<env::File> file)
         : store_(store), path_(std::move(path)), partial_(std::move(partial)), file_(std::move(file)) {}
-    ~FileUpload() override { store_.files_.remove(partial_).IgnoreError(); }
+    ~FileUpload() override {
+      if (!is_finished_) store_.remove_file(partial_.substr(store_.root_.size())).IgnoreError();
+    }
 
     absl::Status write(std::string_view bytes) override {
       RETURN_IF_ERROR(store_.check_running());
@@ -69,16 +77,11 @@ class DirectoryStore final : public ObjectStore {
     }
 
     absl::Status finish() override {
-      env::FileSystem& files = store_.files_;
       RETURN_IF_ERROR(file_->sync());
       file_.reset();
-      if (!files.link(partial_, path_).ok()) {
-        const absl::StatusOr<bool> exists = files.exists(path_);
-        RETURN_IF_ERROR(exists.status());
-        if (*exists) return absl::AlreadyExistsError(path_ + " exists already");
-        RETURN_IF_ERROR(files.rename(partial_, path_));  // the file system has no hard links
-      }
-      return files.sync_directory(env::parent_of(path_));
+      RETURN_IF_ERROR(env::rename_durably(store_.files_, partial_, path_));
+      is_finished_ = true;
+      return absl::OkStatus();
     }
 
    private:
@@ -86,9 +89,25 @@ class DirectoryStore final : public ObjectStore {
     const std::string path_, partial_;
     std::unique_ptr<env::File> file_;
     uint64_t size_ = 0;
+    bool is_finished_ = false;
   };
 
   absl::Status check_running() const { return cancelled_ ? absl::CancelledError("stopped") : absl::OkStatus(); }
+
+  // As in a bucket, directories disappear with their last object.
+  absl::Status remove_file(const std::string& name) {
+    if (const absl::Status status = files_.remove(root_ + name); !absl::IsNotFound(status)) RETURN_IF_ERROR(status);
+    std::string directory = env::parent_of(name);
+    while (directory != "." && files_.remove(root_ + directory).ok()) directory = env::parent_of(directory);
+    return absl::OkStatus();
+  }
+
+  absl::Status check_root() {
+    const absl::StatusOr<bool> exists = files_.exists(root_);
+    if (exists.value_or(true)) return exists.status();
+    return failed_precondition(
+        fmt::format("the directory {} doesn't exist; mount it, or create it for a new backup", root_));
+  }
 
   absl::Status make_directory(const std::string& path) {
     const absl::StatusOr<bool> exists = files_.exists(path);
@@ -106,6 +125,13 @@ class DirectoryStore final : public ObjectStore {
 };
 
 }  // namespace
+
+absl::Status put_object(ObjectStore& store, const std::string& name, std::string_view bytes) {
+  const auto upload = store.create(name);
+  RETURN_IF_ERROR(upload.status());
+  RETURN_IF_ERROR((*upload)->write(bytes));
+  return (*upload)->finish();
+}
 
 std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path) {
   return std::make_unique<DirectoryStore>(files, random, std::move(path));

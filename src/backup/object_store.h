@@ -16,6 +16,9 @@
 
 namespace holdfast::backup {
 
+inline constexpr size_t kRangeBytes = 8 << 20;  // so that a broken connection repeats little
+inline constexpr size_t kNameBytesMax = 220;    // of one segment of a name
+
 class ObjectStore {
  public:
   // Writes one object, which appears as a whole or not at all. Its store must outlive it.
@@ -23,7 +26,7 @@ class ObjectStore {
    public:
     virtual ~Upload() = default;
     virtual absl::Status write(std::string_view bytes) = 0;
-    // Makes the object durable. AlreadyExists if the name is taken, possibly by an earlier attempt of this request.
+    // Makes the object durable. Callers never use a name twice, so a store needs no conditional writes.
     virtual absl::Status finish() = 0;
   };
 
@@ -35,8 +38,13 @@ class ObjectStore {
   // Returns the objects and directories directly in `directory`, sorted and without slashes. `directory` is empty or
   // ends with a slash. One that doesn't exist is empty.
   virtual absl::StatusOr<std::vector<std::string>> list(const std::string& directory) = 0;
-  // OK if the object doesn't exist.
-  virtual absl::Status remove(const std::string& name) = 0;
+  // Deletes objects, with few requests if the store can. Missing ones are no error. May stop at the first error.
+  virtual absl::Status remove(const std::vector<std::string>& names) = 0;
+  // True if `directory` of a versioned bucket has had objects that are now deleted; false if the store doesn't tell.
+  virtual bool has_deleted_objects(const std::string& directory) { return false; }
+  // A hint that replaces the previous one: the caller will read these objects in this order, each from its beginning
+  // and in ranges of kRangeBytes.
+  virtual void prefetch(std::vector<std::string> names) {}
   // Any thread. Makes running and later calls fail soon.
   virtual void cancel() = 0;
 };
@@ -44,7 +52,10 @@ class ObjectStore {
 // A store may list a partial upload left by a crash, as the object's name followed by this suffix and a number.
 inline constexpr std::string_view kPartialSuffix = ".partial-";
 
-// Returns a store that keeps its objects as files under `path`. Writes fail with ResourceExhausted when the disk is
+absl::Status put_object(ObjectStore& store, const std::string& name, std::string_view bytes);
+
+// Returns a store that keeps its objects as files under `path`. It never creates that directory, because a mount may be
+// missing; calls then fail with FailedPrecondition. Writes fail with ResourceExhausted when the disk is
 // nearly full, because the member may use the same disk.
 std::unique_ptr<ObjectStore> open_directory_store(env::FileSystem& files, env::RandomSource& random, std::string path);
 

@@ -11,24 +11,47 @@ namespace holdfast::backup {
 
 namespace {
 
-bool is_unusable(const absl::Status& status) {
-  return is_lost(status) || absl::IsUnauthenticated(status) || absl::IsUnimplemented(status);
+// If the revision is the same at both ends of a period without times, and that is this short, the keys are certain.
+constexpr int64_t kIdleDoubtMax = env::Duration(std::chrono::minutes(2)).count();
+
+absl::Status missing_log(const std::string& timeline, Index after) {
+  return absl::NotFoundError(fmt::format("the log object after entry {} is missing in {}", after.value,
+                                         object_directory(timeline, ObjectKind::log)));
 }
 
-absl::Status check_follows(const ObjectHeader& header, const ObjectHeader& previous) {
-  if (header.follows(previous)) return absl::OkStatus();
-  return absl::DataLossError(fmt::format("the object {} doesn't continue {}; the store may ignore If-None-Match",
-                                         header.name(), previous.name()));
+void prefetch_objects(ObjectStore& store, const Objects& objects) {
+  std::vector<std::string> names(objects.size());
+  std::ranges::transform(objects, names.begin(), &ObjectInfo::name);
+  store.prefetch(std::move(names));
+}
+
+// Reads `next`, and checks that it continues `last`, and agrees with each of `logs` that ends within it.
+absl::StatusOr<LogBatch> read_link(const BackupReader& reader, const ObjectInfo& last, const ObjectInfo& next,
+                                   const Objects& logs) {
+  absl::StatusOr<LogObject> object = read_log_object(reader.store, reader.keys, next);
+  RETURN_IF_ERROR(object.status());
+  const auto check = [&](const ObjectInfo& other) {
+    const uint64_t count = other.end.index - next.after;
+    if (other.end == (count == 0 ? object->previous : position_of(object->batch.entries[count - 1], reader.keys)))
+      return absl::OkStatus();
+    return absl::DataLossError(fmt::format(
+        "the object {} contradicts {}, so two copies of the cluster have written them", next.name, other.name));
+  };
+  RETURN_IF_ERROR(check(last));
+  auto other =
+      std::ranges::upper_bound(logs, last.end.index, {}, [](const ObjectInfo& each) { return each.end.index; });
+  for (; other != logs.end() && other->end.index <= next.end.index; ++other)
+    if (other->end != next.end) RETURN_IF_ERROR(check(*other));
+  return std::move(object->batch);
 }
 
 // `file` may be null.
-absl::Status read_snapshot(const BackupReader& reader, const ObjectHeader& header, env::File* file) {
-  auto object = ObjectReader::open(reader.store, reader.key, header.name());
+absl::Status read_snapshot(const BackupReader& reader, const ObjectInfo& snapshot, env::File* file) {
+  auto object = ObjectReader::open(reader.store, reader.keys, snapshot.name);
   RETURN_IF_ERROR(object.status());
-  if (object->header() != header) return absl::DataLossError(fmt::format("the object {} has changed", header.name()));
   for (uint64_t size = 0;;) {
-    RETURN_IF_ERROR(
-        reader.progress(fmt::format("reading {}: {}", header.name(), human_bytes(static_cast<int64_t>(size)))));
+    RETURN_IF_ERROR(reader.progress(fmt::format("reading the snapshot of {}: {}", snapshot.reached.text(),
+                                                human_bytes(static_cast<int64_t>(size)))));
     const absl::StatusOr<std::string> frame = object->next_frame();
     if (!frame.ok() || frame->empty()) return frame.status();
     if (file != nullptr) RETURN_IF_ERROR(file->write_at(size, *frame));
@@ -36,57 +59,79 @@ absl::Status read_snapshot(const BackupReader& reader, const ObjectHeader& heade
   }
 }
 
+// Replays one timeline from one snapshot.
 class Replayer {
  public:
-  Replayer(const BackupReader& reader, const RestoreWorkspace& place, const RestoreTarget& target)
-      : reader_(reader), place_(place), target_(target), download_(place.directory + "/snapshot") {}
+  Replayer(const BackupReader& reader, const RestoreWorkspace& place, const StoredTimeline& timeline,
+           const RestoreTarget& target, const ReplayOptions& options)
+      : reader_(reader),
+        place_(place),
+        timeline_(timeline),
+        target_(target),
+        options_(options),
+        download_(place.directory + "/snapshot") {}
 
-  absl::StatusOr<Restored> run(const StoredTimeline& timeline) {
-    RETURN_IF_ERROR(download_snapshot(timeline));
+  absl::StatusOr<Restored> run(const ObjectInfo& snapshot) {
+    last_ = snapshot;
+    last_timed_ = snapshot.reached;
+    is_in_doubt_ = snapshot.reached.time == 0;
+    RETURN_IF_ERROR(find_chain());
+    RETURN_IF_ERROR(download_snapshot());
+    prefetch_objects(reader_.store, chain_);
     RETURN_IF_ERROR(import_snapshot());
-    while (!has_arrived() && last_.sequence < timeline.last_sequence) {
-      RETURN_IF_ERROR(reader_.progress(fmt::format("replaying object {} of {}: {}", last_.sequence + 1,
-                                                   timeline.last_sequence, result_.restore_point.text())));
-      const absl::Status status = replay_next();
-      if (is_unusable(status))
-        return make_status(status.code(), fmt::format("{}. The latest moment before it that can be restored is {}",
-                                                      message(status), last_.reached.text()));
-      RETURN_IF_ERROR(status);
+    has_snapshot_ = true;
+    for (size_t i = 0; i < chain_.size() && !has_arrived(); ++i) {
+      RETURN_IF_ERROR(reader_.progress(
+          fmt::format("replaying object {} of {}: {}", i + 1, chain_.size(), result_.restore_point.text())));
+      const absl::StatusOr<LogBatch> batch = read_link(reader_, last_, chain_[i], logs_);
+      if (!batch.ok()) return is_unusable(batch.status()) ? stop_at(batch.status()) : batch.status();
+      RETURN_IF_ERROR(replay(chain_[i], *batch));
     }
-    if (!has_arrived() && !target_.is_latest())
-      return failed_precondition("the backup ends with " + last_.reached.text());
+    if (!has_arrived() && last_.end.index < timeline_.head()->end.index)
+      return stop_at(missing_log(timeline_.info.name, last_.end.index));
+    if (!has_arrived() && !target_.is_latest()) return refuse_time();
     follow_rules({});  // the new cluster has no etcd member
     RETURN_IF_ERROR(result_.machine->close());
     return std::move(result_);
   }
+  bool has_snapshot() const { return has_snapshot_; }
 
  private:
-  bool has_arrived() const { return has_passed_ || target_.is_reached_at(result_.restore_point); }
+  bool has_arrived() const { return has_passed_ || (target_.revision && target_.is_reached_at(result_.restore_point)); }
 
-  absl::Status download_snapshot(const StoredTimeline& timeline) {
-    std::vector<ObjectHeader> usable(timeline.snapshots.rbegin(), timeline.snapshots.rend());
-    std::erase_if(usable, [&](const ObjectHeader& each) { return target_.is_before(each.reached); });
-    // A snapshot at the wanted revision may have later compactions, leases and users.
-    if (target_.revision) {
-      const auto earlier =
-          std::ranges::find_if(usable, [&](const ObjectHeader& each) { return !target_.is_reached_at(each.reached); });
-      if (earlier != usable.end() && !timeline.last_gap_after(earlier->sequence))
-        std::rotate(usable.begin(), earlier, earlier + 1);
-      else
-        std::reverse(usable.begin(), earlier);
+  absl::Status stop_at(const absl::Status& fault) const {
+    return make_status(fault.code(),
+                       fmt::format("{}. The last restore point before it is {}", message(fault), last_.reached.text()));
+  }
+
+  absl::Status refuse_time() const {
+    return failed_precondition(fmt::format(
+        "no confirmed clock covers that time, because of a restart, a lagging member or clocks that differed. The "
+        "candidates are from {} to revision {}; choose one with --to-revision",
+        last_timed_.text(), result_.restore_point.revision.value));
+  }
+
+  absl::Status find_chain() {
+    const auto is_later = [&](const ObjectInfo& each) { return target_.is_before(each.reached); };
+    const auto later = std::ranges::find_if(timeline_.snapshots, is_later);
+    if (last_.name == timeline_.snapshots.back().name) {
+      logs_ = timeline_.recent_logs;
+    } else {
+      auto listing = list_logs(reader_.store, reader_.keys, timeline_, last_.sequence,
+                               later == timeline_.snapshots.end() ? UINT64_MAX : later->sequence);
+      RETURN_IF_ERROR(listing.status());
+      logs_ = std::move(listing->objects);
     }
-    absl::Status status = absl::NotFoundError("there is no snapshot before that moment");
-    for (const ObjectHeader& header : usable) {
-      if (&header != usable.data()) place_.environment.logger.warn(fmt::format("{}; trying another", message(status)));
-      const auto file = place_.environment.files.open(download_, env::OpenMode::create_or_open);
-      RETURN_IF_ERROR(file.status());
-      RETURN_IF_ERROR((*file)->truncate(0));
-      last_ = header;
-      status = read_snapshot(reader_, header, file->get());
-      if (!is_lost(status)) return status;
-    }
-    return make_status(status.code(),
-                       fmt::format("{}. No earlier moment of this history can be restored", message(status)));
+    chain_ = chain_after(logs_, last_.end.index);
+    if (const auto last = std::ranges::find_if(chain_, is_later); last != chain_.end())
+      chain_.erase(last + 1, chain_.end());
+    has_passed_ = target_.time == last_.reached.time;
+    return absl::OkStatus();
+  }
+
+  absl::Status download_snapshot() {
+    const auto file = place_.environment.files.open(download_, env::OpenMode::create);
+    return file.ok() ? read_snapshot(reader_, last_, file->get()) : file.status();
   }
 
   absl::Status import_snapshot() {
@@ -106,52 +151,59 @@ class Replayer {
     file->reset();
     RETURN_IF_ERROR(place_.environment.files.remove(download_));
     auto machine =
-        recovery::OfflineMachine::open(place_.environment, place_.process, *std::move(engine), last_.timeline.cluster,
+        recovery::OfflineMachine::open(place_.environment, place_.process, *std::move(engine), timeline_.info.cluster,
                                        recovery::OfflineMachine::Compactions::at_once);
     RETURN_IF_ERROR(machine.status());
     result_ = {*std::move(machine), last_.reached};
     return check_revision(last_, last_.reached.revision);
   }
 
-  absl::Status check_revision(const ObjectHeader& header, Revision expected) const {
+  absl::Status check_revision(const ObjectInfo& object, Revision expected) const {
     const Revision found = result_.machine->store().current_revision();
     if (found == expected) return absl::OkStatus();
-    return absl::DataLossError(fmt::format("the object {} leads to revision {}, where the cluster had {}",
-                                           header.name(), found.value, expected.value));
+    return absl::DataLossError(fmt::format("the object {} leads to revision {}, where the cluster had {}", object.name,
+                                           found.value, expected.value));
   }
 
-  absl::Status replay_next() {
-    auto object =
-        ObjectReader::open(reader_.store, reader_.key, name_of(last_.timeline, ObjectKind::log, last_.sequence + 1));
-    RETURN_IF_ERROR(object.status());
-    const ObjectHeader& header = object->header();
-    RETURN_IF_ERROR(check_follows(header, last_));
-    const absl::StatusOr<LogBatch> batch = read_batch(*object, reader_.key);
-    RETURN_IF_ERROR(batch.status());
+  // The replay has reached `time`, which may be unknown. Sets has_passed_ if that is after the target.
+  absl::Status pass_time(int64_t time) {
+    has_passed_ = target_.time && time > *target_.time;
+    if (has_passed_) {
+      const bool was_idle =
+          last_timed_.revision == result_.restore_point.revision && time - last_timed_.time <= kIdleDoubtMax;
+      result_.restore_point.time = target_.time.value_or(0);
+      return is_in_doubt_ && !was_idle ? refuse_time() : absl::OkStatus();
+    }
+    result_.restore_point.time = time;
+    is_in_doubt_ = time == 0;
+    if (!is_in_doubt_) last_timed_ = result_.restore_point;
+    return absl::OkStatus();
+  }
+
+  absl::Status replay(const ObjectInfo& object, const LogBatch& batch) {
     recovery::OfflineMachine& machine = *result_.machine;
-    auto mark = batch->time_index.begin();
-    for (size_t i = 0; i < batch->entries.size(); ++i) {
-      const raft::Entry& entry = batch->entries[i];
+    auto mark = batch.time_index.begin();
+    const size_t first = last_.end.index - object.after;
+    for (size_t i = first; i < batch.entries.size() && !has_arrived(); ++i) {
+      const raft::Entry& entry = batch.entries[i];
       while (mark->index < entry.index) ++mark;
-      has_passed_ = target_.time ? target_.is_before(mark->restore_point) && is_request(entry)
-                                 : target_.is_reached_at(result_.restore_point);
-      if (has_passed_ && target_.time && mark->is_late)
-        return failed_precondition(fmt::format("a restart has lost the times between {} and {}; use --to-revision",
-                                               result_.restore_point.text(), mark->restore_point.text()));
-      if (has_passed_) return absl::OkStatus();
+      if (is_request(entry)) RETURN_IF_ERROR(pass_time(mark->restore_point.time));
+      if (has_passed_) break;
       constexpr size_t kAhead = apply::StateMachine::kExpectedMax;
-      if (i % kAhead == 0) machine.state().expect(&entry, std::min(kAhead, batch->entries.size() - i));
+      if ((i - first) % kAhead == 0) machine.state().expect(&entry, std::min(kAhead, batch.entries.size() - i));
       follow_rules(mark->rules);
       RETURN_IF_ERROR(machine.apply(entry));
       ++result_.entries;
-      result_.restore_point.revision = machine.store().current_revision();
-      // The log entries that a TimeIndexEntry covers may continue in the next object.
-      if (!target_.time || (mark->index == entry.index && !target_.is_before(mark->restore_point)))
-        result_.restore_point.time = mark->restore_point.time;
-      if (mark->index == entry.index) RETURN_IF_ERROR(check_revision(header, mark->restore_point.revision));
+      const Revision before = std::exchange(result_.restore_point.revision, machine.store().current_revision());
+      if (!is_in_doubt_) last_timed_ = result_.restore_point;
+      if (options_.on_revision && before != result_.restore_point.revision)
+        options_.on_revision(machine.store(), result_.restore_point);
+      if (mark->index == entry.index) RETURN_IF_ERROR(check_revision(object, mark->restore_point.revision));
     }
-    last_ = header;
-    if (!target_.revision) result_.restore_point.time = std::min(header.reached.time, target_.time.value_or(INT64_MAX));
+    last_ = object;
+    if (has_arrived() || object.reached.time == 0) return absl::OkStatus();
+    RETURN_IF_ERROR(pass_time(object.reached.time));
+    has_passed_ = has_passed_ || target_.time == object.reached.time;
     return absl::OkStatus();
   }
 
@@ -166,99 +218,91 @@ class Replayer {
 
   const BackupReader& reader_;
   const RestoreWorkspace& place_;
+  const StoredTimeline& timeline_;
   const RestoreTarget target_;
+  const ReplayOptions& options_;
   const std::string download_;
-  ObjectHeader last_;        // the last object that was applied as a whole
-  bool has_passed_ = false;  // the next entry is after the target
+  Objects logs_, chain_;
+  ObjectInfo last_;           // the last object that was applied as a whole
+  RestorePoint last_timed_;   // the last state whose time is known
+  bool is_in_doubt_ = false;  // entries without a time were applied since then
+  bool has_snapshot_ = false;
+  bool has_passed_ = false;  // the next entry is after the target time
   Restored result_;
 };
 
-class Verifier {
- public:
-  Verifier(const BackupReader& reader, const StoredTimeline& timeline) : reader_(reader), timeline_(timeline) {}
-
-  absl::StatusOr<Verification> run() {
-    result_.faults = timeline_.faults;
-    if (timeline_.snapshots.empty()) {
-      result_.faults.push_back(
-          absl::NotFoundError("a snapshot is missing in " + object_directory(timeline_.id, ObjectKind::snapshot)));
-      return result_;
-    }
-    if (absl::Status status = check_key(timeline_.snapshots.back(), reader_.key); !status.ok())
-      return Verification{.faults = {std::move(status)}};
-    sequence_ = timeline_.snapshots.front().sequence;
-    for (const ObjectHeader& snapshot : timeline_.snapshots) {
-      RETURN_IF_ERROR(check_logs_to(snapshot.sequence));
-      const absl::Status status = read_snapshot(reader_, snapshot, nullptr);
+absl::StatusOr<Verification> verify_listed(const BackupReader& reader, const StoredTimeline& timeline) {
+  Verification result;
+  if (timeline.snapshots.empty()) {
+    result.faults.push_back(!timeline.error.ok()
+                                ? timeline.error
+                                : absl::NotFoundError("a snapshot is missing in " +
+                                                      object_directory(timeline.info.name, ObjectKind::snapshot)));
+    return result;
+  }
+  const auto logs = list_logs(reader.store, reader.keys, timeline, timeline.snapshots.front().sequence);
+  RETURN_IF_ERROR(logs.status());
+  const auto note = [&](const absl::Status& status) {
+    if (status.ok()) ++result.objects;
+    if (is_unusable(status)) result.faults.push_back(status);
+    return is_unusable(status) ? absl::OkStatus() : status;
+  };
+  ObjectInfo last;  // of the last range
+  for (const ObjectInfo& snapshot : timeline.snapshots) {
+    absl::Status status = read_snapshot(reader, snapshot, nullptr);
+    RETURN_IF_ERROR(note(status));
+    if (!status.ok() || snapshot.end.index <= last.end.index) continue;
+    last = snapshot;
+    const Objects chain = chain_after(logs->objects, snapshot.end.index);
+    prefetch_objects(reader.store, chain);
+    for (size_t i = 0; i < chain.size() && status.ok(); ++i) {
+      RETURN_IF_ERROR(reader.progress(fmt::format("reading object {} of {}", i + 1, chain.size())));
+      status = read_link(reader, last, chain[i], logs->objects).status();
       RETURN_IF_ERROR(note(status));
-      if (!status.ok()) continue;
-      if (!last_ || last_->end != snapshot.end) result_.ranges.emplace_back(snapshot.reached, snapshot.reached);
-      last_ = snapshot;
+      if (status.ok()) last = chain[i];
     }
-    RETURN_IF_ERROR(check_logs_to(timeline_.last_sequence));
-    return result_;
+    if (status.ok() && last.end.index < timeline.head()->end.index)
+      result.faults.push_back(missing_log(timeline.info.name, last.end.index));
+    result.ranges.emplace_back(snapshot.reached, last.reached);
   }
-
- private:
-  absl::Status note(const absl::Status& status) {
-    if (status.ok()) ++result_.objects;
-    if (!is_unusable(status)) return status;
-    if (std::ranges::count(timeline_.faults, status) == 0) result_.faults.push_back(status);
-    return absl::OkStatus();
-  }
-
-  absl::Status check_logs_to(uint64_t end) {
-    while (sequence_ < end) {
-      RETURN_IF_ERROR(reader_.progress(fmt::format("reading object {} of {}", ++sequence_, timeline_.last_sequence)));
-      absl::Status status = check_log();
-      if (!status.ok()) last_.reset();
-      if (absl::IsNotFound(status)) {
-        const auto next = std::ranges::upper_bound(timeline_.logs, sequence_);
-        const uint64_t more = (next == timeline_.logs.end() ? end : std::min(end, *next - 1)) - sequence_;
-        if (more > 0) status = absl::NotFoundError(fmt::format("{}, and {} after it", message(status), more));
-        sequence_ += more;
-      }
-      RETURN_IF_ERROR(note(status));
-    }
-    return absl::OkStatus();
-  }
-
-  absl::Status check_log() {
-    auto object = ObjectReader::open(reader_.store, reader_.key, name_of(timeline_.id, ObjectKind::log, sequence_));
-    RETURN_IF_ERROR(object.status());
-    RETURN_IF_ERROR(read_batch(*object, reader_.key).status());
-    if (!last_) return absl::OkStatus();
-    RETURN_IF_ERROR(check_follows(object->header(), *last_));
-    last_ = object->header();
-    result_.ranges.back().second = object->header().reached;
-    return absl::OkStatus();
-  }
-
-  const BackupReader& reader_;
-  const StoredTimeline& timeline_;
-  uint64_t sequence_ = 0;
-  std::optional<ObjectHeader> last_;  // at sequence_, if that can be restored
-  Verification result_;
-};
+  return result;
+}
 
 }  // namespace
 
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
-                                 const StoredTimeline& timeline, const RestoreTarget& target) {
-  return Replayer(reader, place, target).run(timeline);
+                                 const StoredTimeline& timeline, const RestoreTarget& target,
+                                 const ReplayOptions& options) {
+  absl::Status first_error, last_error;
+  Index failed_from;  // a replay from this snapshot has failed, and so would one from an earlier snapshot
+  for (const ObjectInfo& snapshot : choose_snapshots(timeline, options.from.value_or(target))) {
+    if (snapshot.end.index <= failed_from) continue;
+    if (!last_error.ok()) {
+      place.environment.logger.warn(fmt::format("{}; trying another snapshot", message(last_error)));
+      env::FileSystem& files = place.environment.files;
+      for (const std::string& name : files.list(place.directory).value_or(std::vector<std::string>()))
+        RETURN_IF_ERROR(files.remove_all(place.directory + "/" + name));
+    }
+    Replayer replayer(reader, place, timeline, target, options);
+    absl::StatusOr<Restored> restored = replayer.run(snapshot);
+    if (!is_unusable(restored.status()) || (replayer.has_snapshot() && options.from)) return restored;
+    first_error.Update(last_error = restored.status());
+    if (replayer.has_snapshot()) failed_from = snapshot.end.index;
+  }
+  return first_error.ok() ? absl::NotFoundError("there is no snapshot before that restore point") : first_error;
 }
 
 absl::StatusOr<Verification> verify(const BackupReader& reader, const StoredTimeline& timeline) {
   for (StoredTimeline listed = timeline;;) {
-    absl::StatusOr<Verification> found = Verifier(reader, listed).run();
+    absl::StatusOr<Verification> found = verify_listed(reader, listed);
     if (!found.ok() || std::ranges::none_of(found->faults, absl::IsNotFound) || listed.snapshots.empty()) return found;
     // The missing objects may have expired meanwhile.
-    absl::StatusOr<StoredTimeline> again = read_timeline(reader.store, timeline.id);
-    RETURN_IF_ERROR(again.status());
-    if (again->snapshots.empty() || again->snapshots.front().sequence <= listed.snapshots.front().sequence ||
-        listed.snapshots.front().sequence > timeline.last_sequence)
+    StoredTimeline again = list_timeline(reader.store, reader.keys, timeline.info);
+    RETURN_IF_ERROR(again.error);
+    const Index first = listed.snapshots.front().end.index;
+    if (again.snapshots.empty() || again.snapshots.front().end.index <= first || first > timeline.head()->end.index)
       return found;
-    listed = *std::move(again);
+    listed = std::move(again);
   }
 }
 

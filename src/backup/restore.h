@@ -19,7 +19,7 @@ using ShowProgress = std::function<absl::Status(const std::string&)>;
 
 struct BackupReader {
   ObjectStore& store;
-  const EncryptionKey& key;
+  const RepositoryKeys& keys;
   ShowProgress progress = [](const std::string&) { return absl::OkStatus(); };
 };
 
@@ -41,11 +41,20 @@ struct Restored {
   uint64_t entries = 0;        // that were replayed
 };
 
+struct ReplayOptions {
+  std::optional<RestoreTarget> from =
+      {};  // begin with a snapshot before this point, instead of the one nearest the target
+  // Called after each entry that creates a revision, before any later compaction.
+  std::function<void(mvcc::Store&, const RestorePoint&)> on_revision = {};
+};
+
 // Builds the database as of `target` in place.database(). For a target revision, the replay stops right after the entry
 // that created that revision. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
-// names it, and the latest restore point before it.
+// names it, and the latest restore point before it. A time that no confirmed clock covers is refused with
+// FailedPrecondition and the candidate revisions.
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,
-                                 const StoredTimeline& timeline, const RestoreTarget& target);
+                                 const StoredTimeline& timeline, const RestoreTarget& target,
+                                 const ReplayOptions& options = {});
 
 struct Verification {
   uint64_t objects = 0;  // that are intact

@@ -64,7 +64,7 @@ struct MemberConfig {
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup
-  std::string restore_from_backup;  // --restore-from-backup
+  std::string restore_from_backup;  // that flag and a digest of its source, on which the members must agree
   uint64_t leader_priority = 1;     // --leader-priority: higher values are preferred as leader; 0 avoids leading
   std::vector<std::string> advertise_peer_urls;
   std::vector<std::string> advertise_client_urls;

@@ -91,7 +91,8 @@ struct MemberStatus {
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
   MemberHealth health = {};
-  int64_t unix_ms = 0;  // its clock; 0: unknown
+  std::string backup = {};  // an encoded backup::PeerState; empty without --backup-url
+  int64_t unix_ms = 0;      // its clock; 0: unknown
 };
 
 // True if the response to a status request shows an etcd member, which doesn't have that endpoint.

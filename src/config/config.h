@@ -136,7 +136,9 @@ struct ServerConfig {
   bool pre_vote = false;
   int64_t max_learners = 0;
   bool learner_serves_clients = false;
-  std::string backup_url, backup_key_file, restore_from_backup;
+  std::string backup_url, backup_key_file, restore_from_backup, restore_source, restore_key_file;
+  const std::string& restore_url() const { return restore_source.empty() ? backup_url : restore_source; }
+  bool backup_unencrypted = false;
   env::Duration backup_interval{}, backup_retention{};
   std::string max_cluster_version;
   std::string auto_compaction_mode;

@@ -170,17 +170,26 @@ const ServerFlag kFlags[] = {
      "While this member is a learner, it serves watches and linearizable reads and forwards writes, like a follower. "
      "etcd has no such flag."},
     {"backup-url", at<&C::backup_url>, "", "", built, clustering, "",
-     "Backs the cluster up continuously to s3://BUCKET/PREFIX, or to a directory. etcd has no such flag."},
+     "Backs the cluster up continuously to s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX, or a directory that "
+     "all members share. etcd has no such flag."},
     {"backup-interval", at<&C::backup_interval>, "10s", "", built, clustering, "",
      "Time between uploads of new log entries, from 1s to 1h. etcd has no such flag."},
     {"backup-retention", at<&C::backup_retention>, "168h0m0s", "", built, clustering, "",
-     "Deletes from the backup what no restore within this time needs; 0 keeps everything. etcd has no such flag."},
+     "How far back you can restore. Older backup data is deleted; 0 keeps it forever. etcd has no such flag."},
     {"backup-key-file", at<&C::backup_key_file>, "", "", built, clustering, "",
-     "Encrypts the backup with the key in this file, of at least 32 random characters. etcd has no such flag."},
+     "Encrypts the backup with the key in this file, of at least 32 random characters. Replace the file on all members "
+     "to rotate the key. etcd has no such flag."},
+    {"backup-unencrypted", at<&C::backup_unencrypted>, "false", "", built, clustering, "",
+     "Allows a backup without --backup-key-file, which shows all keys and values to its readers. etcd has no such "
+     "flag."},
     {"restore-from-backup", at<&C::restore_from_backup>, "", "", built, clustering, "",
-     "With --initial-cluster-state=auto, a cluster whose members are all empty starts from its backup: 'latest', the "
-     "name "
-     "of a history, or 'if-any', which starts empty if there is none. etcd has no such flag."},
+     "With --initial-cluster-state=auto, a cluster whose members are all empty starts from a backup: 'latest', a time, "
+     "a revision, a timeline, or 'if-any', which starts empty if there is none. etcd has no such flag."},
+    {"restore-source", at<&C::restore_source>, "", "", built, clustering, "",
+     "The backup that --restore-from-backup reads, and never writes. The default is --backup-url. etcd has no such "
+     "flag."},
+    {"restore-key-file", at<&C::restore_key_file>, "", "", built, clustering, "",
+     "The key of --restore-source, or 'none'. The default is --backup-key-file. etcd has no such flag."},
     {"max-cluster-version", at<&C::max_cluster_version>, "", "", built, clustering, "",
      "Keeps the cluster's version from rising above X.Y, so that each member can return to that release of etcd. "
      "etcd has no such flag."},

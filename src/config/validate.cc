@@ -182,9 +182,14 @@ absl::Status check_timing(const ServerConfig& config) {
 }
 
 absl::Status check_backup(const ServerConfig& config) {
-  if (config.backup_url.empty() && !config.restore_from_backup.empty())
-    return refuse("--restore-from-backup needs --backup-url");
-  if (config.backup_url.empty() && !config.backup_key_file.empty())
+  if (config.restore_url().empty() && !config.restore_from_backup.empty())
+    return refuse("--restore-from-backup needs --backup-url or --restore-source");
+  if (config.restore_from_backup.empty() && !(config.restore_source + config.restore_key_file).empty())
+    return refuse("--restore-source and --restore-key-file need --restore-from-backup");
+  if (!config.backup_url.empty() && config.backup_key_file.empty() && !config.backup_unencrypted)
+    return refuse(
+        "--backup-url needs --backup-key-file, or --backup-unencrypted to store all keys and values in plain text");
+  if (config.restore_url().empty() && !config.backup_key_file.empty())
     return refuse("--backup-key-file needs --backup-url");
   if (!config.restore_from_backup.empty() && config.initial_cluster_state != "auto")
     return refuse("--restore-from-backup needs --initial-cluster-state=auto");

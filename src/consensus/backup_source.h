@@ -3,6 +3,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <string>
 
 #include "consensus/apply_owner.h"
@@ -30,7 +31,7 @@ struct BackupSource {
   // The backend quota, if the database's free pages count towards it (MemberConfig::quota_like_etcd); otherwise
   // negative.
   int64_t file_bytes_max;
-  Index last_index_at_start;  // the last index in the WAL when the member was opened
+  std::function<std::string()>& status;  // the backup sets it to a thread-safe source of MemberStatus::backup
 };
 
 }  // namespace holdfast::consensus

@@ -14,7 +14,8 @@ constexpr std::string_view kMemberFiles[] = {
     "#-#.snap",        "#.snap.db",        "tmp*",      "tmp#-*",  // snapshots and their downloads (wal/snap_file.h)
     "db.damaged",      "#-#.wal.replaced",                         // what a repair has replaced
     "db.tmp-holdfast", "doctor.tmp",       ".touch",               // temporary files of the tools and of startup
-    "tokens",          "format-*",         "cluster-*", "wal-witness", "scrub", "last-start", "last-start.tmp"};
+    "tokens",          "format-*",         "cluster-*", "wal-witness", "scrub",
+    "last-start",      "last-start.tmp",   "backup",    "backup.tmp"};
 constexpr std::string_view kPreservedFiles[] = {
     "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb_engine.h).

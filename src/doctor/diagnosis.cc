@@ -473,9 +473,8 @@ class ClusterChecks {
     if (!member.inspection.has_backup()) return;
     const auto& state = member.inspection.backup();
     const std::string age = go_duration(std::chrono::seconds(state.age_ms() / 1000));
-    const std::string seen = state.is_restorable()
-                                 ? fmt::format("The newest moment that it knows to be restorable is {} old.", age)
-                                 : fmt::format("It has known no complete backup for {}.", age);
+    const std::string seen = state.is_restorable() ? fmt::format("The newest restore point is {} old.", age)
+                                                   : fmt::format("It has known no complete backup for {}.", age);
     const std::string advice = fmt::format(
         "Read its log, and check the store and the credentials. The backup continues by itself. `holdfastutl backup "
         "list "
@@ -492,11 +491,18 @@ class ClusterChecks {
           "The backup continues with a new snapshot, but earlier restore points may be gone.",
           "Check the store's mount and lifecycle rules, and run `holdfastutl backup verify`. A restart of the member "
           "clears this finding.");
-    if (!state.rival().empty())
-      add(Severity::warning, "backup-ambiguous",
-          fmt::format("The backup's URL also has the history {}, which may be another cluster's.", state.rival()),
-          fmt::format("A restore gets this cluster's history only by its name, {}.", state.history()),
-          "Give each cluster its own prefix. If the other history has ended, move its folder elsewhere.");
+    if (!state.warning().empty())
+      add(Severity::warning, "backup-degraded",
+          fmt::format("{} has audited the backup: {}.", member.name(), state.warning()),
+          "The latest restore point isn't affected.",
+          "Check the store's lifecycle rules, locks and permissions. `holdfastutl backup verify` shows what can be "
+          "restored.");
+    if (state.is_contested())
+      add(Severity::critical, "backup-ambiguous",
+          "Another cluster has also claimed the backup, probably a copy of this one.",
+          fmt::format("Nothing expires, and a restore must name this cluster's timeline, {}.", state.timeline()),
+          fmt::format("Stop the copy, or give it its own --backup-url. Then run {} on the real cluster.",
+                      command_("backup adopt")));
   }
 
   void check_disk(const MemberReport& member) {

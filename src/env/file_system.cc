@@ -24,6 +24,15 @@ absl::StatusOr<std::vector<std::string>> list_if_present(FileSystem& files, cons
   return names;
 }
 
+absl::Status replace_file(FileSystem& files, const std::string& path, std::string_view bytes) {
+  const auto file = files.open(path + ".tmp", OpenMode::create_or_open);
+  RETURN_IF_ERROR(file.status());
+  RETURN_IF_ERROR((*file)->truncate(0));
+  RETURN_IF_ERROR((*file)->write_at(0, bytes));
+  RETURN_IF_ERROR((*file)->sync());
+  return rename_durably(files, path + ".tmp", path);
+}
+
 absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to) {
   const absl::Status renamed = files.rename(from, to);
   return renamed.ok() ? files.sync_directory(parent_of(to)) : renamed;

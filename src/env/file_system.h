@@ -113,6 +113,9 @@ absl::StatusOr<std::vector<std::string>> list_if_present(FileSystem& files, cons
 // Renames a file, and syncs the directory of `to`.
 absl::Status rename_durably(FileSystem& files, const std::string& from, const std::string& to);
 
+// Replaces a small file atomically and durably, by way of `path` + ".tmp".
+absl::Status replace_file(FileSystem& files, const std::string& path, std::string_view bytes);
+
 // Reads a whole file. Returns ResourceExhausted if it is larger than `limit_bytes`.
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes);
 

@@ -1,5 +1,6 @@
 #include "member/backup_restore.h"
 
+#include "absl/strings/numbers.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "datadir/member_identity.h"
@@ -8,9 +9,24 @@
 
 namespace holdfast::member {
 
-BackupRestore::BackupRestore(const BackupParts& backup, const cluster::MemberConfig& config,
+absl::StatusOr<RestoreChoice> parse_restore_choice(const std::string& text) {
+  if (text == "latest" || text == "if-any") return RestoreChoice();
+  if (backup::timeline_number(text) != 0) return RestoreChoice{text};
+  const size_t at = text.find('@');
+  const std::string point = text.substr(at + 1);
+  RestoreChoice choice{at == std::string::npos ? "" : text.substr(0, at), {.time = backup::parse_time(point)}};
+  if (int64_t revision = 0; absl::SimpleAtoi(point, &revision) && revision > 0)
+    choice.target.revision = Revision(revision);
+  if (!choice.target.is_latest() && (at == std::string::npos || backup::timeline_number(choice.timeline) != 0))
+    return choice;
+  return invalid_argument(
+      "--restore-from-backup must be latest, if-any, a time such as 2026-12-25T10:00:00Z, a revision, or a "
+      "timeline that `holdfastutl backup list` shows");
+}
+
+BackupRestore::BackupRestore(const RestoreSource& source, const cluster::MemberConfig& config,
                              const cluster::Environment& environment, cluster::OpenEngine open_engine)
-    : backup_(backup),
+    : source_(source),
       config_(config),
       place_{{environment.files, environment.clock, environment.log, unexported_metrics_},
              environment.process,
@@ -20,34 +36,37 @@ BackupRestore::BackupRestore(const BackupParts& backup, const cluster::MemberCon
 absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   env::FileSystem& files = place_.environment.files;
   Logger& log = place_.environment.logger;
-  const std::string& choice = config_.restore_from_backup;
-  const absl::StatusOr<backup::Catalog> catalog = backup::read_catalog(backup_.bulk.store);
-  RETURN_IF_ERROR(catalog.status());
-  if (catalog->empty() && choice == "if-any") {
-    const absl::StatusOr<bool> is_mounted = backup_.directory.empty() ? true : files.exists(backup_.directory);
-    RETURN_IF_ERROR(is_mounted.status());
-    if (!*is_mounted)
-      return failed_precondition(
-          fmt::format("{} doesn't exist; mount it, or create it for an empty cluster", backup_.directory));
-    log.warn("there is no backup; starting an empty cluster", {{"backup-url", backup_.url}});
+  const absl::StatusOr<RestoreChoice> choice = parse_restore_choice(source_.choice);
+  RETURN_IF_ERROR(choice.status());
+  const auto repository = backup::open_repository(source_.store, source_.keys);
+  const bool is_empty =
+      repository.ok() ? repository->manifest.timelines.empty() : absl::IsNotFound(repository.status());
+  if (is_empty && source_.choice == "if-any") {
+    log.warn("there is no backup; starting an empty cluster");
     return absl::OkStatus();
   }
-  const auto timeline = backup::choose_timeline(*catalog, backup::TimelineId::parse(choice) ? choice : "", {});
-  RETURN_IF_ERROR(timeline.status());
-  // The flag may be left over from an earlier disaster.
-  for (const backup::StoredTimeline& other : *catalog)
-    if (!other.snapshots.empty() && backup::continues(other, **timeline))
+  RETURN_IF_ERROR(repository.status());
+  const bool is_specific = !choice->timeline.empty() || !choice->target.is_latest();
+  for (const backup::Timeline& each : repository->manifest.timelines)
+    if (is_specific && each.restore_flag == source_.choice)
       return failed_precondition(
-          fmt::format("{} is newer than {}; name that, or use `holdfastutl backup restore`", other.id.text(), choice));
-  log.warn("all members are empty; restoring the backup", {{"history", (*timeline)->id.text()}});
+          fmt::format("the flag seems to be left over from the restore that began {}, which is newer than {}. "
+                      "Use latest, or `holdfastutl backup restore`",
+                      each.name, source_.choice));
+  const backup::Catalog catalog = backup::read_catalog(source_.store, *repository);
+  const auto timeline = backup::choose_timeline(catalog, choice->timeline, choice->target);
+  RETURN_IF_ERROR(timeline.status());
+  log.warn("all members are empty; restoring the backup", {{"timeline", (*timeline)->info.name}});
 
   RETURN_IF_ERROR(files.create_directories(place_.directory));
   auto restored =
-      backup::restore({backup_.bulk.store, backup_.options.key, std::move(progress)}, place_, **timeline, {});
+      backup::restore({source_.store, repository->keys, std::move(progress)}, place_, **timeline, choice->target);
   RETURN_IF_ERROR(restored.status());
   restored->machine.reset();
   restored_ = restored->restore_point;
-  first_revision_ = backup::revision_after(*catalog);
+  first_revision_ = backup::revision_after(catalog, repository->manifest, place_.environment.clock.unix_nanoseconds());
+  origin_ = {repository->manifest.id, (*timeline)->info.name, restored_->revision, catalog.back().info.name,
+             source_.choice};
   // The fsync takes long, so it belongs to this step.
   const auto file = files.open(place_.database(), env::OpenMode::read_write);
   return file.ok() ? (*file)->sync() : file.status();
@@ -58,6 +77,7 @@ absl::Status BackupRestore::install(const membership::MemberRecord& self) {
   if (!restored_) return datadir::set_marker(files, config_, datadir::Marker::restored_alone, true);
   for (const datadir::Marker marker : {datadir::Marker::restoring, datadir::Marker::restored_alone})
     RETURN_IF_ERROR(datadir::set_marker(files, config_, marker, true));
+  RETURN_IF_ERROR(backup::write_backup_record(files, config_.member_dir(), {.origin = origin_}));
   RETURN_IF_ERROR(files.rename(place_.database(), config_.backend_path()));
   const auto engine = place_.open_engine(config_.backend_path());
   RETURN_IF_ERROR(engine.status());
@@ -65,11 +85,12 @@ absl::Status BackupRestore::install(const membership::MemberRecord& self) {
   RETURN_IF_ERROR(datadir::set_marker(files, config_, datadir::Marker::restoring, false));
   coverage_probe<"member.backup_restored">();
   place_.environment.logger.warn("restored the backup",
-                                 {{"moment", restored_->text()}, {"new-revision", first_revision_}});
+                                 {{"restore-point", restored_->text()}, {"new-revision", first_revision_}});
   return absl::OkStatus();
 }
 
 void BackupRestore::remove_temporary_files() {
+  source_.store.prefetch({});  // frees its threads and buffers
   if (const absl::Status status = place_.environment.files.remove_all(place_.directory); !status.ok())
     place_.environment.logger.warn("failed to remove the temporary files of the restore", {{"error", message(status)}});
 }

@@ -6,27 +6,38 @@
 #include <optional>
 #include <string>
 
+#include "backup/backup_options.h"
+#include "backup/ownership.h"
 #include "backup/restore.h"
-#include "backup/uploader.h"
 #include "cluster/member_config.h"
 
 namespace holdfast::member {
 
 // What a member needs for its backup.
 struct BackupParts {
-  // Each is an executor with its object store client. `log` uploads log entries; `bulk` handles snapshots, deletions
-  // and the restore.
-  backup::Uploader::Lane log, bulk;
-  backup::Uploader::Options options;
-  std::string url;             // the backup's location, used only in log messages
-  std::string directory = {};  // the backup's path if it is a local directory; otherwise empty
+  backup::Lane log, bulk;  // see backup::Uploader::Parts
+  backup::BackupOptions options;
 };
+
+// What a member needs for --restore-from-backup. The store is only read.
+struct RestoreSource {
+  backup::ObjectStore& store;
+  backup::UserKeys keys;
+  std::string choice;  // the flag's value
+};
+
+struct RestoreChoice {
+  std::string timeline = {};
+  backup::RestoreTarget target = {};
+};
+// Parses "latest", "if-any", a timeline, a time, a revision, or TIMELINE@TIME or TIMELINE@REVISION. Errors: InvalidArgument.
+absl::StatusOr<RestoreChoice> parse_restore_choice(const std::string& text);
 
 class BackupRestore {
  public:
-  // `backup` and `config` must outlive it. `open_engine` needn't fsync.
-  BackupRestore(const BackupParts& backup, const cluster::MemberConfig& config, const cluster::Environment& environment,
-                cluster::OpenEngine open_engine);
+  // `source` and `config` must outlive it. `open_engine` needn't fsync.
+  BackupRestore(const RestoreSource& source, const cluster::MemberConfig& config,
+                const cluster::Environment& environment, cluster::OpenEngine open_engine);
 
   // Builds the database in a temporary directory. Does nothing if there is no backup and --restore-from-backup is
   // `if-any`.
@@ -38,12 +49,13 @@ class BackupRestore {
   void remove_temporary_files();
 
  private:
-  const BackupParts& backup_;
+  const RestoreSource& source_;
   const cluster::MemberConfig& config_;
   env::NullMetrics unexported_metrics_;
   const backup::RestoreWorkspace place_;
   std::optional<backup::RestorePoint> restored_;  // nullopt without a backup
-  Revision first_revision_;                       // of the new cluster
+  backup::RestoreOrigin origin_;
+  Revision first_revision_;  // of the new cluster
 };
 
 }  // namespace holdfast::member

@@ -188,9 +188,9 @@ void Boot::wait_for_cluster(absl::Status unusable) {
 
 void Boot::restore() {
   if (!enter(State::restoring)) return;
-  CHECK(parts_.backup && origin_);
+  CHECK(parts_.restore && origin_);
   restore_ =
-      std::make_unique<BackupRestore>(*parts_.backup, config_, parts_.environment, engine_opener(backend::Sync::no));
+      std::make_unique<BackupRestore>(*parts_.restore, config_, parts_.environment, engine_opener(backend::Sync::no));
   const auto finish = [this, self = origin_->members.front()](absl::Status status) {
     if (status.ok()) status = restore_->install(self);
     restore_->remove_temporary_files();
@@ -291,6 +291,10 @@ void Boot::verify() {
   if (const auto& backup = parts_.backup)
     uploader_ = std::make_unique<backup::Uploader>(backup::Uploader::Parts{.source = member_->backup_source(),
                                                                            .environment = parts_.environment,
+                                                                           .config = config_,
+                                                                           .member_files = member_files_,
+                                                                           .time = member_->time_keeper(),
+                                                                           .remote = parts_.network.remote,
                                                                            .log = backup->log,
                                                                            .bulk = backup->bulk,
                                                                            .request_scrub = request_scrub},

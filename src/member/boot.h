@@ -50,6 +50,7 @@ class Boot {
     env::NameResolver& names;
     backend::LmdbOptions database;  // Boot sets the path
     std::optional<BackupParts> backup = {};
+    std::optional<RestoreSource> restore = {};
     // Connects to the discovery service. Empty without one.
     std::function<startup::Discovery&()> discovery = {};
     // Called on each transition, before the new state begins its work.

@@ -120,7 +120,8 @@ std::string rejection_reason(const cluster::MemberStatus& self, const std::strin
   if (other->state == State::unusable) return fmt::format("{} has had data", name);
   if (other->state != State::empty) return fmt::format("{} is starting", name);
   if (other->token != self.token) return fmt::format("{} has another --initial-cluster-token", name);
-  if (other->restores != self.restores) return fmt::format("{} has another --restore-from-backup", name);
+  if (other->restores != self.restores)
+    return fmt::format("{} has another --restore-from-backup, or another URL for it", name);
   if (other->wanted.empty()) return fmt::format("{} isn't ready", name);
   if (other->wanted != self.wanted) return fmt::format("{} has another list of members", name);
   return "";

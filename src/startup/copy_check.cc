@@ -82,13 +82,7 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
 }
 
 absl::Status store_start_settings(env::FileSystem& files, const cluster::MemberConfig& config) {
-  const std::string temporary = settings_path(config) + ".tmp";
-  const auto file = files.open(temporary, env::OpenMode::create_or_open);
-  RETURN_IF_ERROR(file.status());
-  RETURN_IF_ERROR((*file)->truncate(0));
-  RETURN_IF_ERROR((*file)->write_at(0, encode_settings(settings_of(config))));
-  RETURN_IF_ERROR((*file)->sync());
-  return env::rename_durably(files, temporary, settings_path(config));
+  return env::replace_file(files, settings_path(config), encode_settings(settings_of(config)));
 }
 
 }  // namespace holdfast::startup

@@ -1,97 +1,130 @@
-// Tests that any corruption of an object is detected, and which objects expire.
+// Tests the objects and the manifest of a repository, and the pure functions that choose among them.
 #include <gtest/gtest.h>
 
 #include "backup/catalog.h"
 #include "base/errors.h"
-#include "sim/sim_disk.h"
+#include "base/random.h"
+#include "sim/memory_store.h"
 
 namespace holdfast::backup {
 namespace {
 
-constexpr int64_t kMinute = 60'000'000'000;
+using namespace std::chrono_literals;
 
-class Objects : public ::testing::Test, private env::RandomSource {
+class StoredObjects : public ::testing::Test, protected env::SecretRandom {
  protected:
-  absl::Status write(ObjectHeader header) {
-    header.key_id = key_.id();
-    ObjectWriter writer = *ObjectWriter::create(*store_, key_, header);
-    RETURN_IF_ERROR(writer.write_frame(std::string(1, '\0')));
-    return writer.finish();
+  void fill(void* bytes, size_t size) override {
+    for (char& each : std::span(static_cast<char*>(bytes), size)) each = static_cast<char>(random_.below(256));
   }
-  absl::Status read(const std::string& name) {
-    auto reader = ObjectReader::open(*store_, key_, name);
-    return reader.ok() ? read_batch(*reader, key_).status() : reader.status();
+  Repository create(const UserKeys& keys) {
+    Repository repository = new_repository(keys, 0, *this);
+    repository.manifest.timelines.push_back({"1-00000000"});
+    EXPECT_TRUE(update_repository(store_, repository, keys, *this).ok());
+    return repository;
   }
-  // Has an object and a revision for each minute, and a snapshot for every tenth.
-  void write_timeline(TimelineId id, int64_t first, int64_t last) {
-    for (int64_t minute = first; minute <= last; ++minute) {
-      ObjectHeader header{.timeline = id,
-                          .sequence = static_cast<uint64_t>(minute - first),
-                          .began = {first * kMinute, Revision(first)},
-                          .reached = {minute * kMinute, Revision(minute)}};
-      ASSERT_TRUE(write(header).ok());
-      header.kind = ObjectKind::snapshot;
-      ASSERT_TRUE(header.sequence % 10 != 0 || write(header).ok());
-    }
+  std::string write(const RepositoryKeys& keys) {
+    ObjectInfo object{.timeline = "1-00000000"};
+    object.choose_name(keys, *this);
+    ObjectWriter writer = *ObjectWriter::create(store_, keys, object.name, *this);
+    EXPECT_TRUE(writer.write_frame("payload").ok() && writer.finish().ok());
+    return object.name;
   }
-  uint64_t next() override { return 1; }
 
-  sim::SimDisk disk_{1};
-  std::unique_ptr<ObjectStore> store_ = open_directory_store(disk_, *this, "/b");
-  EncryptionKey key_;
+  Random random_{1};
+  sim::MemoryStore::Objects objects_;
+  sim::MemoryStore store_{objects_};
 };
 
-TEST_F(Objects, EachFlippedBitAndEachCutIsFound) {
-  ObjectHeader header;
-  for (const char* secret : {"", "secret"}) {
-    key_ = EncryptionKey(secret);
-    ++header.sequence;
-    ASSERT_TRUE(write(header).ok());
-    EXPECT_TRUE(absl::IsAlreadyExists(write(header)));
-    ASSERT_TRUE(read(header.name()).ok());
-    const auto file = *disk_.open("/b/" + header.name(), env::OpenMode::read_write);
-    const std::string sound = *store_->read(header.name(), 0, 1000);
-    for (size_t bit = 0; bit < 8 * sound.size(); ++bit) {
-      std::string changed = sound;
-      changed[bit / 8] = static_cast<char>(changed[bit / 8] ^ 1 << bit % 8);
-      ASSERT_TRUE(file->write_at(0, changed).ok());
-      EXPECT_TRUE(absl::IsDataLoss(read(header.name()))) << bit;
-      ASSERT_TRUE(file->truncate(bit / 8).ok());
-      EXPECT_TRUE(absl::IsDataLoss(read(header.name()))) << bit;
+TEST_F(StoredObjects, EachFlippedBitAndEachCutIsFound) {
+  for (const UserKeys& user : {UserKeys(), UserKeys{"secret"}}) {
+    const RepositoryKeys keys = new_repository(user, 0, *this).keys;
+    const std::string name = write(keys), intact = objects_[name];
+    ASSERT_TRUE(ObjectReader::check(store_, keys, name).ok());
+    for (size_t bit = 0; bit < 8 * intact.size(); ++bit) {
+      std::string& bytes = objects_[name] = intact;
+      bytes[bit / 8] = static_cast<char>(bytes[bit / 8] ^ 1 << bit % 8);
+      EXPECT_TRUE(absl::IsDataLoss(ObjectReader::check(store_, keys, name).status())) << bit;
+      bytes.resize(bit / 8);
+      EXPECT_TRUE(absl::IsDataLoss(ObjectReader::check(store_, keys, name).status())) << bit;
     }
+    objects_[name] = objects_[write(keys)];
+    EXPECT_FALSE(ObjectReader::check(store_, keys, name).ok());
+    objects_[name] = objects_[write({keys.names})];
+    EXPECT_FALSE(ObjectReader::check(store_, keys, name).ok());
   }
 }
 
-TEST_F(Objects, APlainObjectIsRefusedWithAKey) {
-  ASSERT_TRUE(write({}).ok());
-  key_ = EncryptionKey("secret");
-  EXPECT_TRUE(absl::IsUnauthenticated(read(ObjectHeader().name())));
+TEST_F(StoredObjects, ANewKeyOpensThePastButTheOldOneNotTheFuture) {
+  Repository repository = create({"old"});
+  const std::string past = write(repository.keys);
+  rotate_key(repository, {"new"}, *this);
+  ASSERT_TRUE(update_repository(store_, repository, {"new"}, *this).ok());
+  EXPECT_TRUE(ObjectReader::check(store_, open_repository(store_, {"new"})->keys, past).ok());
+  EXPECT_TRUE(absl::IsUnauthenticated(open_repository(store_, {"old"}).status()));
+  EXPECT_TRUE(absl::IsUnauthenticated(open_repository(store_, {}).status()));
+  const RepositoryKeys old = open_repository(store_, {"old"}, Trust::readable)->keys;
+  EXPECT_TRUE(absl::IsUnauthenticated(ObjectReader::check(store_, old, write(repository.keys)).status()));
 }
 
-TEST_F(Objects, ATimelineWithANewKeyMayOverlapTheOldOne) {
-  write_timeline({ClusterId(1), 1}, 0, 12);
-  key_ = EncryptionKey("new");
-  write_timeline({ClusterId(1), 2}, 10, 15);
-  const Catalog catalog = *read_catalog(*store_);
-  EXPECT_EQ(choose_timeline(catalog, "", {}).value_or(nullptr), &catalog[1]);
+TEST_F(StoredObjects, ForgedManifestsAreIgnoredAndLostOnesHaveACopy) {
+  const Manifest real = create({"key"}).manifest;
+  for (const UserKeys& keys : {UserKeys(), UserKeys{"guess"}}) {
+    Repository forged = new_repository(keys, 0, *this);
+    forged.highest_generation = UINT64_MAX;
+    ASSERT_TRUE(update_repository(store_, forged, keys, *this).ok());
+  }
+  EXPECT_TRUE(open_repository(store_, {"key"})->manifest == real);
+  std::erase_if(objects_, [](const auto& each) { return each.first.starts_with(kManifestDirectory); });
+  EXPECT_TRUE(open_repository(store_, {"key"})->manifest == real);
+  EXPECT_TRUE(open_repository(store_, {"key"})->is_unsettled);
 }
 
-TEST_F(Objects, ExpireOnlyIfNoLaterRestoreNeedsThem) {
-  const TimelineId foreign{ClusterId(1), 1}, old{ClusterId(2), 1}, twin{ClusterId(2), 2}, current{ClusterId(2), 3};
-  write_timeline(foreign, 0, 5);
-  write_timeline(old, 0, 25);
-  write_timeline(twin, 28, 35);
-  write_timeline(current, 30, 55);
-  const auto logs_after = [&](int64_t cutoff) {
-    EXPECT_TRUE(delete_expired(*store_, *read_timeline(*store_, current), cutoff * kMinute).ok());
-    std::vector<size_t> counts;
-    for (const TimelineId& id : {foreign, old, twin, current})
-      counts.push_back(read_timeline(*store_, id)->logs.size());
-    return counts;
-  };
-  EXPECT_EQ(logs_after(39), (std::vector<size_t>{6, 26, 8, 26}));
-  EXPECT_EQ(logs_after(49), (std::vector<size_t>{6, 26, 8, 16}));
-  EXPECT_EQ(logs_after(1000), (std::vector<size_t>{6, 26, 8, 6}));
+// The rival runs between any two requests. If it has stalled a write, that arrives afterwards.
+TEST_F(StoredObjects, NoSuccessfulUpdateIsLost) {
+  for (int step = 0; step < 7; ++step) {
+    objects_.clear();
+    Repository own = create({});
+    sim::MemoryStore slow(objects_);
+    absl::Status rival_status;
+    slow.before_read = [&, left = step](const std::string&) mutable {
+      if (left-- != 0) return absl::OkStatus();
+      Repository rival = *open_repository(store_, {});
+      ++rival.manifest.day;
+      rival_status = update_repository(store_, rival, {}, *this);
+      return absl::OkStatus();
+    };
+    slow.change = [&](const std::function<void()>& request) {
+      absl::Status status = slow.before_read("");
+      request();
+      return status;
+    };
+    own.manifest.retention = 1h;
+    const bool has_succeeded = update_repository(slow, own, {}, *this).ok();
+    const Manifest result = open_repository(store_, {})->manifest;
+    EXPECT_TRUE(rival_status.ok() && result.day == 1) << step;
+    EXPECT_TRUE(!has_succeeded || result.retention == 1h) << step;
+  }
+}
+
+TEST(BackupCatalog, AChainSkipsOverlapsAndEndsAtAGap) {
+  Objects logs;
+  for (const auto& [after, end] : {std::pair(0, 3), {3, 4}, {3, 6}, {4, 8}, {6, 9}, {10, 12}})
+    logs.push_back({.after = Index(after), .end = {Index(end)}});
+  std::vector<uint64_t> ends;
+  for (const ObjectInfo& each : chain_after(logs, Index(1))) ends.push_back(each.end.index.value);
+  EXPECT_EQ(ends, (std::vector<uint64_t>{3, 6, 9}));
+  EXPECT_EQ(end_of_chain(logs, Index(11)), Index(12));
+}
+
+TEST(BackupCatalog, ExpiryNeedsBothClocks) {
+  Objects snapshots;
+  for (const int64_t time : {10, 20, 30, 40}) snapshots.push_back({.reached = {time}, .uptime = env::Duration(time)});
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {45, 45ns}, 25ns), &snapshots[1]);
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {999, 44ns}, 25ns), &snapshots[0]);
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {44, 999ns}, 25ns), &snapshots[0]);
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {999, 999ns}, 25ns), &snapshots[2]);
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {0, 999ns}, 25ns), nullptr);
+  EXPECT_EQ(oldest_needed_snapshot(snapshots, {999, 999ns}, {}), nullptr);
 }
 
 }  // namespace

@@ -15,6 +15,7 @@ class BackupCase(unittest.TestCase):
     def setUp(self):
         self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="holdfast-backup-")))
         self.store = self.folder / "store"
+        self.store.mkdir()
         (self.folder / "key").write_text("k" * 32)
         self.access = [f"--backup-url={self.store}", f"--backup-key-file={self.folder / 'key'}"]
 

@@ -1,5 +1,4 @@
-"""Tests the continuous backup into a directory, its restore, and `holdfastctl undo` (docs/continuous-backup.md)."""
-import contextlib
+"""Tests the continuous backup into a directory, and its restore (docs/continuous-backup.md)."""
 import datetime
 import json
 import os
@@ -73,7 +72,7 @@ class Restore(BackupCase):
         client.LeaseRevoke(ID=0x77)
         self.wait_for_backup(member)
         destroy(cluster)
-        self.assertFalse([file for file in self.store.glob("*/*/*") if b"secret" in file.read_bytes()])
+        self.assertFalse([file for file in self.store.rglob("*") if file.is_file() and b"secret" in file.read_bytes()])
         place = ["--name", member.name, "--data-dir", member.data_dir, "--initial-cluster", cluster.initial_cluster(),
                  "--initial-advertise-peer-urls", member.peer_url]
 
@@ -101,14 +100,13 @@ class Restore(BackupCase):
             member.put("k", value)
         self.wait_for_backup(member)
         member.kill()
-        # Empty objects are smaller than those of the three puts.
-        objects = sorted(self.store.glob("*/log/" + "?" * 12))
-        victim = [each for each in objects if each.stat().st_size > objects[0].stat().st_size][-2]
+        objects = sorted(self.store.glob("*/log/*/*"))
+        victim = next(each for each in objects if each.name.split("-")[3] == "3")  # the revision
         sound, output = victim.read_bytes(), ["--output", self.folder / "out"]
-        for content in (sound[:-1], sound[:170] + bytes([sound[170] ^ 1]) + sound[171:], b"", objects[0].read_bytes(), None):
+        for content in (sound[:-1], sound[:50] + bytes([sound[50] ^ 1]) + sound[51:], b"", objects[0].read_bytes(), None):
             victim.unlink() if content is None else victim.write_bytes(content)
-            self.assertRegex(self.backup("restore", *output, status=1), f"{victim.name} is (damaged|missing).* revision 2 at")
-            self.assertIn(victim.name, self.backup("verify", status=1))
+            self.assertRegex(self.backup("restore", *output, status=1), f"({victim.name} is corrupt|is missing).* revision 2 at")
+            self.assertIn("is missing" if content is None else victim.name, self.backup("verify", status=1))
             self.assertEqual(self.restored_hash("--to-revision=2")[1], 2)
         self.assertIn("to revision 4", self.backup("restore", *output, "--to-revision=5", status=1))
         for flag in "--to-time=", "--to-revision=", "--to-time=2026-01-01T00:00:00":
@@ -117,18 +115,54 @@ class Restore(BackupCase):
         self.assertIn("wrong key", self.backup("restore", *output, status=1))
         self.assertEqual(sorted(os.listdir(self.folder)), ["key", "restored.db", "store"])
 
-    def test_a_cluster_with_the_same_id_gets_its_own_history(self):
-        cluster = self.cluster()
-        member, hashes = cluster.members[0], {}
-        for number, puts in (1, 2), (2, 9):
-            cluster.start()
-            self.wait_for_backup(member, number)
-            for _ in range(puts):
-                member.put("k", str(number))
-            hashes[self.wait_for_backup(member, number)["history"]] = member.hash_kv()
-            destroy(cluster)
-        self.assertIn("several histories", self.backup("restore", "--output", self.folder / "out", status=1))
-        self.assertEqual({name: self.restored_hash("--history", name) for name in hashes}, hashes)
+    def test_a_cluster_with_the_same_id_must_adopt_the_repository(self):
+        cluster = self.cluster().start()
+        member, = cluster.members
+        member.put("k", "old")
+        old, old_hash = self.wait_for_backup(member)["timeline"], member.hash_kv()
+        destroy(cluster)
+        member.start().wait_ready().put("k", "new")
+        member.wait_until_said("belongs to another cluster")
+        ctl = harness.CTL, "--endpoints", member.url, "backup"
+        self.assertIn("but the cluster has", self.run_tool(*ctl, "verify", *self.access, status=1))
+        self.run_tool(*ctl, "adopt", "--yes")
+        member.put("k", "newer")
+        self.run_tool(*ctl, "snapshot")
+        self.run_tool(*ctl, "verify", *self.access)
+        self.assertIn("has the same hash", self.backup("verify", "--trial"))
+        self.assertEqual(self.restored_hash("--timeline", old), old_hash)
+
+    def test_drills_only_read_and_never_repeat_a_revision(self):
+        member, = self.cluster().start().members
+        self.wait_for_backup(member)
+        member.put("k", "good")
+        moment = now()
+        member.put("k", "bad")
+        self.wait_for_backup(member)
+        member.kill()
+        before, revisions = sorted(self.store.rglob("*")), []
+        for choice, value in ("latest", "bad"), (moment, "good"), ("2", "good"):
+            drill, = self.cluster().members
+            drill.flags = [f"--restore-source={self.store}", f"--restore-key-file={self.folder}/key", f"--restore-from-backup={choice}"]
+            self.assertEqual(drill.start(state="auto").wait_ready().get("k"), value)
+            revisions.append(drill.status()["header"]["revision"])
+        self.assertEqual(revisions, sorted(set(revisions)))
+        self.assertEqual(sorted(self.store.rglob("*")), before)
+
+    def test_the_key_rotates_once_all_members_have_it(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3)
+        for member in cluster.members:
+            member.flags.append(f"--backup-key-file={shutil.copy(self.folder / 'key', member.data_dir + '.key')}")
+        leader = cluster.start().leader()
+        old = self.wait_for_backup(leader)["key"]
+        pathlib.Path(leader.data_dir + ".key").write_text("n" * 32)
+        for value in "abcd":
+            leader.put("k", value)
+            self.assertEqual(self.wait_for_backup(leader)["key"], old)
+        for path in self.folder / "key", *(member.data_dir + ".key" for member in cluster.members):
+            pathlib.Path(path).write_text("n" * 32)
+        self.assertNotEqual(self.wait_for_backup(leader)["key"], old)
+        self.assertEqual(self.restored_hash(), leader.hash_kv())
 
     def test_an_outage_is_reported_and_leaves_no_gap(self):
         member, = self.cluster().start().members
@@ -147,7 +181,6 @@ class Restore(BackupCase):
         self.assertEqual(self.wait_for_backup(member)["firstRevision"], 1)
 
     def test_a_full_store_leaves_no_empty_histories_and_is_pruned(self):
-        self.store.mkdir()
         mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=10m", "tmpfs", self.store], capture_output=True)
         harness.require(mounted.returncode == 0, "can't mount a tmpfs")
         self.addCleanup(subprocess.run, ["umount", "--lazy", self.store])
@@ -156,17 +189,16 @@ class Restore(BackupCase):
         member, = self.cluster().start().members
         harness_wait(lambda: member.metric("holdfast_backup_failures_total") > 2, 60, member.log)
         filler.unlink()
-        self.assertRegex(self.wait_for_backup(member)["history"], "-1$")
-        age = datetime.datetime.now() + datetime.timedelta(seconds=6)
+        self.assertRegex(self.wait_for_backup(member)["timeline"], "^1-")
         member.kill()
-        harness_wait(lambda: datetime.datetime.now() > age, 60, member.log)  # or only the second audit would delete
-        filler.write_bytes(bytes(9 << 20))
         member.start("--backup-retention=5s").wait_ready()
-        harness_wait(lambda: not any(self.store.glob("*/log/000000000000")), 180, member.log)
+        harness_wait(lambda: member.put("k", "v") or self.histories()[0]["snapshots"] > 2, 60, member.log)
+        filler.write_bytes(bytes(9 << 20))
+        harness_wait(lambda: member.put("k", "v") or self.histories()[0]["firstRevision"] > 1, 120, member.log)
 
     def test_retention_deletes_only_its_own_objects(self):
         member, = self.cluster(flags=["--backup-retention=5s"]).start().members
-        log = self.store / self.wait_for_backup(member)["history"] / "log"
+        log = self.store / self.wait_for_backup(member)["timeline"] / "snapshots"
         (log / "000000000000.notes").write_text("mine")
         harness_wait(lambda: member.put("k", "v") or self.histories()[0]["firstRevision"] > 1, 120, member.log)
         self.wait_for_backup(member)
@@ -186,6 +218,7 @@ class Restore(BackupCase):
         harness_wait(lambda: not first.running(), 60, first.log)
         self.assertIn("there is no backup", first.log())
         destroy(cluster)
+        self.store.rmdir()
         start("if-any")
         harness_wait(lambda: not first.running(), 60, first.log)
         self.assertIn("mount it", first.log())
@@ -193,19 +226,18 @@ class Restore(BackupCase):
         self.store.mkdir()
         start("if-any")
         first.wait_ready(60).put("k", "v")
-        self.wait_for_backup(first)
+        timeline = self.wait_for_backup(first)["timeline"]
         destroy(cluster)
-        start("latest")
+        start(timeline)
         for member in cluster.members:
             harness_wait(lambda: "v" in member.etcdctl("get", "k", check=False).stdout, 120, member.log, member)
         self.assertGreater(self.wait_for_backup(first, histories=2)["firstRevision"], 10**9)
         destroy(cluster)
-        start(self.histories()[0]["history"])
+        start(timeline)
         harness_wait(lambda: not first.running(), 60, first.log)
         self.assertIn("is newer than", first.log())
 
     def test_the_restoring_member_serves_no_client_alone(self):
-        self.store.mkdir()
         first, second = self.cluster(harness.HOLDFAST, harness.HOLDFAST).members
         first.start("--restore-from-backup=if-any", state="auto")
         second.start("--restore-from-backup=if-any", "--wal-dir=/proc/none", state="auto")  # it fails when it joins
@@ -263,62 +295,3 @@ class Restore(BackupCase):
             member.kill()
             member.start("--restore-from-backup=latest", state="auto").wait_ready(60)
             self.assertEqual(member.get("k"), "v")
-            self.wait_for_backup(member)
-
-
-class Undo(BackupCase):
-    def setUp(self):
-        super().setUp()
-        self.member, = self.cluster(flags=["--max-txn-ops=40"]).start().members
-        self.wait_for_backup(self.member)
-        self.kv = self.client(self.member)
-        for number in range(250):
-            self.kv.Put(key=b"/a/%d" % number, value=b"old")
-        self.kv.Put(key=b"/a/kept", value=b"old", lease=self.kv.LeaseGrant(ID=1, TTL=600).ID)
-        self.before = self.pairs()
-        self.revision = self.kv.Put(key=b"/a/gone", value=b"old", lease=self.kv.LeaseGrant(ID=2, TTL=600).ID).header.revision
-        self.command = [harness.CTL, "--endpoints", self.member.url, "--command-timeout=60s", "undo", "--prefix=/a/"]
-
-    def make_mistake(self):
-        self.kv.DeleteRange(key=b"/a/", range_end=b"/a0")
-        self.kv.LeaseRevoke(ID=2)
-        return [self.kv.Put(key=key, value=b"new") for key in (b"/a/1", b"/a/new", b"/b")][-1].header.revision
-
-    def pairs(self):
-        return {kv.key: (kv.value, kv.lease) for kv in self.kv.Range(key=b"/a/", range_end=b"/a0").kvs}
-
-    def test_from_the_history(self):
-        def plan():
-            self.moment = now()
-            return self.run_tool(*self.command, "--to-time", self.moment, "--dry-run", status=None)
-        harness_wait(lambda: f"revision {self.revision}," in plan(), 60, plan)
-        self.make_mistake()
-        undo = [*self.command, "--to-time", self.moment]
-        self.run_tool(*undo, status=None, stdin="n\n")
-        self.assertEqual(len(self.pairs()), 2)
-        self.assertIn('skip    "/a/gone"', self.run_tool(*undo, "--yes", "--only-deleted"))
-        self.assertEqual(self.pairs(), self.before | {b"/a/1": (b"new", 0), b"/a/new": (b"new", 0)})
-        self.run_tool(*undo, "--yes", "--detach-leases")
-        self.assertEqual(self.pairs(), self.before | {b"/a/gone": (b"old", 0)})
-        self.assertIn("Nothing to change", self.run_tool(*undo, "--detach-leases"))
-        self.assertIn("Nothing to change", self.run_tool(*undo, "--prefix=/x,/b"))
-        self.assertEqual(self.member.get("/b"), "new")
-
-    def test_from_the_backup_while_a_key_changes(self):
-        self.kv.Compact(revision=self.make_mistake())
-        self.wait_for_backup(self.member)
-        undo = [*self.command, f"--to-revision={self.revision}"]
-        self.assertIn("--backup-url", self.run_tool(*undo, status=1))
-        keyboard, terminal = os.openpty()
-        with subprocess.Popen([*undo, *self.access], stdin=terminal, stdout=subprocess.PIPE, text=True) as process, \
-                contextlib.ExitStack() as cleanup:
-            cleanup.callback(process.kill)
-            next(line for line in process.stdout if line.startswith("Keys to skip"))
-            self.kv.Put(key=b"/a/7", value=b"newest")
-            os.write(keyboard, b"yes\n")
-            self.assertIn('"/a/7": it has changed meanwhile', process.stdout.read())
-            process.wait()
-        os.close(keyboard)
-        os.close(terminal)
-        self.assertEqual(process.returncode, 1)
-        self.assertEqual(self.pairs(), self.before | {b"/a/7": (b"newest", 0)})

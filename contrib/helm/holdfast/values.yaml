@@ -61,14 +61,17 @@ prefixQuotas: ""
 
 # The continuous backup; see docs/continuous-backup.md.
 backup:
-  url: ""  # s3://BUCKET/PREFIX, or a directory of extraVolumeMounts
+  url: ""  # s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX, or a shared directory of extraVolumeMounts
   interval: 10s
   retention: 168h
   keySecret: ""  # its entry `key` encrypts the backup
+  unencrypted: false  # allows a backup without keySecret
   credentialsSecret: ""  # has variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   caSecret: ""  # its entry `ca.crt` verifies the store
   serviceAccountName: ""  # an existing one, for a web identity
-  restore: ""  # if all volumes are empty: latest, if-any, or the name of a history
+  restore: ""  # if all volumes are empty: latest, if-any, or in quotes a time, a revision or a timeline
+  restoreSource: ""  # another cluster's backup, which is only read; the default is url
+  restoreKeySecret: ""  # its key; the default is keySecret
 
 persistence:
   enabled: true

@@ -3,7 +3,7 @@
 {{- $clientScheme := include "holdfast.scheme" .Values.auth.client }}
 {{- $peerScheme := include "holdfast.scheme" .Values.auth.peer }}
 {{- $files := dict "client" (include "holdfast.tls" (list . "client") | fromYaml) "peer" (include "holdfast.tls" (list . "peer") | fromYaml) }}
-{{- $backupSecrets := dict "backup-key" .Values.backup.keySecret "backup-ca" .Values.backup.caSecret }}
+{{- $backupSecrets := dict "backup-key" .Values.backup.keySecret "restore-key" .Values.backup.restoreKeySecret "backup-ca" .Values.backup.caSecret }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -92,7 +92,17 @@ spec:
             - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
             {{- end }}
             {{- with .Values.backup }}
-            {{- if or .url .restore .keySecret }}
+            {{- if .restoreSource }}
+            - {name: ETCD_RESTORE_SOURCE, value: {{ quote .restoreSource }}}
+            {{- end }}
+            {{- if .restoreKeySecret }}
+            - {name: ETCD_RESTORE_KEY_FILE, value: /etc/holdfast/restore-key/key}
+            {{- end }}
+            {{- if and .url (not .keySecret) }}
+            {{- if ne (toString .unencrypted) "true" }}{{ fail "backup.url needs backup.keySecret, or backup.unencrypted=true" }}{{ end }}
+            - {name: ETCD_BACKUP_UNENCRYPTED, value: "true"}
+            {{- end }}
+            {{- if or .url (and (or .restore .keySecret) (not .restoreSource)) }}
             - {name: ETCD_BACKUP_URL, value: {{ required "backup.url is missing" .url | quote }}}
             - {name: ETCD_BACKUP_INTERVAL, value: {{ quote .interval }}}
             - {name: ETCD_BACKUP_RETENTION, value: {{ quote .retention }}}
