@@ -27,6 +27,9 @@ constexpr holdfast::client::Method<PeersResponse> method_of(const PeersRequest*)
 constexpr holdfast::client::Method<HashStateResponse> method_of(const HashStateRequest*) {
   return {"/holdfastpb.Monitor/HashState"};
 }
+constexpr holdfast::client::Method<BackupResponse> method_of(const BackupRequest*) {
+  return {"/holdfastpb.Monitor/Backup"};
+}
 constexpr holdfast::client::Method<ScrubResponse> method_of(const ScrubRequest*) {
   return {"/holdfastpb.Monitor/Scrub"};
 }

@@ -20,12 +20,14 @@ cli::Command txn_command(CommandContext& session);
 cli::Command compaction_command(CommandContext& session);
 cli::Command watch_command(CommandContext& session);
 cli::Command undo_command(CommandContext& session);
+cli::Command history_command(CommandContext& session);
 cli::Command lease_command(CommandContext& session);
 
 cli::Command endpoint_command(CommandContext& session);
 cli::Command member_command(CommandContext& session);
 cli::Command alarm_command(CommandContext& session);
 cli::Command defrag_command(CommandContext& session);
+cli::Command backup_command(CommandContext& session);
 cli::Command scrub_command(CommandContext& session);
 cli::Command move_leader_command(CommandContext& session);
 cli::Command snapshot_command(CommandContext& session);

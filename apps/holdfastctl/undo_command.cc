@@ -1,31 +1,62 @@
-// `holdfastctl undo` reverts the keys under some prefixes to an earlier state, using ordinary transactions.
-#include <algorithm>
-#include <cstdlib>
-#include <map>
-#include <optional>
-#include <span>
+// `holdfastctl undo` reverts keys or a Kubernetes namespace to an earlier state, using ordinary transactions.
+#include <fnmatch.h>
 
-#include "apps/holdfastctl/cluster_report.h"
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "apps/holdfastctl/cluster_past.h"
 #include "apps/holdfastctl/ctl_commands.h"
-#include "apps/offline/backup_commands.h"
+#include "apps/holdfastctl/undo_writer.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "client/key_prefix.h"
 #include "fmt/format.h"
-#include "limits/prefix_rules.h"
 
 namespace holdfast::ctl {
 
 namespace {
 
-constexpr std::string_view kNoSpaceAdvice =
-    "\nFirst raise the quota or the prefix's limit (see `holdfastctl doctor`). Don't compact beyond that revision:\n"
-    "afterwards only a backup has the old values.";
+struct KeySelection {
+  std::vector<std::string> keys, prefixes, patterns;
+
+  bool contains(const std::string& key) const {
+    const auto matches = [&](const std::string& pattern) {
+      return key.find('\0') == std::string::npos && fnmatch(pattern.c_str(), key.c_str(), FNM_PATHNAME) == 0;
+    };
+    return std::ranges::count(keys, key) != 0 || std::ranges::any_of(patterns, matches) ||
+           std::ranges::any_of(prefixes, [&](const std::string& prefix) { return key.starts_with(prefix); });
+  }
+
+  // Returns the start and the end of disjoint ranges that cover the selection.
+  std::map<std::string, std::string> ranges() const {
+    std::vector<std::string> starts = prefixes;
+    for (const std::string& pattern : patterns) starts.push_back(pattern.substr(0, pattern.find_first_of("*?[\\")));
+    std::map<std::string, std::string> found;
+    for (const std::string& key : keys) found[key] = key + '\0';
+    for (const std::string& start : starts) found[start] = client::prefix_end(start);
+    for (const std::string& start : starts)
+      std::erase_if(found, [&](const auto& range) { return range.first != start && range.first.starts_with(start); });
+    return found;
+  }
+};
 
 struct UndoOptions {
   utl::BackupAccess backup;
-  std::vector<std::string> prefixes;
-  bool yes = false, dry_run = false, only_deleted = false, detaches = false;
+  KeySelection selection;
+  std::string name_space, root = "/registry";
+  bool yes = false, dry_run = false, only_deleted = false, deletes_new = false, detaches = false;
+
+  void check() const {
+    const auto ranges = selection.ranges();
+    if (ranges.empty() == name_space.empty())
+      refuse_arguments("undo needs either --namespace, or any of --key, --prefix and --pattern");
+    if (ranges.contains(""))
+      refuse_arguments("a key or prefix can't be empty, and a pattern can't begin with a wildcard");
+    if (deletes_new && only_deleted) refuse_arguments("give either --delete-new or --only-deleted");
+    if (!name_space.empty() && (deletes_new || detaches))
+      refuse_arguments("--namespace can't be combined with --delete-new or --detach-leases");
+  }
 };
 
 // Walks over a range, one page at a time.
@@ -48,156 +79,182 @@ class PageCursor {
   size_t at_ = 0;
 };
 
-class Undo {
- public:
-  Undo(CommandContext& session, UndoOptions& options) : session_(session), options_(options) {}
+std::string doubtful_time_text(const holdfastpb::RevisionAtResponse& known) {
+  std::string why = "no member knows its revision at that time";
+  if (known.earliest() != 0) why += fmt::format("; revision {} was seen before it", known.earliest());
+  if (known.latest() != 0) why += fmt::format("; revision {} was seen after it", known.latest());
+  return why;
+}
 
-  void run() {
-    std::vector<std::string> prefixes = options_.prefixes;
-    std::ranges::sort(prefixes);
-    if (prefixes.empty() || prefixes.front().empty()) refuse_arguments("undo needs a --prefix that isn't empty");
-    find_past();
-    now_ = session_.value(probe(0)).header().revision();
-    std::optional<std::string> covered;
-    for (const std::string& prefix : prefixes)
-      if (!covered || !prefix.starts_with(*covered)) compare_range(covered.emplace(prefix));
-    restored_.machine.reset();
-    summarize();
-    if (changes_.empty() || options_.dry_run) return;
-    if (!options_.yes) cli::confirm("Make these changes?");
-    write(fmt::format("If this is interrupted, run the command with {}.\n", fixed_target_));
-    commit_all();
+// Reads the keys at one revision, from the cluster or from a restored backup.
+class KeysAtRevision {
+ public:
+  // Begins at the current revision. The user must be allowed to read `probe_key`.
+  KeysAtRevision(CommandContext& session, std::string probe_key)
+      : session_(session), probe_key_(std::move(probe_key)), revision_(session.value(probe(0)).header().revision()) {}
+
+  // Moves to the restore point that the flags select. Returns flags that name the same point later.
+  std::string go_back(utl::BackupAccess& access) {
+    backup::RestoreTarget target = access.target();
+    if (target.is_latest())
+      refuse_arguments("undo needs --to-time or --to-revision", "`holdfastctl history` shows when a key has changed.");
+    if (target.time > access.console.clock.unix_nanoseconds())
+      refuse_arguments("--to-time is in the future, by this machine's clock");
+    if (access.is_time_relative())
+      write(fmt::format("By this machine's clock, --to-time is {}.\n", utc_text(target.time.value_or(0))));
+    holdfastpb::RevisionAtResponse known;
+    if (access.timeline.empty() && (target.time || !access.url.empty()))
+      known = MemberClocks(session_).query(target.time.value_or(0));
+    if (target.time && known.revision() != 0) {
+      target = {.revision = Revision(known.revision())};
+      write(fmt::format("The members had reached revision {} by then. It may lack up to 5 seconds of earlier writes.\n",
+                        known.revision()));
+    }
+    std::string why = access.timeline.empty() ? doubtful_time_text(known) : "--timeline names a part of a backup";
+    if (access.timeline.empty() && target.revision) {
+      revision_ = target.revision->value;
+      const absl::Status status = probe(revision_).status();
+      if (status.ok()) {
+        write(fmt::format("Going back to revision {}, from the cluster's history.\n", revision_));
+        return fmt::format("--to-revision={}", revision_);
+      }
+      if (!is(status, EtcdError::compacted)) session_.fail(status);
+      why = fmt::format("revision {} is compacted", revision_);
+    }
+    if (access.url.empty())
+      throw cli::Exit{cli::kExitError, why,
+                      fmt::format("Name the cluster's backup with --backup-url{}.",
+                                  target.time ? ", or find a --to-revision with `holdfastctl history`" : "")};
+    return restore(access, target, known.backup_timeline());
+  }
+
+  std::vector<mvcc::KeyValue> read(const std::string& from, const std::string& end, int64_t limit) const {
+    if (from == end) return {};
+    if (restored_.machine != nullptr)
+      return utl::expect_value(restored_.machine->store().read().range(
+                                   from, end, {.limit = limit, .count = mvcc::Count::up_to_limit}))
+          .pairs;
+    pb::RangeRequest range;
+    range.set_key(from);
+    range.set_range_end(end);
+    range.set_revision(revision_);
+    range.set_limit(limit);
+    const pb::RangeResponse page = session_.call(range);
+    std::vector<mvcc::KeyValue> pairs;
+    for (const auto& kv : page.kvs())
+      pairs.push_back({kv.key(), kv.value(), Revision(kv.create_revision()), Revision(kv.mod_revision()), kv.version(),
+                       LeaseId(kv.lease())});
+    return pairs;
+  }
+
+  PageCursor walk(const std::string& first, const std::string& end) const {
+    constexpr int64_t kPagePairs = 200;
+    return {[this, end](const std::string& from) { return read(from, end, kPagePairs); }, first};
   }
 
  private:
-  static constexpr int64_t kPagePairs = 200;
-  static constexpr size_t kShownMax = 30;  // of each kind
-  // Well below the server's default limits.
-  static constexpr size_t kBatchChanges = 100, kBatchBytes = 512 << 10;
-
-  struct Change {
-    std::string key;
-    std::optional<std::string> value;  // empty: delete
-    LeaseId lease;
-    Revision seen;  // the key's mod_revision when the change was shown
-  };
-
   absl::StatusOr<pb::RangeResponse> probe(int64_t revision) {
     pb::RangeRequest range;
-    range.set_key(options_.prefixes.front());
+    range.set_key(probe_key_);
     range.set_revision(revision);
     range.set_count_only(true);
     return session_.client().call(range, session_.short_call());
   }
 
-  // Takes the earliest revision, because that of a member with a slow clock may contain the mistake.
-  holdfastpb::RevisionAtResponse query_members(int64_t time) {
-    holdfastpb::RevisionAtRequest request;
-    request.set_unix_time_ns(time);
-    holdfastpb::RevisionAtResponse best;
-    for (const std::string& endpoint : session_.endpoints(false)) {
-      const auto response = session_.client().call(request, session_.short_call(endpoint));
-      if (!response.ok()) {
-        if (!absl::IsUnimplemented(response.status()))
-          fmt::print(stderr, "warning: {}: {}\n", endpoint, error_text(response.status()));
-        continue;
-      }
-      if (response->revision() != 0 && (best.revision() == 0 || response->revision() < best.revision()))
-        best.set_revision(response->revision());
-      if (!response->backup_history().empty()) best.set_backup_history(response->backup_history());
-    }
-    return best;
-  }
-
-  void find_past() {
-    const backup::RestoreTarget target = options_.backup.target();
-    if (target.is_latest()) refuse_arguments("undo needs --to-time or --to-revision");
-    if (target.time > options_.backup.console.clock.unix_nanoseconds()) refuse_arguments("--to-time is in the future");
-    const ClusterId cluster(session_.value(probe(0)).header().cluster_id());
-    const holdfastpb::RevisionAtResponse known = query_members(target.time.value_or(0));
-    past_ = target.revision.value_or(Revision(known.revision())).value;
-    fixed_target_ = fmt::format("--to-revision={}", past_);
-    std::string why = "no endpoint remembers its revision at that time";
-    if (!options_.backup.timeline.empty()) {
-      why = "--history names a part of a backup";
-    } else if (past_ != 0) {
-      const absl::Status status = probe(past_).status();
-      if (status.ok())
-        return write(fmt::format("Going back to revision {}{}, from the cluster's history.\n", past_,
-                                 target.time ? ", which was current up to a second before that time" : ""));
-      if (!is(status, EtcdError::compacted)) session_.fail(status);
-      why = fmt::format("revision {} is compacted", past_);
-    }
-    if (options_.backup.url.empty())
-      throw cli::Exit{cli::kExitError, why, "Name the cluster's backup with --backup-url."};
-    restore(target, cluster, known.backup_history());
-  }
-
-  // Right after a mistake, the restore point before it may not be uploaded yet.
-  backup::Catalog wait_for_backup(const backup::RestoreTarget& target, const std::string& current) {
-    constexpr int kSecondsMax = 30;
-    const auto is_behind = [&](const backup::StoredTimeline& each) {
-      return each.id.text() == current && each.head && !target.is_reached_at(each.head->reached);
+  std::string restore(utl::BackupAccess& access, const backup::RestoreTarget& target, const std::string& current) {
+    const backup::Catalog catalog = wait_for_backup(access, current, target);
+    const std::vector<Ancestor> lineage = lineage_of(catalog, current);
+    const auto own = std::ranges::find_if(lineage, [&](const Ancestor& each) {
+      return backup::choose_timeline(catalog, each.timeline->info.name, target).ok();
+    });
+    const backup::StoredTimeline& timeline =
+        own != lineage.end() ? *own->timeline
+                             : *utl::expect_value(backup::choose_timeline(catalog, access.timeline, target));
+    const std::string& name = timeline.info.name;
+    const auto refuse = [&](std::string_view why) {
+      throw cli::Exit{cli::kExitError, fmt::format("that restore point is in the timeline {}, {}", name, why),
+                      fmt::format("To use it anyway, add --timeline={}.", name)};
     };
-    for (int seconds = 0;; ++seconds) {
-      backup::Catalog catalog = options_.backup.read_catalog();
-      if (seconds == kSecondsMax || std::ranges::none_of(catalog, is_behind)) return catalog;
-      if (seconds == 0) fmt::print(stderr, "Waiting for the backup to reach that moment.\n");
-      wait_for(std::chrono::seconds(1));
-    }
-  }
-
-  void restore(const backup::RestoreTarget& target, ClusterId cluster, const std::string& current) {
-    utl::BackupAccess& access = options_.backup;
-    const backup::Catalog catalog = wait_for_backup(target, access.timeline.empty() ? current : "");
-    auto chosen = backup::choose_timeline(catalog, access.timeline.empty() ? current : access.timeline, target);
-    if (!chosen.ok()) chosen = backup::choose_timeline(catalog, access.timeline, target);
-    const backup::StoredTimeline& timeline = *utl::expect_value(chosen);
-    const std::string name = timeline.id.text();
-    // Two clusters with the same flags have the same ID.
-    if (access.timeline.empty() && (timeline.id.cluster != cluster || name != current))
-      throw cli::Exit{cli::kExitError,
-                      fmt::format("that moment is in {}, which this cluster isn't known to write", name),
-                      fmt::format("If it is this cluster's past, add --history={}.", name)};
-    const char* const temporary = std::getenv("TMPDIR");
-    const utl::ScratchDirectory directory(access.console.files,
-                                          temporary != nullptr && *temporary != 0 ? temporary : "/tmp");
-    restored_ = utl::expect_value(backup::restore(access.reader(), access.place(directory), timeline, target));
-    fixed_target_ = fmt::format("--to-revision={} --history={}", restored_.restore_point.revision.value, name);
+    if (own == lineage.end() && access.timeline.empty()) refuse("which isn't known to be this cluster's past");
+    restored_ = access.restore_temporarily(timeline, target);
+    if (own != lineage.end() && restored_.restore_point.revision > own->last)
+      refuse("after this cluster branched from it");
     write(fmt::format("Going back to {}, from the backup {}.\n", restored_.restore_point.text(), name));
+    return fmt::format("--to-revision={} --timeline={}", restored_.restore_point.revision.value, name);
   }
 
-  std::vector<mvcc::KeyValue> read_cluster(const std::string& from, const std::string& end, int64_t revision) {
-    pb::RangeRequest range;
-    range.set_key(from);
-    range.set_range_end(end);
-    range.set_revision(revision);
-    range.set_limit(kPagePairs);
-    const pb::RangeResponse page = session_.call(range);
-    std::vector<mvcc::KeyValue> pairs;
-    for (const auto& kv : page.kvs())
-      pairs.push_back({.key = kv.key(),
-                       .value = kv.value(),
-                       .mod_revision = Revision(kv.mod_revision()),
-                       .lease = LeaseId(kv.lease())});
-    return pairs;
+  CommandContext& session_;
+  const std::string probe_key_;
+  int64_t revision_;
+  backup::Restored restored_;
+};
+
+// Lists the planned changes, and asks whether to make them.
+class UndoPreview {
+ public:
+  explicit UndoPreview(const UndoOptions& options) : options_(options) {}
+
+  void show(const std::string& action, const std::string& key) {
+    if (++counts_[action] <= shown_max(action) || options_.dry_run)
+      write(fmt::format("  {:8}{}\n", action, go_quote(key)));
   }
 
-  void compare_range(const std::string& prefix) {
-    const std::string end = client::prefix_end(prefix);
-    PageCursor present([&](const std::string& from) { return read_cluster(from, end, now_); }, prefix);
-    PageCursor past(
-        [&](const std::string& from) {
-          if (restored_.machine == nullptr) return read_cluster(from, end, past_);
-          return utl::expect_value(restored_.machine->store().read().range(
-                                       from, end, {.limit = kPagePairs, .count = mvcc::Count::up_to_limit}))
-              .pairs;
-        },
-        prefix);
+  // Returns whether the writes should be made.
+  bool confirm(const std::vector<UndoWrite>& writes, const std::string& warnings = "") {
+    const std::pair<std::string, std::string_view> kMeanings[] = {
+        {"restore", "deleted since then"},
+        {"revert", "changed since then; the newer values are overwritten"},
+        {"delete", "created since then"},
+        {"keep", "created since then; --delete-new deletes them"},
+        {"detach", "their leases are gone; they are written without one, and never expire"},
+        {"skip", "their leases are gone; --detach-leases writes them without one"},
+        {"update", "reserves the services' node ports"},
+        {"adopt", "volume claims get their owners back last"},
+        {"omit", "events, pods that their controllers create again, and objects that were being deleted"}};
+    for (const UndoWrite& each : writes) show(each.action, each.key);
+    for (const auto& [action, meaning] : kMeanings)
+      if (const size_t count = counts_[action]; count > 0)
+        write(fmt::format("Keys to {}: {} ({}){}\n", action, count, meaning,
+                          count > shown_max(action) && !options_.dry_run ? ". --dry-run lists all." : ""));
+    write(warnings + (writes.empty() ? "Nothing to change.\n" : ""));
+    if (writes.empty() || options_.dry_run) return false;
+    if (!options_.yes) cli::confirm("Make these changes?");
+    return true;
+  }
+
+ private:
+  static size_t shown_max(const std::string& action) { return action == "omit" ? 0 : 30; }
+
+  const UndoOptions& options_;
+  std::map<std::string, size_t> counts_;  // by action
+};
+
+class KeysUndo {
+ public:
+  KeysUndo(CommandContext& session, UndoOptions& options) : session_(session), options_(options), preview_(options) {}
+
+  void run() {
+    const auto ranges = options_.selection.ranges();
+    KeysAtRevision past(session_, ranges.begin()->first);
+    const std::string resume_flags = past.go_back(options_.backup);
+    const KeysAtRevision present(session_, ranges.begin()->first);
+    for (const auto& [first, end] : ranges) compare(past.walk(first, end), present.walk(first, end));
+    std::ranges::stable_sort(writes_, {}, &UndoWrite::created);
+    if (!preview_.confirm(writes_)) return;
+    if (const size_t left = commit_undo(session_, writes_, resume_flags); left > 0)
+      throw cli::Exit{cli::kExitError, fmt::format("{} of {} keys were left as they are", left, writes_.size()),
+                      fmt::format("To see what still differs, run the command with {}.", resume_flags)};
+  }
+
+ private:
+  void compare(PageCursor past, PageCursor present) {
     while (past.get() != nullptr || present.get() != nullptr) {
       const mvcc::KeyValue *was = past.get(), *is = present.get();
       if (was != nullptr && is != nullptr && was->key != is->key) (was->key < is->key ? is : was) = nullptr;
-      if (is == nullptr || !options_.only_deleted) plan(was, is);
+      if (was != nullptr)
+        plan_old(*was, is);
+      else if (is != nullptr)
+        plan_new(*is);
       if (was != nullptr) past.advance();
       if (is != nullptr) present.advance();
     }
@@ -213,108 +270,139 @@ class Undo {
     return known->second;
   }
 
-  void plan(const mvcc::KeyValue* was, const mvcc::KeyValue* is) {
-    if (was == nullptr) {
-      if (is != nullptr) add("delete", {is->key, std::nullopt, {}, is->mod_revision});
-      return;
+  void plan_new(const mvcc::KeyValue& is) {
+    if (options_.only_deleted || !options_.selection.contains(is.key)) return;
+    if (!options_.deletes_new) return preview_.show("keep", is.key);
+    writes_.push_back({"delete", is.key, std::nullopt, {}, is.mod_revision, Revision(INT64_MAX)});
+  }
+
+  void plan_old(const mvcc::KeyValue& was, const mvcc::KeyValue* is) {
+    if ((is != nullptr && options_.only_deleted) || !options_.selection.contains(was.key)) return;
+    const bool has_value = is != nullptr && is->value == was.value;
+    if (has_value && is->lease == was.lease) return;
+    UndoWrite put{is != nullptr ? "revert" : "restore",
+                  was.key,
+                  was.value,
+                  was.lease,
+                  is != nullptr ? is->mod_revision : Revision(0),
+                  was.create_revision};
+    if (was.lease && !exists(was.lease)) {
+      if (has_value) return;
+      if (!options_.detaches) return preview_.show("skip", was.key);
+      put.action = "detach";
+      put.lease = {};
     }
-    const bool has_value = is != nullptr && is->value == was->value;
-    if (has_value && is->lease == was->lease) return;
-    Change change{was->key, was->value, was->lease, is != nullptr ? is->mod_revision : Revision(0)};
-    if (!was->lease || exists(was->lease)) return add(is != nullptr ? "revert" : "restore", std::move(change));
-    if (has_value) return;
-    if (!options_.detaches) return show("skip", was->key);
-    change.lease = {};
-    add("detach", std::move(change));
-  }
-
-  void add(const std::string& action, Change change) {
-    show(action, change.key);
-    changes_.push_back(std::move(change));
-  }
-
-  void show(const std::string& action, const std::string& key) {
-    const size_t count = ++counts_[action];
-    if (count <= kShownMax || options_.dry_run) write(fmt::format("  {:8}{}\n", action, go_quote(key)));
-  }
-
-  void summarize() {
-    const std::pair<std::string, std::string_view> kMeanings[] = {
-        {"restore", "deleted since then"},
-        {"revert", "changed since then; the newer values are overwritten"},
-        {"delete", "created since then"},
-        {"detach", "their leases are gone; they are written without one, and never expire"},
-        {"skip", "their leases are gone; --detach-leases writes them without one"}};
-    for (const auto& [action, meaning] : kMeanings)
-      if (const size_t count = counts_[action]; count > 0)
-        write(fmt::format("Keys to {}: {} ({}){}\n", action, count, meaning,
-                          count > kShownMax && !options_.dry_run ? ". --dry-run lists all." : ""));
-    if (changes_.empty()) write("Nothing to change.\n");
-  }
-
-  void commit_all() {
-    for (std::span<const Change> rest = changes_; !rest.empty();) {
-      size_t count = 0;
-      for (size_t bytes = 0; count < std::min(rest.size(), kBatchChanges) && bytes < kBatchBytes; ++count) {
-        const Change& change = rest[count];
-        bytes += 2 * change.key.size() + (change.value ? change.value->size() : 0);
-      }
-      commit(rest.first(count));
-      rest = rest.subspan(count);
-    }
-    write(fmt::format("Keys changed: {}\n", committed_));
-    if (committed_ < changes_.size())
-      throw cli::Exit{cli::kExitError,
-                      fmt::format("{} of {} keys were left as they are", changes_.size() - committed_, changes_.size()),
-                      fmt::format("To see what still differs, run the command with {}.", fixed_target_)};
-  }
-
-  // Bisects a rejected batch until the offending keys are isolated.
-  void commit(std::span<const Change> batch) {
-    pb::TxnRequest txn;
-    for (const Change& change : batch) {
-      pb::Compare& compare = *txn.add_compare();
-      compare.set_key(change.key);
-      compare.set_target(pb::Compare::MOD);
-      compare.set_mod_revision(change.seen.value);
-      if (!change.value) {
-        txn.add_success()->mutable_request_delete_range()->set_key(change.key);
-        continue;
-      }
-      pb::PutRequest& put = *txn.add_success()->mutable_request_put();
-      put.set_key(change.key);
-      put.set_value(*change.value);
-      put.set_lease(change.lease.value);
-    }
-    const auto response = session_.client().call(txn, session_.short_call());
-    const absl::Status& status = response.status();
-    if (response.ok() && response->succeeded()) {
-      committed_ += batch.size();
-    } else if (!response.ok() && !absl::IsInvalidArgument(status) && !is(status, EtcdError::lease_not_found) &&
-               message(status).find("larger than max") == std::string_view::npos) {
-      throw cli::Exit{
-          cli::kExitError, error_text(status),
-          fmt::format("At least {} of {} keys are changed. For the rest, run the command with {}.{}", committed_,
-                      changes_.size(), fixed_target_,
-                      is(status, EtcdError::no_space) || limits::is_quota_refusal(status) ? kNoSpaceAdvice : "")};
-    } else if (batch.size() > 1) {
-      commit(batch.first(batch.size() / 2));
-      commit(batch.subspan(batch.size() / 2));
-    } else {
-      write(fmt::format("  left    {}: {}\n", go_quote(batch.front().key),
-                        response.ok() ? "it has changed meanwhile" : message(status)));
-    }
+    writes_.push_back(std::move(put));
   }
 
   CommandContext& session_;
   UndoOptions& options_;
-  std::string fixed_target_;  // flags that name the same restore point later
-  int64_t past_ = 0, now_ = 0;
-  backup::Restored restored_;  // holds the earlier state, unless the cluster still has it
+  UndoPreview preview_;
   std::map<LeaseId, bool> leases_;
-  std::map<std::string, size_t> counts_;  // by action
-  std::vector<Change> changes_;
-  size_t committed_ = 0;
+  std::vector<UndoWrite> writes_;
+};
+
+class NamespaceUndo {
+ public:
+  NamespaceUndo(CommandContext& session, UndoOptions& options)
+      : session_(session),
+        options_(options),
+        root_(options.root + (options.root.ends_with('/') ? "" : "/")),
+        state_{"namespaces/" + options.name_space, {}} {}
+
+  void run() {
+    const std::string resume_flags = read_past();
+    NamespacePlan plan = make_plan();
+    UndoPreview preview(options_);
+    for (const std::string& key : plan.omitted) preview.show("omit", root_ + key);
+    for (UndoWrite& each : plan.writes) each.key.insert(0, root_);
+    std::string warnings = problems_text(plan);
+    if (plan.unreadable > 0)
+      warnings += fmt::format(
+          "Encrypted or CBOR values: {} (written unchanged; kube-apiserver must still be able to read them)\n",
+          plan.unreadable);
+    const bool writes = preview.confirm(plan.writes, warnings);
+    if (options_.dry_run) return;
+    const size_t left = writes ? commit_undo(session_, plan.writes, resume_flags) : 0;
+    if (writes || !plan.unbound.empty()) verify(plan);
+    if (left > 0 || !plan.problems.empty())
+      throw cli::Exit{cli::kExitError, "the namespace is only partly restored",
+                      fmt::format("Solve the problems above, and run the command with {}.", resume_flags)};
+    write("Verified: the objects exist, their volumes are bound, and no other service has their IPs or ports.\n");
+  }
+
+ private:
+  // A `name` that ends with a slash is a prefix.
+  void load(const KeysAtRevision& keys, const std::string& name, StoredObjects& to) const {
+    const std::string first = root_ + name;
+    for (PageCursor at = keys.walk(first, name.ends_with('/') ? client::prefix_end(first) : first + '\0');
+         at.get() != nullptr; at.advance()) {
+      const std::string key = at.get()->key.substr(root_.size());
+      (to[key] = *at.get()).key = key;
+    }
+  }
+
+  // Jumps from resource to resource, instead of reading all namespaces.
+  std::string read_past() {
+    KeysAtRevision past(session_, root_);
+    std::string resume_flags = past.go_back(options_.backup);
+    names_ = {state_.key};
+    for (std::string from = root_;;) {
+      const std::vector<mvcc::KeyValue> next = past.read(from, client::prefix_end(root_), 1);
+      if (next.empty()) break;
+      const std::string resource = resource_prefix(next[0].key.substr(root_.size()));
+      if (!resource.empty()) names_.insert(resource + options_.name_space + '/');
+      from = resource.empty() ? next[0].key + '\0' : client::prefix_end(root_ + resource);
+    }
+    for (const std::string& name : names_) load(past, name, state_.past);
+    names_.insert(kServicesPrefix);
+    for (const auto& [key, pair] : state_.past) names_.insert(outside_dependency(key, pair.value));
+    names_.erase("");
+    return resume_flags;
+  }
+
+  NamespacePlan make_plan() {
+    const KeysAtRevision present(session_, root_);
+    state_.present.clear();
+    for (const std::string& name : names_) load(present, name, state_.present);
+    if (const std::string why = namespace_refusal(state_, options_.only_deleted); !why.empty())
+      throw cli::Exit{cli::kExitError, why};
+    return plan_namespace(state_);
+  }
+
+  // Adds to the plan's problems. The earlier ones stay, because a volume that is Bound again may have been erased.
+  void verify(NamespacePlan& plan) {
+    // The namespace controller acts after five seconds, and the volume binder retries every fifteen.
+    constexpr std::chrono::seconds kReaction(7);
+    constexpr int kRoundsMax = 5;
+    write("Waiting for Kubernetes' controllers to react.\n");
+    NamespacePlan rest;
+    for (int round = 0; round == 0 || (round < kRoundsMax && !rest.unbound.empty()); ++round) {
+      wait_for(kReaction);
+      rest = make_plan();
+    }
+    plan.problems.merge(rest.problems);
+    for (const UndoWrite& each : rest.writes)
+      if (each.on_conflict != UndoWrite::OnConflict::ignore)
+        plan.problems.emplace(each.key,
+                              each.seen ? "the node ports aren't reserved"
+                                        : "it is missing; the garbage collector deletes objects whose owners are gone");
+    for (const std::string& key : rest.unbound)
+      plan.problems.emplace(key, "its volume isn't Bound yet; check kube-controller-manager");
+    write(problems_text(plan));
+  }
+
+  std::string problems_text(const NamespacePlan& plan) const {
+    std::string lines;
+    for (const auto& [key, why] : plan.problems) lines += fmt::format("Problem: {}: {}\n", go_quote(root_ + key), why);
+    return lines;
+  }
+
+  CommandContext& session_;
+  UndoOptions& options_;
+  const std::string root_;
+  std::set<std::string> names_;  // for load()
+  NamespaceState state_;
 };
 
 }  // namespace
@@ -323,23 +411,31 @@ cli::Command undo_command(CommandContext& session) {
   const auto options = std::make_shared<UndoOptions>();  // shared by the flags and the function
   cli::Command command{
       .usage = "undo --prefix <prefix> --to-time <time>",
-      .summary = "Put the keys under a prefix back as they were",
+      .summary = "Put keys or a Kubernetes namespace back as they were",
       .description =
-          "Put the keys under a prefix back as they were, from the cluster's history or, if that is compacted,\n"
-          "from its backup, which is restored in $TMPDIR. Shows the changes and asks first. They are ordinary\n"
-          "writes, in several transactions; a key that changes meanwhile is left alone.",
+          "Put keys or a Kubernetes namespace back as they were, from the cluster's history or, if that is\n"
+          "compacted, from its backup, which is restored in $TMPDIR. Shows the changes and asks first. They are\n"
+          "ordinary writes, in several transactions. Nothing is deleted without --delete-new.",
       .group = kKeyValueGroup,
-      .flags = {{"prefix", &options->prefixes, "`PREFIX` of the keys; may be given several times"},
+      .flags = {{"key", &options->selection.keys, "exact `KEY`; may be given several times"},
+                {"prefix", &options->selection.prefixes, "`PREFIX` of the keys; may be given several times"},
+                {"pattern", &options->selection.patterns,
+                 "`GLOB` for whole keys, in which * and ? match no slash; may be given several times"},
+                {"namespace", &options->name_space,
+                 "`NAME` of a Kubernetes namespace whose deleted objects to restore"},
+                {"etcd-prefix", &options->root, "kube-apiserver's `PREFIX`, for --namespace"},
+                {"delete-new", &options->deletes_new, "also delete the keys that were created since then"},
                 {"only-deleted", &options->only_deleted, "bring deleted keys back, and leave all others"},
                 {"detach-leases", &options->detaches,
                  "write keys whose lease is gone without one, instead of skipping them"},
                 {"dry-run", &options->dry_run, "list all changes, and make none"},
                 {"yes", &options->yes, "don't ask"}},
       .run = [&session, options](const cli::Arguments& arguments) {
-        if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --prefix");
-        Undo(session, *options).run();
+        if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --key or --prefix");
+        options->check();
+        options->name_space.empty() ? KeysUndo(session, *options).run() : NamespaceUndo(session, *options).run();
       }};
-  command.flags.front().splits_at_commas = false;
+  for (cli::Flag& flag : command.flags) flag.splits_at_commas = false;
   for (const auto& flags : {options->backup.target_flags(), options->backup.store_flags()})
     command.flags.insert(command.flags.end(), flags.begin(), flags.end());
   return command;

@@ -1,0 +1,240 @@
+#include "apps/holdfastctl/namespace_plan.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "apps/holdfastctl/kubernetes_object.h"
+
+namespace holdfast::ctl {
+
+namespace {
+
+constexpr char kNodePortsKey[] = "ranges/servicenodeports";
+
+bool is_resource(std::string_view key, std::initializer_list<std::string_view> prefixes) {
+  return std::ranges::count(prefixes, resource_prefix(key)) != 0;
+}
+
+bool is_claim(std::string_view key) { return key.starts_with("persistentvolumeclaims/"); }
+
+// True for objects that controllers replace and delete in normal operation.
+bool is_derived(std::string_view key, const ObjectMeta& meta) {
+  return is_resource(key, {"leases/", "services/endpoints/"}) ||
+         (!meta.owners.empty() &&
+          is_resource(key, {"pods/", "replicasets/", "controllerrevisions/", "endpointslices/"}));
+}
+
+// An old pod would claim an IP address and containers that no longer exist.
+bool is_recreated_by(std::string_view key, std::string_view owner) {
+  return key.starts_with("pods/") &&
+         is_resource(owner, {"replicasets/", "statefulsets/", "daemonsets/", "controllers/"});
+}
+
+const mvcc::KeyValue* find_object(const StoredObjects& objects, const std::string& key) {
+  const auto found = objects.find(key);
+  return found == objects.end() ? nullptr : &found->second;
+}
+
+std::string volume_problem(const mvcc::KeyValue* volume, const std::string& claim_uid) {
+  if (volume == nullptr) return "was deleted, probably with its data";
+  if (!is_protobuf_object(volume->value)) return "is encrypted or not protobuf, so its binding is unchecked";
+  const VolumeBinding binding = parse_volume(volume->value);
+  if (!binding.claim_uid.empty() && binding.claim_uid != claim_uid) return "now belongs to another claim";
+  if (parse_meta(volume->value).is_terminating) return "is being deleted";
+  return binding.phase != "Bound" && binding.reclaim_policy != "Retain" ? "may have been erased by its reclaim policy"
+                                                                        : "";
+}
+
+class NamespacePlanner {
+ public:
+  explicit NamespacePlanner(const NamespaceState& state) : state_(state) {
+    for (const auto& [key, pair] : state.past)
+      objects_.push_back({&pair, find_object(state.present, key), parse_meta(pair.value)});
+    std::ranges::stable_sort(objects_, {}, [](const Object& each) { return each.was->create_revision; });
+    for (Object& object : objects_) by_uid_[object.meta.uid] = &object;
+    for (const auto& [key, pair] : state.present)
+      if (key.starts_with(kServicesPrefix))
+        for (const std::string& name : allocations_of(pair.value)) holders_.emplace(name, key);
+  }
+
+  NamespacePlan run() {
+    for (Object& object : objects_) examine(object);
+    reserve_node_ports();
+    for (const Object& object : objects_)
+      if (object.is == nullptr && object.fate == Fate::lives) restore(object);
+    const Object* family = nullptr;
+    for (auto& [order, each] : writes_) {
+      each.stage = order.stage;
+      each.joins_previous = std::exchange(family, order.root) == order.root;
+      plan_.writes.push_back(std::move(each));
+    }
+    return std::move(plan_);
+  }
+
+ private:
+  using enum UndoWrite::OnConflict;
+  enum class Fate : uint8_t { unknown, lives, omitted, lost };
+  struct Object {
+    const mvcc::KeyValue *was, *is;
+    ObjectMeta meta;
+    Fate fate = Fate::unknown;
+    int depth = 0;                 // the length of its chain of owners
+    const Object* root = nullptr;  // the end of that chain
+    bool has_all_owners = true;
+  };
+  enum class Rank : uint8_t { name_space, prerequisite, other };
+  struct Order {
+    int stage = 0;
+    Rank rank = Rank::other;
+    const Object* root = nullptr;
+    int depth = 0;
+    auto operator<=>(const Order&) const = default;
+  };
+
+  void examine(Object& object) {
+    if (object.fate != Fate::unknown) return;
+    const std::string& key = object.was->key;
+    object.fate = object.meta.is_terminating || object.was->lease ? Fate::omitted : Fate::lives;
+    object.root = &object;
+    for (const std::string& uid : object.meta.owners) {
+      Object* const owner = by_uid_[uid];
+      if (owner != nullptr) examine(*owner);
+      if (owner == nullptr || owner->fate != Fate::lives) object.has_all_owners = false;
+      if (owner == nullptr) continue;
+      if (is_recreated_by(key, owner->was->key) || (owner->fate == Fate::omitted && !is_claim(key)))
+        object.fate = Fate::omitted;
+      object.root = object.depth == 0 ? owner->root : std::max(object.root, owner->root);
+      object.depth = std::max(object.depth, owner->depth + 1);
+    }
+    if (object.fate == Fate::omitted) {
+      if (object.is == nullptr) plan_.omitted.push_back(key);
+    } else if (std::string why = obstacle(object); !why.empty()) {
+      object.fate = Fate::lost;
+      if (key != state_.key && !is_derived(key, object.meta)) plan_.problems[key] = std::move(why);
+    } else if (!is_protobuf_object(object.was->value) && (is_claim(key) || key.starts_with(kServicesPrefix))) {
+      plan_.problems[key] = std::string("it is encrypted or not protobuf, so check its ") +
+                            (is_claim(key) ? "volume" : "IP and ports") + " yourself";
+    } else if (is_claim(key)) {
+      check_volume(object);
+    }
+  }
+
+  std::string obstacle(const Object& object) const {
+    const std::string& key = object.was->key;
+    if (object.is != nullptr) {
+      const ObjectMeta now = parse_meta(object.is->value);
+      if (now.is_terminating) return "it is being deleted";
+      if (now.uid.empty() || object.meta.uid.empty()) {
+        if (object.is->create_revision != object.was->create_revision && object.is->value != object.was->value)
+          return "its value differs and is encrypted or CBOR, so it may be a newer object";
+      } else if (now.uid != object.meta.uid) {
+        return "a newer object has its name";
+      }
+    }
+    if (key.starts_with(kServicesPrefix)) {
+      for (const std::string& name : allocations_of((object.is != nullptr ? object.is : object.was)->value))
+        for (auto [holder, end] = holders_.equal_range(name); holder != end; ++holder)
+          if (holder->second != key) return "its " + name + " now belongs to " + holder->second;
+    } else if (const std::string definition = outside_dependency(key, object.was->value);
+               !is_claim(key) && !definition.empty()) {
+      if (object.is == nullptr && !state_.present.contains(definition)) return "first restore " + definition;
+    }
+    return "";
+  }
+
+  // A Released volume still has its claim's UID, so Kubernetes binds it again. A claim whose volume is gone is restored
+  // too, or its workload would start on a new, empty volume.
+  void check_volume(const Object& claim) {
+    const std::string key = outside_dependency(claim.was->key, claim.was->value);
+    if (key.empty()) return;
+    const mvcc::KeyValue* const volume = find_object(state_.present, key);
+    if (const std::string why = volume_problem(volume, claim.meta.uid); !why.empty())
+      plan_.problems[claim.was->key] = key + " " + why;
+    else if (parse_volume(volume->value).phase != "Bound")
+      plan_.unbound.push_back(claim.was->key);
+  }
+
+  // kube-apiserver repairs its allocator only every three minutes, and would hand the ports out again until then.
+  void reserve_node_ports() {
+    const mvcc::KeyValue* const allocator = find_object(state_.present, kNodePortsKey);
+    if (allocator == nullptr) return;
+    std::string value = allocator->value;
+    for (const Object& object : objects_)
+      if (object.fate == Fate::lives && object.was->key.starts_with(kServicesPrefix))
+        for (const uint64_t port : node_ports_of((object.is != nullptr ? object.is : object.was)->value))
+          value = with_node_port(value, port);
+    if (value != allocator->value)
+      writes_.emplace(Order{.rank = Rank::prerequisite},
+                      UndoWrite{"update", kNodePortsKey, value, {}, allocator->mod_revision});
+  }
+
+  void restore(const Object& object) {
+    const std::string& key = object.was->key;
+    UndoWrite put{"restore", key, object.was->value};
+    // In a namespace that didn't exist a moment ago, any other object is a controller's blank substitute.
+    put.on_conflict = key == state_.key                     ? stop
+                      : is_derived(key, object.meta)        ? ignore
+                      : state_.present.contains(state_.key) ? report
+                                                            : overwrite;
+    plan_.unreadable += object.meta.uid.empty();
+    // If the garbage collector sees an object before its owner, it examines the owner. It then deletes that owner if it
+    // remembers the deletion of the owner's owner. So from the third generation on, each has a stage of its own.
+    Order order{std::max(object.depth - 1, 0), key == state_.key ? Rank::name_space : Rank::other, object.root,
+                object.depth};
+    // Before its owner, a claim would be garbage. After it, a StatefulSet would have created an empty one.
+    if (is_claim(key) && is_protobuf_object(object.was->value)) {
+      if (object.depth > 0 && object.has_all_owners)
+        writes_.emplace(Order{.stage = object.depth},
+                        UndoWrite{.action = "adopt", .key = key, .value = put.value, .on_conflict = overwrite});
+      put.value = without_owners(object.was->value);
+      order = {.rank = Rank::prerequisite, .root = &object};
+    }
+    writes_.emplace(order, std::move(put));
+  }
+
+  const NamespaceState& state_;
+  std::vector<Object> objects_;  // in the order of creation, so pointers to them compare by age
+  std::map<std::string, Object*> by_uid_;
+  std::multimap<std::string, std::string> holders_;  // the services' keys, by allocations_of()
+  std::multimap<Order, UndoWrite> writes_;
+  NamespacePlan plan_;
+};
+
+}  // namespace
+
+std::string resource_prefix(std::string_view key) {
+  size_t slash = key.find('/');
+  if (key.find('.') < slash || key.starts_with("services/")) slash = key.find('/', slash + 1);
+  return slash == std::string_view::npos ? "" : std::string(key.substr(0, slash + 1));
+}
+
+std::string outside_dependency(const std::string& key, std::string_view value) {
+  if (key.starts_with(kServicesPrefix)) return kNodePortsKey;
+  if (is_claim(key) && !volume_of_claim(value).empty())
+    return "persistentvolumes/" + std::string(volume_of_claim(value));
+  const size_t slash = key.find('/');
+  if (key.find('.') >= slash) return "";
+  const std::string plural = key.substr(slash + 1, key.find('/', slash + 1) - slash - 1);
+  return "apiextensions.k8s.io/customresourcedefinitions/" + plural + "." + key.substr(0, slash);
+}
+
+std::string namespace_refusal(const NamespaceState& state, bool may_merge) {
+  const mvcc::KeyValue *was = find_object(state.past, state.key), *is = find_object(state.present, state.key);
+  if (was == nullptr) return "the namespace didn't exist then; check --etcd-prefix, or go further back";
+  const ObjectMeta before = parse_meta(was->value);
+  if (before.is_terminating)
+    return "the namespace was already Terminating then; try --to-revision=" +
+           std::to_string(was->mod_revision.value - 1);
+  if (is == nullptr || is->value == was->value) return "";
+  const ObjectMeta now = parse_meta(is->value);
+  if (now.is_terminating)
+    return "the namespace is still Terminating, so Kubernetes would delete its objects again; wait until it is gone";
+  if (may_merge || (!now.uid.empty() && now.uid == before.uid)) return "";
+  return std::string(now.uid.empty() ? "the namespace is encrypted, and may be Terminating or a newer one"
+                                     : "the namespace was created again") +
+         "; delete it first, or add --only-deleted to restore only the objects that it lacks";
+}
+
+NamespacePlan plan_namespace(const NamespaceState& state) { return NamespacePlanner(state).run(); }
+
+}  // namespace holdfast::ctl

@@ -1,0 +1,54 @@
+// plan_namespace() decides which writes bring a deleted Kubernetes namespace back while the controllers run, and in
+// which order. All functions are pure. Their keys are relative to kube-apiserver's --etcd-prefix: "pods/shop/web".
+#pragma once
+
+#include <map>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "mvcc/key_value.h"
+
+namespace holdfast::ctl {
+
+struct UndoWrite {
+  enum class OnConflict : uint8_t { report, ignore, overwrite, stop };
+  std::string action;  // as it is shown
+  std::string key;
+  std::optional<std::string> value;  // empty: delete
+  LeaseId lease = {};
+  Revision seen = {};     // the key's mod_revision when the write was planned
+  Revision created = {};  // its create_revision in the past
+  OnConflict on_conflict = OnConflict::report;
+  int stage = 0;                // watchers get time to see one stage before the next begins
+  bool joins_previous = false;  // in one transaction, if they fit
+};
+
+// Returns the prefix of all objects of the key's resource, which the namespace follows: "pods/", "services/specs/" or
+// "example.com/cakes/". Empty if the key is no object.
+std::string resource_prefix(std::string_view key);
+
+using StoredObjects = std::map<std::string, mvcc::KeyValue>;
+struct NamespaceState {
+  std::string key;     // of the Namespace object
+  StoredObjects past;  // that object, and all in the namespace
+  // The same keys, their outside_dependency(), and the services of all namespaces.
+  StoredObjects present = {};
+};
+inline constexpr char kServicesPrefix[] = "services/specs/";
+// Returns the key of a claim's volume, a custom resource's definition or a service's port allocator, or "".
+std::string outside_dependency(const std::string& key, std::string_view value);
+
+// Returns why nothing may be written, or "". `may_merge` accepts a newer namespace of the same name.
+std::string namespace_refusal(const NamespaceState& state, bool may_merge);
+
+struct NamespacePlan {
+  std::vector<UndoWrite> writes;
+  std::vector<std::string> omitted;             // keys
+  std::map<std::string, std::string> problems;  // by key
+  std::vector<std::string> unbound;             // claims whose volumes Kubernetes has yet to bind again
+  size_t unreadable = 0;                        // restored objects whose owners are unknown
+};
+NamespacePlan plan_namespace(const NamespaceState& state);
+
+}  // namespace holdfast::ctl
