@@ -303,6 +303,7 @@ std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) c
   auto clone = std::make_unique<Machine>(std::move(world), address, Role::clone, std::move(config), wiring_,
                                          snapshot_piece_bytes_, process_options_);
   clone->database_options = database_options;
+  clone->backup_store = backup_store;
   clone->mount(copy_volume());
   clone->must_stay_silent_ = is_staging && !expects_corruption &&
                              disk_.peek(config_.member_dir() + "/last-start", 0, SIZE_MAX).ends_with('\n');
@@ -362,9 +363,12 @@ void Machine::start() {
               world_.violation(fmt::format("{} finds corruption at startup", name()));
           }};
   if (backup_store != nullptr)
-    parts.backup.emplace(member::BackupParts{.log = {executor("backup-log", false), *backup_store},
-                                             .bulk = {executor("backup-bulk", false), *backup_store},
+    parts.backup.emplace(member::BackupParts{.log = {executor("backup-log", false), backup_store->store()},
+                                             .bulk = {executor("backup-bulk", false), backup_store->store()},
                                              .options = backup_store->options()});
+  if (!config_.restore_from_backup.empty())
+    parts.restore.emplace(
+        member::RestoreSource{backup_store->store(), backup_store->options().keys, config_.restore_from_backup});
   boot_state_ = {};
   boot_ = std::make_unique<member::Boot>(std::move(parts), config_);
   boot_->open([this](const absl::Status& status) {

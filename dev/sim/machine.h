@@ -177,6 +177,7 @@ class Machine {
   bool was_told_of_removal() const { return told_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
   member::Boot::State boot_state() const { return boot_state_; }  // of the last process
+  backup::Uploader& uploader() { return *boot_->uploader(); }     // while it is serving, with a backup_store
   SimProcess* process() { return process_.get(); }
   member::Member& member() { return *member_; }
   env::Executor& rpc() { return *rpc_; }

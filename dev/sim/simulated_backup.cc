@@ -1,10 +1,11 @@
 #include "sim/simulated_backup.h"
 
-#include <set>
-
+#include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
+#include "sim/machine.h"
 #include "sim/restoring_machine.h"
 
 namespace holdfast::sim {
@@ -19,33 +20,20 @@ absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store) {
   return digest;
 }
 
-class SimulatedBackup::BufferedUpload final : public Upload {
- public:
-  BufferedUpload(SimulatedBackup& store, std::string name) : store_(store), name_(std::move(name)) {}
-  absl::Status write(std::string_view bytes) override {
-    bytes_ += bytes;
-    return absl::OkStatus();
-  }
-  absl::Status finish() override {
-    return store_.change([&objects = store_.objects_, name = name_, bytes = std::move(bytes_)] {
-      return objects.emplace(name, bytes).second ? absl::OkStatus() : absl::AlreadyExistsError(name);
-    });
-  }
-
- private:
-  SimulatedBackup& store_;
-  std::string name_, bytes_;
-};
-
 SimulatedBackup::SimulatedBackup(SimScheduler& scheduler, uint64_t seed)
     : scheduler_(scheduler), random_(seed), fault_percent_(random_.below(12)) {
   options_ = {.interval = std::chrono::milliseconds(random_.between(200, 1500)),
               .retention = std::chrono::seconds(random_.chance(1, 2) ? 0 : random_.between(10, 40)),
-              .key = backup::EncryptionKey(random_.chance(1, 2) ? "" : "secret"),
+              .keys = backup::UserKeys(random_.below(2), "secret"),
               .object_bytes = size_t{1} << random_.between(9, 20),
               .snapshot_log_bytes = 1,
               .time_index_entries_max = size_t{1} << random_.between(3, 12),
-              .audit_rounds = 2 + random_.below(10)};
+              .audit_intervals = random_.between(2, 11)};
+  faulty_.before_read = [this](const std::string& name) {
+    const auto found = objects_.find(name);
+    return found != objects_.end() && found->second.empty() ? failed_precondition("it is archived") : connect();
+  };
+  faulty_.change = std::bind_front(&SimulatedBackup::change, this);
 }
 
 absl::Status SimulatedBackup::connect() {
@@ -56,68 +44,98 @@ absl::Status SimulatedBackup::connect() {
   return absl::UnavailableError("the store is down");
 }
 
-absl::Status SimulatedBackup::change(const std::function<absl::Status()>& request) {
+absl::Status SimulatedBackup::change(const std::function<void()>& request) {
   RETURN_IF_ERROR(connect());
   if (strikes()) {
-    scheduler_.after(std::chrono::milliseconds(random_.below(5000)), [request] { request().IgnoreError(); });
+    scheduler_.after(std::chrono::milliseconds(random_.below(5000)), request);
     if (random_.chance(1, 2)) return absl::UnavailableError("the request is late");
   }
-  if (strikes()) request().IgnoreError();  // and the client repeats it
-  const absl::Status status = request();
-  return strikes() ? absl::UnavailableError("the answer is lost") : status;
+  request();
+  return strikes() ? absl::UnavailableError("the response is lost") : absl::OkStatus();
 }
 
-absl::StatusOr<std::unique_ptr<backup::ObjectStore::Upload>> SimulatedBackup::create(const std::string& name) {
-  return std::make_unique<BufferedUpload>(*this, name);
+// Spares the copies of the manifest, because nothing can replace the last one.
+void SimulatedBackup::damage() {
+  auto& [name, bytes] = *std::next(objects_.begin(), static_cast<ptrdiff_t>(random_.below(objects_.size())));
+  const auto is_copy = [&name = name](const auto& each) { return each.first.ends_with("/" + name); };
+  if (bytes.empty() || (name.find("manifest") != std::string::npos && std::ranges::none_of(objects_, is_copy))) return;
+  switch (random_.below(4)) {
+    case 0:
+      return void(objects_.erase(std::string(name)));
+    case 1:
+      return void(objects_.emplace(std::string(name).replace(name.rfind('/') + 10, 1, "9"), bytes));
+    case 2:
+      bytes.clear();
+      break;
+    default:
+      ++bytes[random_.below(bytes.size())];
+  }
+  unreadable_.insert(name);
 }
 
-absl::StatusOr<std::string> SimulatedBackup::read(const std::string& name, uint64_t offset, size_t size) {
-  RETURN_IF_ERROR(connect());
-  const auto found = objects_.find(name);
-  if (found == objects_.end()) return absl::NotFoundError(name);
-  return found->second.substr(std::min<uint64_t>(offset, found->second.size()), size);
-}
-
-absl::StatusOr<std::vector<std::string>> SimulatedBackup::list(const std::string& directory) {
-  RETURN_IF_ERROR(connect());
-  std::set<std::string> names;
-  for (auto at = objects_.lower_bound(directory); at != objects_.end() && at->first.starts_with(directory); ++at)
-    names.insert(at->first.substr(directory.size(), at->first.find('/', directory.size()) - directory.size()));
-  return std::vector(names.begin(), names.end());
-}
-
-absl::Status SimulatedBackup::remove(const std::string& name) {
-  return change([this, name] {
-    objects_.erase(name);
-    return absl::OkStatus();
-  });
-}
-
-void SimulatedBackup::observe(mvcc::Store& store) {
-  if (!random_.chance(1, 10)) return;
+void SimulatedBackup::observe(mvcc::Store& store, bool may_be_corrupt) {
+  revisions_[scheduler_.now()] = std::max(store.current_revision(), revision_at(scheduler_.now()));
+  if (may_be_corrupt || !random_.chance(1, 10)) return;
   if (const absl::StatusOr<uint32_t> digest = digest_of_keys(store); digest.ok())
     digests_[store.current_revision()] = *digest;
 }
 
-bool SimulatedBackup::can_restore(Revision revision) {
-  const backup::Catalog catalog = *backup::read_catalog(*this);
-  return std::ranges::any_of(catalog, [&](const backup::StoredTimeline& timeline) {
-    return timeline.head && timeline.head->reached.revision >= revision && !timeline.snapshots.empty();
-  });
+Revision SimulatedBackup::revision_at(env::Instant time) const {
+  const auto later = revisions_.upper_bound(time);
+  return later == revisions_.begin() ? Revision(1) : std::prev(later)->second;
 }
 
-absl::Status SimulatedBackup::check_timeline(const backup::StoredTimeline& timeline) {
-  if (!timeline.head || timeline.snapshots.empty()) return absl::OkStatus();
-  const backup::BackupReader reader{*this, options_.key};
+Verdict SimulatedBackup::check_members(const std::vector<std::unique_ptr<Machine>>& machines) {
+  if (can_restore(Revision(0), false)) restorable_at_ = scheduler_.now();
+  if (damages_objects_ && !is_healed_ && !objects_.empty() && random_.chance(1, 4)) damage();
+  // The documented delay, on a clock at half its rate.
+  const env::Duration delay = 2 * (options_.audit_intervals + 16) * options_.interval + std::chrono::seconds(1);
+  const SimClock truth(scheduler_);
+  for (const auto& machine : machines) {
+    const env::Clock& clock = machine->clock();
+    if (std::abs(clock.unix_nanoseconds() - truth.unix_nanoseconds()) > 100'000'000)
+      wrong_clocks_.insert(machine->name());
+    if (std::chrono::abs(clock.now() - truth.now()) > std::chrono::milliseconds(500)) has_right_time_ = false;
+    if (!machine->serving()) continue;
+    const size_t voters = machine->member().info().cluster()->voters().size();
+    if (2 * wrong_clocks_.size() > voters && voters > 0) has_right_time_ = false;
+    if (scheduler_.now() > restorable_at_ + delay && machine->uploader().state().is_restorable)
+      return Verdict::violation(machine->name() + " wrongly reports that it is restorable");
+  }
+  return {};
+}
+
+bool SimulatedBackup::can_restore(Revision revision, bool reads) {
+  const auto repository = backup::open_repository(reliable_, options_.keys);
+  if (!repository.ok()) return false;
+  const backup::Catalog catalog = backup::read_catalog(reliable_, *repository);
+  const backup::StoredTimeline* const latest = backup::choose_timeline(catalog, "", {}).value_or(nullptr);
+  if (latest == nullptr || latest->head()->reached.revision < revision) return false;
+  backup::Objects needed = backup::chain_after(latest->recent_logs, latest->snapshots.back().end.index);
+  needed.insert(needed.begin(), latest->snapshots.back());
+  return needed.back().end == latest->head()->end && std::ranges::none_of(needed, [&](const backup::ObjectInfo& each) {
+           return reads && unreadable_.contains(each.name) &&
+                  !backup::ObjectReader::check(reliable_, repository->keys, each.name).ok();
+         });
+}
+
+absl::Status SimulatedBackup::check_timeline(const backup::BackupReader& reader,
+                                             const backup::StoredTimeline& timeline) {
   const backup::Verification verified = *backup::verify(reader, timeline);
   // A late request may bring an expired snapshot back, without the log after it.
   for (const absl::Status& fault : verified.faults)
-    if (!absl::IsNotFound(fault) || options_.retention == env::Duration()) return fault;
+    if (!damages_objects_ && (!absl::IsNotFound(fault) || options_.retention == env::Duration())) return fault;
+  if (verified.ranges.empty()) return absl::OkStatus();
   const auto& [first, last] = verified.ranges.back();
-  if (last != timeline.head->reached) return absl::DataLossError("its last moment can't be reached");
+  const bool keeps_all = options_.retention == env::Duration();
+  const Revision oldest_needed =
+      std::max(timeline.info.first_revision,
+               keeps_all ? Revision(0) : revision_at(scheduler_.now() - options_.retention + std::chrono::seconds(1)));
+  if (!damages_objects_ && has_right_time_ && first.revision > oldest_needed)
+    return absl::DataLossError(fmt::format("revision {} has expired too early", oldest_needed.value));
   const std::vector<std::pair<Revision, uint32_t>> known(digests_.lower_bound(first.revision),
                                                          digests_.upper_bound(last.revision));
-  for (size_t i = 0; i < std::min<size_t>(known.size(), 4); ++i) {
+  for (size_t i = 0; i < std::min<size_t>(known.size(), 3); ++i) {
     const auto [revision, digest] = i == 0 ? known.back() : known[random_.below(known.size())];
     RestoringMachine machine;
     const auto restored = backup::restore(reader, machine.place(), timeline, {.revision = revision});
@@ -129,12 +147,36 @@ absl::Status SimulatedBackup::check_timeline(const backup::StoredTimeline& timel
   return absl::OkStatus();
 }
 
+// A refusal is always allowed. The probe shows that not everything is refused.
+absl::Status SimulatedBackup::check_time(const backup::BackupReader& reader, const backup::Catalog& catalog,
+                                         env::Instant time) {
+  const backup::RestoreTarget target{.time =
+                                         SimClock(scheduler_).unix_nanoseconds() - (scheduler_.now() - time).count()};
+  const auto timeline = backup::choose_timeline(catalog, "", target);
+  if (!timeline.ok()) return absl::OkStatus();
+  RestoringMachine machine;
+  const auto restored = backup::restore(reader, machine.place(), **timeline, target);
+  if (!restored.ok()) return absl::OkStatus();
+  coverage_probe<"backup.time_restored">();
+  const Revision found = restored->machine->store().current_revision();
+  const Revision earliest = revision_at(time - std::chrono::seconds(5)),
+                 latest = revision_at(time + std::chrono::seconds(1));
+  if (found >= earliest && found <= latest) return absl::OkStatus();
+  return absl::DataLossError(fmt::format("{} is restored as revision {}, not {} to {}",
+                                         utc_text(target.time.value_or(0)), found.value, earliest.value, latest.value));
+}
+
 Verdict SimulatedBackup::check() {
-  const backup::Catalog catalog = *backup::read_catalog(*this);
-  for (const backup::StoredTimeline& timeline : catalog)
-    if (const absl::Status status = check_timeline(timeline); !status.ok())
-      return Verdict::violation(fmt::format("{}: {}", timeline.id.text(), message(status)));
-  return {};
+  const auto repository = backup::open_repository(reliable_, options_.keys);
+  if (!repository.ok()) return {};  // Simulation has judged that
+  const backup::BackupReader reader{reliable_, repository->keys};
+  const backup::Catalog catalog = backup::read_catalog(reliable_, *repository);
+  absl::Status status;
+  for (const backup::StoredTimeline& timeline : catalog) status.Update(check_timeline(reader, timeline));
+  for (int i = 0; i < 4 && has_right_time_ && !revisions_.empty(); ++i)
+    status.Update(
+        check_time(reader, catalog, env::Instant{random_.between(0, revisions_.rbegin()->first.nanoseconds)}));
+  return status.ok() ? Verdict() : Verdict::violation(std::string(message(status)));
 }
 
 }  // namespace holdfast::sim

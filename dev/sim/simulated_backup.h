@@ -1,16 +1,16 @@
-// SimulatedBackup is an in-memory object store that fails, delays and repeats requests. At the end of a run, it
-// performs point-in-time restores from its objects and compares the keys with those that the members had at the same
-// revision.
+// SimulatedBackup provides an object store that fails, delays and repeats requests, and whose objects get deleted,
+// corrupted, archived and forged. It checks what the members report about it. At the end of a run, it restores revisions
+// and times, and compares the keys with those that the members had then.
 #pragma once
 
 #include <map>
-#include <memory>
 #include <string>
 #include <vector>
 
+#include "backup/backup_options.h"
 #include "backup/restore.h"
-#include "backup/uploader.h"
 #include "sim/checkers.h"
+#include "sim/memory_store.h"
 #include "sim/scheduler.h"
 
 namespace holdfast::sim {
@@ -18,7 +18,9 @@ namespace holdfast::sim {
 // Returns a checksum of all live keys with their values and revisions.
 absl::StatusOr<uint32_t> digest_of_keys(mvcc::Store& store);
 
-class SimulatedBackup final : public backup::ObjectStore {
+class Machine;
+
+class SimulatedBackup {
  public:
   // Draws the faults and the uploaders' options.
   SimulatedBackup(SimScheduler& scheduler, uint64_t seed);
@@ -27,35 +29,42 @@ class SimulatedBackup final : public backup::ObjectStore {
     objects_ = other.objects_;
     options_ = other.options_;
   }
-  const backup::Uploader::Options& options() const { return options_; }
+  const backup::BackupOptions& options() const { return options_; }
 
-  // Occasionally records a digest of the keys at a member's current revision.
-  void observe(mvcc::Store& store);
+  backup::ObjectStore& store() { return faulty_; }
+
+  // Call it when a member is the first to apply a revision. Records the time, and occasionally a digest of the keys.
+  void observe(mvcc::Store& store, bool may_be_corrupt);
+  // Call it every second. May damage an object.
+  Verdict check_members(const std::vector<std::unique_ptr<Machine>>& machines);
   void heal() { is_healed_ = true; }
-  // Only after heal().
-  bool can_restore(Revision revision);
+  // True if the latest restore point is at least `revision`. With `reads`, its objects must also be readable.
+  bool can_restore(Revision revision, bool reads);
   Verdict check();
 
-  absl::StatusOr<std::unique_ptr<Upload>> create(const std::string& name) override;
-  absl::StatusOr<std::string> read(const std::string& name, uint64_t offset, size_t size) override;
-  absl::StatusOr<std::vector<std::string>> list(const std::string& directory) override;
-  absl::Status remove(const std::string& name) override;
-  void cancel() override {}
-
  private:
-  class BufferedUpload;
   bool strikes() { return !is_healed_ && random_.chance(fault_percent_, 100); }
   absl::Status connect();
-  absl::Status change(const std::function<absl::Status()>& request);
-  absl::Status check_timeline(const backup::StoredTimeline& timeline);
+  absl::Status change(const std::function<void()>& request);
+  void damage();
+  absl::Status check_timeline(const backup::BackupReader& reader, const backup::StoredTimeline& timeline);
+  absl::Status check_time(const backup::BackupReader& reader, const backup::Catalog& catalog, env::Instant time);
+  Revision revision_at(env::Instant time) const;
 
   SimScheduler& scheduler_;
   Random random_;
   const uint64_t fault_percent_;
-  backup::Uploader::Options options_;
+  backup::BackupOptions options_;
   bool is_healed_ = false;
   env::Instant down_until_;
-  std::map<std::string, std::string> objects_;
+  MemoryStore::Objects objects_;
+  MemoryStore faulty_{objects_}, reliable_{objects_};
+  const bool damages_objects_ = random_.chance(1, 3);
+  std::set<std::string> unreadable_;  // archived or corrupt
+  env::Instant restorable_at_;
+  std::set<std::string> wrong_clocks_;  // by machine
+  bool has_right_time_ = true;          // a majority of the clocks always had
+  std::map<env::Instant, Revision> revisions_;
   std::map<Revision, uint32_t> digests_;
 };
 

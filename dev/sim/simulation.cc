@@ -55,6 +55,7 @@ class Simulation final : public ClusterRun {
   size_t leases_left() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
+  void watch_backup();
   void judge_backup();
   void compare_digests();
   void add_digest(Machine& machine);
@@ -116,6 +117,7 @@ void Simulation::start_clients() {
     machine->fragment_bytes_max = knobs_.clients.fragment_bytes_max;
     machine->watch_scans_max = knobs_.clients.watch_scans_max;
   }
+  if (backup_) watch_backup();
   workload_->start();
   watchers_->start();
   if (options_.auth) changer_->start();
@@ -164,7 +166,7 @@ void Simulation::on_task(Machine& machine) {
   if (applied <= progress.comparable) return;
   const auto store = machine.member().info().store();
   const Revision revision = store->current_revision();
-  if (revision.value > last_change_ && backup_ && !machine.expects_corruption) backup_->observe(*store);
+  if (revision.value > last_change_ && backup_) backup_->observe(*store, machine.expects_corruption);
   if (revision.value > last_change_) learn_changes(*store);
   scheduler_.note(applied.value << 20 ^ static_cast<uint64_t>(revision.value));
   require(digests_.add_applied(machine.id(), applied, revision.value), "state");
@@ -333,9 +335,14 @@ void Simulation::judge() {
   if (backup_) judge_backup();
 }
 
+void Simulation::watch_backup() {
+  require(backup_->check_members(machines_), "backup");
+  scheduler_.after(seconds(1), [this] { watch_backup(); });
+}
+
 void Simulation::judge_backup() {
-  const env::Instant deadline = scheduler_.now() + kConvergeMax;
-  while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_))) {
+  const env::Instant deadline = scheduler_.now() + std::chrono::minutes(10);  // for rereading the chain
+  while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_), true)) {
     if (scheduler_.now() > deadline) return violate(fmt::format("backup: it doesn't reach revision {}", last_change_));
     scheduler_.run_until(scheduler_.now() + seconds(1));
   }
@@ -344,11 +351,7 @@ void Simulation::judge_backup() {
   const uint32_t digest = digest_of_keys(*machines_[part_of_cluster().front()]->member().info().store()).value_or(0);
   const SimReport restored = simulate_restore(options_, *backup_, scheduler_.now(), digest);
   scheduler_.note(restored.digest);
-  if (nemesis_->injected().has(static_cast<size_t>(FaultKind::clock_jump)) &&
-      restored.violation.find("several histories fit") != std::string::npos)
-    report_.known_issue = "after a clock jump, a restore can't tell which timeline is the latest";
-  else if (!restored.violation.empty())
-    violate("restore: " + restored.violation);
+  if (!restored.violation.empty()) violate("restore: " + restored.violation);
 }
 
 void Simulation::report_clients(SimReport& report) {
@@ -377,11 +380,10 @@ std::string describe(const SimReport& r) {
       "{}/{} members +{}/-{}{} digest {:016x}{}",
       r.seed, r.members, env::in_seconds(r.virtual_time), r.events, r.operations, r.acknowledged, r.unknown, r.faults,
       r.snapshots_sent, r.snapshots_installed, r.joined, r.left, rights, r.digest,
-      r.undecided              ? " UNDECIDED"
-      : !r.known_issue.empty() ? " KNOWN ISSUE: " + r.known_issue
-      : !r.lost_data.empty()   ? " without a copy of " + r.lost_data
-      : r.lost_majority        ? " without a majority"
-                               : "");
+      r.undecided            ? " UNDECIDED"
+      : !r.lost_data.empty() ? " without a copy of " + r.lost_data
+      : r.lost_majority      ? " without a majority"
+                             : "");
 }
 
 }  // namespace holdfast::sim

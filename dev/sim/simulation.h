@@ -46,9 +46,8 @@ struct SimReport {
   bool undecided = false;      // a checker gave up its search
   EnumSet<Feature> features;
   EnumSet<FaultKind> fault_kinds;
-  std::string lost_data;    // with lost_majority: what the corruption has left no copy of
-  std::string known_issue;  // why the cluster didn't recover, if that is a bug of docs/known-failures.md
-  std::string violation;    // empty: none
+  std::string lost_data;  // with lost_majority: what the corruption has left no copy of
+  std::string violation;  // empty: none
 };
 
 SimReport simulate(const SimOptions& options);

@@ -6,7 +6,6 @@ It writes the members' logs, the history and report.json to FOLDER. It exits wit
 cluster doesn't recover. The caller judges the report."""
 import json
 import os
-import re
 import sys
 import time
 import traceback
@@ -56,26 +55,21 @@ def no_fsync(nemesis, _):
     cluster.wait_until_all_serve()
 
 
-def check_continuous_backup(backup_flag, expected, timeline="latest"):
-    restored = harness.Server(harness.HOLDFAST, backup_flag, "--initial-cluster-state=auto", f"--restore-from-backup={timeline}")
+def check_continuous_backup(store, expected):
+    restored = harness.Server(harness.HOLDFAST, f"--restore-source={store}", "--initial-cluster-state=auto", "--restore-from-backup=latest")
     try:
         restored.start()
         with connect(restored) as client:
             assert list(client.Range(**clients.EVERYTHING).kvs) == list(expected), "the backup has other keys"
-    except RuntimeError as error:
-        if timeline != "latest" or "several histories fit" not in str(error):
-            raise
-        print("KNOWN ISSUE: the backup's timelines overlap, so the restore must name one (docs/known-failures.md)")
-        ends = re.findall(r"(\w+-\d+): from revision \d+ at \S+ to revision (\d+)", str(error))
-        check_continuous_backup(backup_flag, expected, max(reversed(ends), key=lambda end: int(end[1]))[0])
     finally:
         restored.close()
 
 
 def main(name, folder, seed, seconds):
-    backup_flag = f"--backup-url={folder}/backup"
+    store = os.path.join(folder, "backup")
+    os.makedirs(store, exist_ok=True)
     scenario, flags, kinds = {"faults": (faults, SMALL_LIMITS, FAULTS), "no_fsync": (no_fsync, NO_FSYNC, FAULTS),
-                              "production": (faults, [*PRODUCTION, backup_flag], PRODUCTION_FAULTS)}[name]
+                              "production": (faults, [*PRODUCTION, f"--backup-url={store}", "--backup-unencrypted"], PRODUCTION_FAULTS)}[name]
     history_path = os.path.join(folder, "history")
     cluster, load = Cluster(folder, flags), None
     try:
@@ -91,7 +85,7 @@ def main(name, folder, seed, seconds):
         for member in cluster.members:
             member.stop()
         if name == "production":
-            check_continuous_backup(backup_flag, everything.kvs)
+            check_continuous_backup(store, everything.kvs)
     finally:
         cluster.keep_data()
         if load:
