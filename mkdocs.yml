@@ -26,6 +26,7 @@ nav:
       - replace-member.md
       - backup.md
       - continuous-backup.md
+      - object-stores.md
       - undo.md
       - quotas.md
       - lost-majority.md
@@ -45,4 +46,3 @@ nav:
       - client.md
       - benchmarks.md
       - conformance.md
-      - known-failures.md

@@ -17,6 +17,7 @@ holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(disk_faults OPTIONS PARTS core threads SELECT "not endurance")
+holdfast_e2e_tests(undo OPTIONS PARTS core threads SELECT "not Slow")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
 # `make test-long`.
@@ -26,12 +27,15 @@ holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential disc
 holdfast_e2e_tests(findings findings_network standard_alerts OPTIONS PARTS e2e TIMEOUT 900)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(docs OPTIONS PARTS e2e SELECT "not test_undo")
+holdfast_python_test(e2e_undo_slow undo_test.py SELECT Slow NEEDS programs PARTS e2e)
 holdfast_python_test(e2e_docs_undo docs_test.py SELECT test_undo NEEDS programs PARTS backup)
 holdfast_e2e_tests(s3 OPTIONS PARTS backup)
+holdfast_python_test(e2e_object_stores object_stores_test.py NEEDS programs prefetch_reader PARTS backup TIMEOUT 1500
+                     ENVIRONMENT HOLDFAST_PREFETCH_READER=$<TARGET_FILE:prefetch_reader>)
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
 holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
 holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 1200)
-holdfast_e2e_tests(console_kubernetes quotas_kubernetes OPTIONS PARTS helm)
+holdfast_e2e_tests(console_kubernetes quotas_kubernetes undo_kubernetes OPTIONS PARTS helm)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)
 holdfast_python_test(e2e_faults_five_members faults_test.py SELECT five_members NEEDS programs PARTS endurance TIMEOUT 900)

@@ -58,22 +58,13 @@ class Diagnoses(MonitorCase):
                             or any(f'"{name}"' in (HERE / f"{file}_test.py").read_text() for file in ("scrub", "findings")), name)
             self.assertTrue(f"| `{name}` |" in (HERE / "../../docs/monitoring.md").read_text(), name)
 
-    def test_backup(self):
-        store = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())) / "store"
-        store.write_text("no directory")
-        flags = f"--backup-url={store}", "--backup-interval=1s"
-        first, = self.new_cluster(1, *flags).start().members
-        first.put("key", "value")
-        self.expect(first, {"backup-fails": "directory"})
-        store.unlink()
-        self.eventually(lambda: first.metric("holdfast_backup_restorable"), bool)
-        history, = store.iterdir()
-        second, = self.new_cluster(1, *flags).start().members
-        self.expect(second, {"backup-ambiguous": history.name})
+    def test_backup_on_a_hanging_file_system(self):
+        store = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (store / "manifest").mkdir()
         # Opening a pipe blocks, like a network file system whose server is gone.
-        last = max(int(each.name) for each in history.glob("log/" + "?" * 12))
-        os.mkfifo(history / f"log/{last + 3:012}")
-        self.expect(first, {"backup-old": "behind"}, load=lambda: first.put("key", "value"))
+        os.mkfifo(store / f"manifest/{1:012}-{0:016}-{0:016}")
+        first = self.single(f"--backup-url={store}", "--backup-unencrypted", "--backup-interval=1s")
+        self.expect(first, {"backup-old": "behind"})
         first.process.terminate()
         self.eventually(first.running, lambda is_running: not is_running)
         self.assertIn("the backup's store doesn't answer", first.log())

@@ -45,14 +45,20 @@ ETCD_CLUSTER = [*CLUSTER[:2], """
 KUBERNETES = ROOT / "build/kubernetes-1.34/bin"
 API_SERVER = f"""
     install -d -o holdfast /var/lib/backup
-    printf 'backup-url: /var/lib/backup\\nbackup-interval: 1s\\n' >>/etc/holdfast/holdfast.yml
+    printf 'backup-url: /var/lib/backup\\nbackup-unencrypted: true\\nbackup-interval: 1s\\n' >>/etc/holdfast/holdfast.yml
     systemctl start holdfast
     until holdfastutl backup verify --backup-url=/var/lib/backup; do sleep 0.2; done
     openssl genrsa -out accounts.key; echo token,admin,1,system:masters >tokens
     {KUBERNETES}/kube-apiserver --etcd-servers=http://127.0.0.1:2379 --cert-dir=. --advertise-address=10.0.0.1 --token-auth-file=tokens \\
         --service-account-issuer=test --service-account-{{,signing-}}key-file=accounts.key &>$machine/units/api.log &
     kubectl() {{ HOME=. {KUBERNETES}/kubectl --server=https://127.0.0.1:6443 --insecure-skip-tls-verify --token=token "$@"; }}
-    until kubectl get --raw /readyz; do sleep 1; done"""
+    until kubectl get --raw /readyz; do sleep 1; done
+    echo '{{"current-context": "c", "contexts": [{{"name": "c", "context": {{"cluster": "c", "user": "c"}}}}],
+        "clusters": [{{"name": "c", "cluster": {{"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": true}}}}],
+        "users": [{{"name": "c", "user": {{"token": "token"}}}}]}}' >kubeconfig
+    {KUBERNETES}/kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 \\
+        --controllers=namespace,garbagecollector,serviceaccount &>$machine/units/controllers.log &
+    until kubectl get serviceaccount default; do sleep 1; done"""
 HAS_DATA = "prints hello holdfastctl get greeting"
 HAS_NEW_REVISION = "prints 1000000002 holdfastctl get greeting -w json"
 
@@ -64,8 +70,8 @@ AROUND = {
     "from-etcd.md": (ETCD_CLUSTER, [HAS_DATA]),
     "replace-member.md": (CLUSTER, ["wait $terminal", "ETCDCTL_ENDPOINTS=10.0.0.3:2379", HAS_DATA]),
     "backup.md": (CLUSTER, [HAS_DATA, HAS_NEW_REVISION]),
-    "continuous-backup.md": (CLUSTER, [HAS_DATA, "prints 2000000000 holdfastctl get greeting -w json"]),
-    "undo.md": ([API_SERVER], ["prints prices kubectl -n shop get configmaps", "prints 'from the backup' $UNDO --to-time $BEFORE"]),
+    "continuous-backup.md": (CLUSTER, [HAS_DATA, 'prints "$REVISION" holdfastctl get greeting -w json']),
+    "undo.md": ([API_SERVER], ["prints prices kubectl -n shop get configmaps", "prints green holdfastctl get /app/colour"]),
     "lost-majority.md": ([*CLUSTER, "on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3"],
                          [HAS_DATA, HAS_NEW_REVISION]),
     # A call would otherwise come from the address that it goes to, which the caller's certificate doesn't name. The restart

@@ -71,6 +71,13 @@ class FindingsCase(MonitorCase):
         self.cluster.flags += flags
         self.cluster.start()
 
+    def backup_flags(self, name="backup"):
+        (self.folder / name).mkdir(exist_ok=True)
+        return f"--backup-url={self.folder}/{name}", "--backup-unencrypted", "--backup-interval=1s"
+
+    def wait_until_restorable(self, member):
+        self.eventually(lambda: member.metric("holdfast_backup_restorable"), bool)
+
     def restart(self, *flags):
         self.victim.kill()
         self.victim.start(*flags)
@@ -206,11 +213,11 @@ class Findings(FindingsCase):
 
     # --- configuration ---
 
-    @fault("settings-differ")
+    @fault("settings-differ", "backup-fails")
     def test_one_member_lacks_the_backup_key(self):
         (self.folder / "key").write_text(os.urandom(32).hex())
         self.observer.flags = self.third.flags = [f"--backup-key-file={self.folder}/key"]
-        yield self.start(f"--backup-url={self.folder}/backup")
+        yield self.start(*self.backup_flags())
         self.assertRegex(self.observer.log(), "--backup-key-file: none on m3; fingerprint")
         self.restart(*self.observer.flags)
 
@@ -313,32 +320,46 @@ class Findings(FindingsCase):
         store = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         self.enterContext(mock.patch.dict(os.environ, AWS_ACCESS_KEY_ID="id", AWS_SECRET_ACCESS_KEY="secret"))
         self.observer = self.victim = self.single(f"--backup-url=s3://bucket/a?endpoint=http://127.0.0.1:{store.getsockname()[1]}",
-                                                  "--backup-interval=1s")
+                                                  "--backup-unencrypted", "--backup-interval=1s")
         yield
-        self.restart(f"--backup-url={self.folder}/backup")
-        self.victim.wait_ready()
-
-    @fault("backup-ambiguous")
-    def test_staging_uses_productions_backup(self):
-        flags = f"--backup-url={self.folder}/backup", "--backup-interval=1s"
-        production = self.single(*flags)
-        self.eventually(lambda: production.metric("holdfast_backup_restorable"), bool)
-        self.observer = self.victim = self.single(*flags)
-        yield
-        self.restart(f"--backup-url={self.folder}/staging")
+        self.restart(*self.backup_flags())
         self.victim.wait_ready()
 
     @fault("backup-fails")
-    def test_unusable_backup_store(self):
-        (self.folder / "backup").write_text("no directory")
-        yield self.start(f"--backup-url={self.folder}/backup", "--backup-interval=1s")
-        (self.folder / "backup").unlink()
+    def test_staging_uses_productions_backup(self):
+        self.wait_until_restorable(self.single(*self.backup_flags()))
+        self.observer = self.victim = self.single(*self.backup_flags())
+        yield
+        self.restart(*self.backup_flags("staging"))
+        self.victim.wait_ready()
 
-    @fault("backup-lost")
+    @fault("backup-ambiguous")
+    def test_cluster_returns_after_its_restore(self):
+        member = self.observer = self.victim = self.single(*self.backup_flags(), "--initial-cluster-state=auto")
+        self.wait_until_restorable(member)
+        self.restart(f"--data-dir={self.folder}/restored", "--restore-from-backup=latest")
+        self.wait_until_restorable(member.wait_ready())
+        self.restart()
+        yield member.wait_ready()
+        self.assertEqual(ctl(member, "backup", "adopt", "--yes").returncode, 0)
+
+    @fault("backup-fails")
     def test_backup_mount_is_gone(self):
-        self.observer = self.victim = self.single(f"--backup-url={self.folder}/backup", "--backup-interval=1s")
-        self.eventually(lambda: self.victim.metric("holdfast_backup_restorable"), bool)
+        self.start(*self.backup_flags())
+        self.wait_until_restorable(self.observer)
         yield os.rename(self.folder / "backup", self.folder / "unmounted")
+        os.rename(self.folder / "unmounted", self.folder / "backup")
+
+    @fault("backup-lost", "backup-degraded")
+    def test_backup_object_is_renamed(self):
+        self.observer = self.victim = self.single(*self.backup_flags())
+        self.wait_until_restorable(self.victim)
+        self.eventually(lambda: put(self.victim, "key") and list(self.folder.glob("backup/*/log/*/000000000002-*")), bool)
+        snapshot, = self.folder.glob("backup/*/snapshots/*")
+        renamed = snapshot.rename(f"{snapshot}.old")
+        self.restart()  # or it would take until the next audit
+        yield self.victim.wait_ready()
+        renamed.rename(snapshot)
         self.restart()
         self.victim.wait_ready()
 

@@ -47,7 +47,8 @@ class MonitoringTest(unittest.TestCase):
         cluster = Cluster(*[harness.HOLDFAST] * 3)
         with open(f"{cluster.folder}/rules", "w") as rules:
             rules.write("/ limit=1GB")
-        cluster.flags += ["--initial-cluster-state=auto", f"--backup-url={cluster.folder}/backup", f"--prefix-quotas-file={rules.name}"]
+        cluster.flags += ["--initial-cluster-state=auto", f"--backup-url={cluster.folder}", "--backup-unencrypted",
+                          f"--prefix-quotas-file={rules.name}"]
         cluster.start()
         self.addCleanup(cluster.close)
         directory = tempfile.TemporaryDirectory(prefix="holdfast-prometheus-")
@@ -80,7 +81,7 @@ class MonitoringTest(unittest.TestCase):
                 return []
         harness_wait(lambda: len(query("etcd_server_has_leader")) == 3, 60)
         for member in cluster.members:
-            loads = [subprocess.Popen([BENCH, "put", f"--endpoint={each.url}", "--duration=10m", "--key-space=1000000000", "--value-size=8"],
+            loads = [subprocess.Popen([BENCH, "put", f"--endpoint={each.url}", "--duration=10m", "--key-space=1000000000", "--rate=700"],
                                       stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) for each in cluster.members]
             for load in loads:
                 self.addCleanup(load.wait), self.addCleanup(load.kill)
