@@ -299,10 +299,15 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
 
   std::vector<RevisionPair> kept_list = keep_list(at);
   KeptRevisions kept(kept_list);
+  std::vector<RevisionPair> surviving_list =
+      kept.empty() && oldest > 0 ? keep_list(oldest) : std::vector<RevisionPair>();
+  KeptRevisions surviving(surviving_list);
   RevisionHash hash(oldest, at);
   const absl::Status scanned = scan_records({0, 0}, at, [&](const RevisionKey& key, std::string_view value) {
     // Without live keys, etcd hashes all records that it has. It has deleted the overwritten ones of `oldest`.
     if (kept.empty() && key.revision.main == oldest && !is_last_change(index, key.revision, value)) return true;
+    // The result must not depend on how far the last compaction has come.
+    if (kept.empty() && key.revision.main < oldest && !surviving.contains(key.revision)) return true;
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });

@@ -393,6 +393,18 @@ TEST_F(StoreTest, HashKv) {  // MNT-07, BKT-13
   EXPECT_TRUE(is(store->hash_kv(Revision(2)).status(), EtcdError::compacted));
 }
 
+TEST_F(StoreTest, HashWithoutLiveKeysIsTheSameDuringACompaction) {
+  for (const char* key : {"a", "a", "b", "b"}) put(key, "v");
+  erase("a"), erase("b");
+  ASSERT_TRUE(store->compact(Revision(5), {}).ok());
+  const uint32_t during = store->hash_kv(Revision(0))->hash;
+  ASSERT_TRUE(store->is_compacting());
+  backend->entry_boundary();
+  for (int i = 0; i < 100; ++i) pass(std::chrono::milliseconds(10));
+  ASSERT_FALSE(store->is_compacting());
+  EXPECT_EQ(store->hash_kv(Revision(0))->hash, during);
+}
+
 TEST_F(StoreTest, CompactionHashEqualsHashBeforeCompaction) {  // MNT-07; etcd's TestCompactionHash
   auto pick = [](int64_t i) -> std::string {
     if (i % 142 == 30) return "zenek";
