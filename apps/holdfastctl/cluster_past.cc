@@ -23,8 +23,9 @@ void merge_response(const holdfastpb::RevisionAtResponse& from, holdfastpb::Revi
 
 }  // namespace
 
-MemberClocks::MemberClocks(CommandContext& session) : session_(session) {
+MemberClocks::MemberClocks(CommandContext& session, bool whole_cluster) : session_(session) {
   for (const std::string& endpoint : session.endpoints(false)) sources_.push_back({endpoint, true});
+  if (!whole_cluster) return;
   const auto list = session.client().call(pb::MemberListRequest(), session.short_call());
   if (!list.ok()) return;
   for (const pb::Member& member : list->members()) {

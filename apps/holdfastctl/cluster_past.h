@@ -9,10 +9,11 @@
 
 namespace holdfast::ctl {
 
-// Asks the given endpoints, and briefly the other members, which revision was current when.
+// Asks the given endpoints which revision was current when. `whole_cluster` adds the members' advertised URLs. That is
+// the user's choice, because they receive the credentials, and may lead to a clone with the same cluster ID.
 class MemberClocks {
  public:
-  explicit MemberClocks(CommandContext& session);
+  MemberClocks(CommandContext& session, bool whole_cluster);
   // Merges their responses. A member that fails isn't asked again.
   holdfastpb::RevisionAtResponse query(int64_t time, const std::vector<int64_t>& revisions = {});
 

@@ -14,7 +14,7 @@ namespace {
 struct HistoryOptions {
   utl::BackupAccess backup;
   std::string since;
-  bool is_prefix = false, only_deleted = false;
+  bool is_prefix = false, only_deleted = false, cluster = false;
 };
 
 backup::RestoreTarget parse_since(const std::string& text, int64_t now) {
@@ -35,7 +35,7 @@ class KeyHistory {
         key_(std::move(key)),
         range_(key_range({key_}, {.prefix = options.is_prefix})),
         since_(parse_since(options.since, options.backup.console.clock.unix_nanoseconds())),
-        clocks_(session) {}
+        clocks_(session, options.cluster) {}
 
   void run() {
     pb::RangeRequest probe;
@@ -85,6 +85,7 @@ class KeyHistory {
     else
       summary_ += fmt::format("Not searched: revisions {} to {} are compacted{}.\n", first, last,
                               options_.backup.url.empty() ? "; add --backup-url"
+                              : has_backup_error_         ? ", and the backup couldn't be read"
                               : since_.time               ? ", and before --since or not in the backup"
                                                           : ", and not in the backup");
   }
@@ -142,9 +143,16 @@ class KeyHistory {
       throw cli::Exit{cli::kExitError, "no timeline of this backup is known to be the cluster's",
                       "Name one from `holdfastutl backup list` with --timeline."};
     for (auto each = lineage.rbegin(); each != lineage.rend(); ++each)
-      if (!each->timeline->snapshots.empty())
+      if (!each->timeline->error.ok())
+        warn(*each->timeline, message(each->timeline->error));
+      else if (!each->timeline->snapshots.empty())
         search_timeline(*each->timeline,
                         std::min({Revision(last), each->last, each->timeline->head()->reached.revision}));
+  }
+
+  void warn(const backup::StoredTimeline& timeline, std::string_view error) {
+    fmt::print(stderr, "warning: backup {}: {}\n", timeline.info.name, error);
+    has_backup_error_ = true;
   }
 
   void search_timeline(const backup::StoredTimeline& timeline, Revision last) {
@@ -152,19 +160,35 @@ class KeyHistory {
     for (const backup::ObjectInfo& snapshot : timeline.snapshots)
       if (snapshot.reached.time != 0 && snapshot.reached.time < since_.time)
         start = std::max(start, snapshot.reached.revision);
+    replay(timeline, start, last);
+    // After an error, the search continues from the next snapshot.
+    for (const backup::ObjectInfo& snapshot : timeline.snapshots)
+      if (const Revision next = snapshot.reached.revision; next > start && next.value >= done_)
+        replay(timeline, next, last);
+  }
+
+  void replay(const backup::StoredTimeline& timeline, Revision start, Revision last) {
     if (start >= last) return;
     pass(start.value, "");
+    Revision reached = start;
     const auto on_revision = [&](mvcc::Store& store, const backup::RestorePoint& point) {
-      if (point.revision <= start) return;
+      if (point.revision <= reached) return;
       utl::expect(store.visit_changes(point.revision, point.revision, [&](const mvcc::Change& change) {
         if (options_.is_prefix ? change.pair.key.starts_with(key_) : change.pair.key == key_)
           show(change.pair.key, change.deleted ? 0 : change.pair.version, point.revision.value, point.time);
         return true;
       }));
+      reached = point.revision;
     };
-    options_.backup.restore_temporarily(timeline, {.revision = last},
-                                        {backup::RestoreTarget{.revision = start}, on_revision});
-    pass(last.value, "backup " + timeline.info.name);
+    try {
+      options_.backup.restore_temporarily(timeline, {.revision = last},
+                                          {backup::RestoreTarget{.revision = start}, on_revision});
+      reached = last;
+    } catch (const cli::Exit& failure) {
+      if (failure.error.ends_with("interrupted")) throw;
+      warn(timeline, failure.error);
+    }
+    pass(reached.value, "backup " + timeline.info.name);
   }
 
   CommandContext& session_;
@@ -175,6 +199,7 @@ class KeyHistory {
   const bool is_json_ = session_.format() == Format::json;
   MemberClocks clocks_;
   int64_t done_ = 0;  // the last revision that was searched or skipped
+  bool has_backup_error_ = false;
   std::string summary_;
 };
 
@@ -193,6 +218,7 @@ cli::Command history_command(CommandContext& session) {
       .flags = {{"prefix", &options->is_prefix, "show all keys that begin with the key"},
                 {"since", &options->since,
                  "`START` of the search: a revision, a time with its zone, or how long ago, such as 2h"},
+                {"cluster", &options->cluster, "also ask the other members for times, at their advertised URLs"},
                 {"only-deleted", &options->only_deleted, "show only deletions"}},
       .run = [&session, options](const cli::Arguments& arguments) {
         if (arguments.size() != 1) refuse_arguments("history needs one key");

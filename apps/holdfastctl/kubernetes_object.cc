@@ -39,24 +39,24 @@ std::string_view bytes_at(std::string_view value, FieldPath path) {
   return found.empty() ? "" : found.front().bytes;
 }
 
-// Empty `bytes` remove the field.
-std::string replace_in_message(std::string_view encoded, FieldPath path, std::string_view bytes) {
+std::string replace_in_message(std::string_view encoded, FieldPath path, const std::vector<wire::Field>& fields) {
   std::string out;
   wire::Reader reader(encoded);
   for (wire::Field field; reader.next(field); encoded = reader.rest()) {
     if (field.number != path.front())
       out += encoded.substr(0, encoded.size() - reader.rest().size());
     else if (path.size() > 1)
-      wire::Writer(out).put_bytes(field.number, replace_in_message(field.bytes, path.subspan(1), bytes));
+      wire::Writer(out).put_bytes(field.number, replace_in_message(field.bytes, path.subspan(1), fields));
   }
-  if (path.size() == 1) wire::Writer(out).put_nonempty_bytes(path.front(), bytes);
+  if (path.size() == 1)
+    for (const wire::Field& field : fields) wire::Writer(out).put_bytes(path.front(), field.bytes);
   return out.append(encoded);
 }
 
-std::string replace_at(std::string_view value, FieldPath path, std::string_view bytes) {
+std::string replace_at(std::string_view value, FieldPath path, const std::vector<wire::Field>& fields) {
   if (!is_protobuf_object(value)) return std::string(value);
   return std::string(kKubernetesProtobufMagic) +
-         replace_in_message(value.substr(kKubernetesProtobufMagic.size()), path, bytes);
+         replace_in_message(value.substr(kKubernetesProtobufMagic.size()), path, fields);
 }
 
 ObjectMeta parse_json_meta(std::string_view value) {
@@ -86,7 +86,11 @@ ObjectMeta parse_meta(std::string_view value) {
   return meta;
 }
 
-std::string without_owners(std::string_view value) { return replace_at(value, kOwnersPath, ""); }
+std::string without_owners(std::string_view value) { return replace_at(value, kOwnersPath, {}); }
+
+std::string with_owners_of(std::string_view value, std::string_view original) {
+  return replace_at(value, kOwnersPath, fields_at(original, kOwnersPath));
+}
 
 std::string_view volume_of_claim(std::string_view value) { return bytes_at(value, kVolumeNamePath); }
 
@@ -124,7 +128,7 @@ std::string with_node_port(std::string_view allocation, uint64_t port) {
   if (bitmap.size() < bytes) bitmap.insert(0, bytes - bitmap.size(), '\0');
   char& byte = bitmap[bitmap.size() - bytes];
   byte = static_cast<char>(byte | 1 << bit % 8);
-  return replace_at(allocation, kBitmapPath, bitmap);
+  return replace_at(allocation, kBitmapPath, {wire::Field{.bytes = bitmap}});
 }
 
 }  // namespace holdfast::ctl

@@ -18,6 +18,7 @@ ObjectMeta parse_meta(std::string_view value);
 // The rest knows only protobuf. It finds no fields in other values, and returns them unchanged.
 bool is_protobuf_object(std::string_view value);
 std::string without_owners(std::string_view value);
+std::string with_owners_of(std::string_view value, std::string_view original);
 std::string_view volume_of_claim(std::string_view value);
 
 struct VolumeBinding {

@@ -24,6 +24,12 @@ bool is_derived(std::string_view key, const ObjectMeta& meta) {
           is_resource(key, {"pods/", "replicasets/", "controllerrevisions/", "endpointslices/"}));
 }
 
+// True for objects that controllers add to every namespace.
+bool is_namespace_default(std::string_view key) {
+  return (key.starts_with("serviceaccounts/") && key.ends_with("/default")) ||
+         (key.starts_with("configmaps/") && key.ends_with("/kube-root-ca.crt"));
+}
+
 // An old pod would claim an IP address and containers that no longer exist.
 bool is_recreated_by(std::string_view key, std::string_view owner) {
   return key.starts_with("pods/") &&
@@ -61,7 +67,7 @@ class NamespacePlanner {
     for (Object& object : objects_) examine(object);
     reserve_node_ports();
     for (const Object& object : objects_)
-      if (object.is == nullptr && object.fate == Fate::lives) restore(object);
+      if (object.fate == Fate::lives) object.is == nullptr ? restore(object) : resume_adoption(object);
     const Object* family = nullptr;
     for (auto& [order, each] : writes_) {
       each.stage = order.stage;
@@ -78,11 +84,12 @@ class NamespacePlanner {
     const mvcc::KeyValue *was, *is;
     ObjectMeta meta;
     Fate fate = Fate::unknown;
-    int depth = 0;                 // the length of its chain of owners
+    int depth = 0;                 // the length of its chain of owners; estimated if they are unknown
     const Object* root = nullptr;  // the end of that chain
-    bool has_all_owners = true;
+    bool has_all_owners = true;    // including its owners' owners
+    size_t lost_owners = 0;
   };
-  enum class Rank : uint8_t { name_space, prerequisite, other };
+  enum class Rank : uint8_t { node_ports, name_space, claim, other };
   struct Order {
     int stage = 0;
     Rank rank = Rank::other;
@@ -91,26 +98,46 @@ class NamespacePlanner {
     auto operator<=>(const Order&) const = default;
   };
 
-  void examine(Object& object) {
-    if (object.fate != Fate::unknown) return;
+  void examine_owners(Object& object) {
     const std::string& key = object.was->key;
-    object.fate = object.meta.is_terminating || object.was->lease ? Fate::omitted : Fate::lives;
+    // Any older object may own an unreadable one, and an unknown owner may be any older unreadable object.
+    int depth_min = 0;
+    if (object.meta.uid.empty() && key != state_.key) depth_min = unreadable_depth_ = depth_max_;
     object.root = &object;
     for (const std::string& uid : object.meta.owners) {
       Object* const owner = by_uid_[uid];
-      if (owner != nullptr) examine(*owner);
-      if (owner == nullptr || owner->fate != Fate::lives) object.has_all_owners = false;
-      if (owner == nullptr) continue;
+      if (owner == nullptr) {
+        object.has_all_owners = false;
+        depth_min = unreadable_depth_;
+        continue;
+      }
+      examine(*owner);
+      object.has_all_owners &= owner->fate == Fate::lives && owner->has_all_owners;
+      object.lost_owners += owner->fate == Fate::lost;
       if (is_recreated_by(key, owner->was->key) || (owner->fate == Fate::omitted && !is_claim(key)))
         object.fate = Fate::omitted;
       object.root = object.depth == 0 ? owner->root : std::max(object.root, owner->root);
       object.depth = std::max(object.depth, owner->depth + 1);
     }
+    object.depth = std::max(object.depth, depth_min);
+    if (object.fate == Fate::lives && !is_claim(key)) depth_max_ = std::max(depth_max_, object.depth);
+  }
+
+  void examine(Object& object) {
+    if (object.fate != Fate::unknown) return;
+    const std::string& key = object.was->key;
+    object.fate = object.meta.is_terminating || object.was->lease ? Fate::omitted : Fate::lives;
+    examine_owners(object);
     if (object.fate == Fate::omitted) {
       if (object.is == nullptr) plan_.omitted.push_back(key);
+      if (is_claim(key))
+        plan_.problems[key] =
+            "it was already Terminating, so its workload may get an empty volume; try --to-revision=" +
+            std::to_string(object.was->mod_revision.value - 1);
     } else if (std::string why = obstacle(object); !why.empty()) {
       object.fate = Fate::lost;
-      if (key != state_.key && !is_derived(key, object.meta)) plan_.problems[key] = std::move(why);
+      if (key != state_.key && !is_derived(key, object.meta) && !is_namespace_default(key))
+        plan_.problems[key] = std::move(why);
     } else if (!is_protobuf_object(object.was->value) && (is_claim(key) || key.starts_with(kServicesPrefix))) {
       plan_.problems[key] = std::string("it is encrypted or not protobuf, so check its ") +
                             (is_claim(key) ? "volume" : "IP and ports") + " yourself";
@@ -130,6 +157,8 @@ class NamespacePlanner {
       } else if (now.uid != object.meta.uid) {
         return "a newer object has its name";
       }
+    } else if (!is_claim(key) && object.lost_owners > 0 && object.lost_owners == object.meta.owners.size()) {
+      return "its owners can't be restored, so the garbage collector would delete it";
     }
     if (key.starts_with(kServicesPrefix)) {
       for (const std::string& name : allocations_of((object.is != nullptr ? object.is : object.was)->value))
@@ -164,18 +193,19 @@ class NamespacePlanner {
         for (const uint64_t port : node_ports_of((object.is != nullptr ? object.is : object.was)->value))
           value = with_node_port(value, port);
     if (value != allocator->value)
-      writes_.emplace(Order{.rank = Rank::prerequisite},
-                      UndoWrite{"update", kNodePortsKey, value, {}, allocator->mod_revision});
+      writes_.emplace(Order{.rank = Rank::node_ports},
+                      UndoWrite{"update", kNodePortsKey, value, {}, allocator->mod_revision, {}, stop});
   }
 
   void restore(const Object& object) {
     const std::string& key = object.was->key;
     UndoWrite put{"restore", key, object.was->value};
     // In a namespace that didn't exist a moment ago, any other object is a controller's blank substitute.
-    put.on_conflict = key == state_.key                     ? stop
-                      : is_derived(key, object.meta)        ? ignore
-                      : state_.present.contains(state_.key) ? report
-                                                            : overwrite;
+    put.on_conflict = key == state_.key                      ? stop
+                      : is_derived(key, object.meta)         ? ignore
+                      : !state_.present.contains(state_.key) ? overwrite
+                      : is_namespace_default(key)            ? ignore
+                                                             : report;
     plan_.unreadable += object.meta.uid.empty();
     // If the garbage collector sees an object before its owner, it examines the owner. It then deletes that owner if it
     // remembers the deletion of the owner's owner. So from the third generation on, each has a stage of its own.
@@ -187,9 +217,18 @@ class NamespacePlanner {
         writes_.emplace(Order{.stage = object.depth},
                         UndoWrite{.action = "adopt", .key = key, .value = put.value, .on_conflict = overwrite});
       put.value = without_owners(object.was->value);
-      order = {.rank = Rank::prerequisite, .root = &object};
+      order = {.rank = Rank::claim, .root = &object};
     }
     writes_.emplace(order, std::move(put));
+  }
+
+  // An earlier run may have restored a claim, but not its owner references.
+  void resume_adoption(const Object& object) {
+    const mvcc::KeyValue &was = *object.was, &is = *object.is;
+    if (!is_claim(was.key) || !object.has_all_owners || is.create_revision == was.create_revision) return;
+    const std::string value = with_owners_of(is.value, was.value);
+    if (parse_meta(is.value).owners.empty() && !parse_meta(value).owners.empty())
+      writes_.emplace(Order{.stage = object.depth}, UndoWrite{"adopt", was.key, value, {}, is.mod_revision});
   }
 
   const NamespaceState& state_;
@@ -197,6 +236,7 @@ class NamespacePlanner {
   std::map<std::string, Object*> by_uid_;
   std::multimap<std::string, std::string> holders_;  // the services' keys, by allocations_of()
   std::multimap<Order, UndoWrite> writes_;
+  int depth_max_ = 0, unreadable_depth_ = 0;  // among the objects examined so far
   NamespacePlan plan_;
 };
 
@@ -221,15 +261,11 @@ std::string outside_dependency(const std::string& key, std::string_view value) {
 std::string namespace_refusal(const NamespaceState& state, bool may_merge) {
   const mvcc::KeyValue *was = find_object(state.past, state.key), *is = find_object(state.present, state.key);
   if (was == nullptr) return "the namespace didn't exist then; check --etcd-prefix, or go further back";
-  const ObjectMeta before = parse_meta(was->value);
-  if (before.is_terminating)
-    return "the namespace was already Terminating then; try --to-revision=" +
-           std::to_string(was->mod_revision.value - 1);
   if (is == nullptr || is->value == was->value) return "";
   const ObjectMeta now = parse_meta(is->value);
   if (now.is_terminating)
     return "the namespace is still Terminating, so Kubernetes would delete its objects again; wait until it is gone";
-  if (may_merge || (!now.uid.empty() && now.uid == before.uid)) return "";
+  if (may_merge || (!now.uid.empty() && now.uid == parse_meta(was->value).uid)) return "";
   return std::string(now.uid.empty() ? "the namespace is encrypted, and may be Terminating or a newer one"
                                      : "the namespace was created again") +
          "; delete it first, or add --only-deleted to restore only the objects that it lacks";

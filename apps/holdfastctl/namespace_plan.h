@@ -3,26 +3,13 @@
 #pragma once
 
 #include <map>
-#include <optional>
 #include <string>
 #include <vector>
 
+#include "apps/holdfastctl/undo_writer.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::ctl {
-
-struct UndoWrite {
-  enum class OnConflict : uint8_t { report, ignore, overwrite, stop };
-  std::string action;  // as it is shown
-  std::string key;
-  std::optional<std::string> value;  // empty: delete
-  LeaseId lease = {};
-  Revision seen = {};     // the key's mod_revision when the write was planned
-  Revision created = {};  // its create_revision in the past
-  OnConflict on_conflict = OnConflict::report;
-  int stage = 0;                // watchers get time to see one stage before the next begins
-  bool joins_previous = false;  // in one transaction, if they fit
-};
 
 // Returns the prefix of all objects of the key's resource, which the namespace follows: "pods/", "services/specs/" or
 // "example.com/cakes/". Empty if the key is no object.

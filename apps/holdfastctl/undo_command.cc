@@ -45,12 +45,12 @@ struct UndoOptions {
   utl::BackupAccess backup;
   KeySelection selection;
   std::string name_space, root = "/registry";
-  bool yes = false, dry_run = false, only_deleted = false, deletes_new = false, detaches = false;
+  bool yes = false, dry_run = false, only_deleted = false, deletes_new = false, detaches = false, cluster = false;
 
   void check() const {
     const auto ranges = selection.ranges();
     if (ranges.empty() == name_space.empty())
-      refuse_arguments("undo needs either --namespace, or any of --key, --prefix and --pattern");
+      refuse_arguments("undo needs either --namespace, or any of --exact-key, --prefix and --pattern");
     if (ranges.contains(""))
       refuse_arguments("a key or prefix can't be empty, and a pattern can't begin with a wildcard");
     if (deletes_new && only_deleted) refuse_arguments("give either --delete-new or --only-deleted");
@@ -80,7 +80,7 @@ class PageCursor {
 };
 
 std::string doubtful_time_text(const holdfastpb::RevisionAtResponse& known) {
-  std::string why = "no member knows its revision at that time";
+  std::string why = "no endpoint knows its revision at that time";
   if (known.earliest() != 0) why += fmt::format("; revision {} was seen before it", known.earliest());
   if (known.latest() != 0) why += fmt::format("; revision {} was seen after it", known.latest());
   return why;
@@ -93,8 +93,9 @@ class KeysAtRevision {
   KeysAtRevision(CommandContext& session, std::string probe_key)
       : session_(session), probe_key_(std::move(probe_key)), revision_(session.value(probe(0)).header().revision()) {}
 
-  // Moves to the restore point that the flags select. Returns flags that name the same point later.
-  std::string go_back(utl::BackupAccess& access) {
+  // Moves to the restore point that the flags select.
+  void go_back(UndoOptions& options) {
+    utl::BackupAccess& access = options.backup;
     backup::RestoreTarget target = access.target();
     if (target.is_latest())
       refuse_arguments("undo needs --to-time or --to-revision", "`holdfastctl history` shows when a key has changed.");
@@ -102,30 +103,44 @@ class KeysAtRevision {
       refuse_arguments("--to-time is in the future, by this machine's clock");
     if (access.is_time_relative())
       write(fmt::format("By this machine's clock, --to-time is {}.\n", utc_text(target.time.value_or(0))));
-    holdfastpb::RevisionAtResponse known;
     if (access.timeline.empty() && (target.time || !access.url.empty()))
-      known = MemberClocks(session_).query(target.time.value_or(0));
-    if (target.time && known.revision() != 0) {
-      target = {.revision = Revision(known.revision())};
+      known_ = MemberClocks(session_, options.cluster).query(target.time.value_or(0));
+    if (target.time && known_.revision() != 0) {
+      target = {.revision = Revision(known_.revision())};
       write(fmt::format("The members had reached revision {} by then. It may lack up to 5 seconds of earlier writes.\n",
-                        known.revision()));
+                        known_.revision()));
     }
-    std::string why = access.timeline.empty() ? doubtful_time_text(known) : "--timeline names a part of a backup";
+    move_to(target, options);
+  }
+
+  // After go_back().
+  void move_to(const backup::RestoreTarget& target, UndoOptions& options) {
+    utl::BackupAccess& access = options.backup;
+    restored_ = {};
+    std::string why = access.timeline.empty() ? doubtful_time_text(known_) : "--timeline names a part of a backup";
     if (access.timeline.empty() && target.revision) {
       revision_ = target.revision->value;
       const absl::Status status = probe(revision_).status();
-      if (status.ok()) {
-        write(fmt::format("Going back to revision {}, from the cluster's history.\n", revision_));
-        return fmt::format("--to-revision={}", revision_);
-      }
+      if (status.ok()) return;
       if (!is(status, EtcdError::compacted)) session_.fail(status);
       why = fmt::format("revision {} is compacted", revision_);
     }
     if (access.url.empty())
       throw cli::Exit{cli::kExitError, why,
-                      fmt::format("Name the cluster's backup with --backup-url{}.",
+                      fmt::format("Name the cluster's backup with --backup-url{}{}.",
+                                  target.time && !options.cluster ? ", ask all members with --cluster" : "",
                                   target.time ? ", or find a --to-revision with `holdfastctl history`" : "")};
-    return restore(access, target, known.backup_timeline());
+    restore(access, target, known_.backup_timeline());
+  }
+
+  // Prints the restore point, and returns flags that name it later.
+  std::string announce() const {
+    if (restored_.machine == nullptr) {
+      write(fmt::format("Going back to revision {}, from the cluster's history.\n", revision_));
+      return fmt::format("--to-revision={}", revision_);
+    }
+    write(fmt::format("Going back to {}, from the backup {}.\n", restored_.restore_point.text(), timeline_));
+    return fmt::format("--to-revision={} --timeline={}", restored_.restore_point.revision.value, timeline_);
   }
 
   std::vector<mvcc::KeyValue> read(const std::string& from, const std::string& end, int64_t limit) const {
@@ -161,7 +176,7 @@ class KeysAtRevision {
     return session_.client().call(range, session_.short_call());
   }
 
-  std::string restore(utl::BackupAccess& access, const backup::RestoreTarget& target, const std::string& current) {
+  void restore(utl::BackupAccess& access, const backup::RestoreTarget& target, const std::string& current) {
     const backup::Catalog catalog = wait_for_backup(access, current, target);
     const std::vector<Ancestor> lineage = lineage_of(catalog, current);
     const auto own = std::ranges::find_if(lineage, [&](const Ancestor& each) {
@@ -179,14 +194,15 @@ class KeysAtRevision {
     restored_ = access.restore_temporarily(timeline, target);
     if (own != lineage.end() && restored_.restore_point.revision > own->last)
       refuse("after this cluster branched from it");
-    write(fmt::format("Going back to {}, from the backup {}.\n", restored_.restore_point.text(), name));
-    return fmt::format("--to-revision={} --timeline={}", restored_.restore_point.revision.value, name);
+    timeline_ = name;
   }
 
   CommandContext& session_;
   const std::string probe_key_;
   int64_t revision_;
+  holdfastpb::RevisionAtResponse known_;
   backup::Restored restored_;
+  std::string timeline_;  // of restored_
 };
 
 // Lists the planned changes, and asks whether to make them.
@@ -236,7 +252,8 @@ class KeysUndo {
   void run() {
     const auto ranges = options_.selection.ranges();
     KeysAtRevision past(session_, ranges.begin()->first);
-    const std::string resume_flags = past.go_back(options_.backup);
+    past.go_back(options_);
+    const std::string resume_flags = past.announce();
     const KeysAtRevision present(session_, ranges.begin()->first);
     for (const auto& [first, end] : ranges) compare(past.walk(first, end), present.walk(first, end));
     std::ranges::stable_sort(writes_, {}, &UndoWrite::created);
@@ -342,10 +359,22 @@ class NamespaceUndo {
     }
   }
 
+  // Kubernetes empties a namespace while it is Terminating, so this moves to the revision before that.
+  void rewind_deletion(KeysAtRevision& past) {
+    for (const std::string key = root_ + state_.key;;) {
+      const std::vector<mvcc::KeyValue> found = past.read(key, key + '\0', 1);
+      if (found.empty() || !parse_meta(found[0].value).is_terminating) return;
+      write(fmt::format("The namespace was already Terminating at revision {}.\n", found[0].mod_revision.value));
+      past.move_to({.revision = Revision(found[0].mod_revision.value - 1)}, options_);
+    }
+  }
+
   // Jumps from resource to resource, instead of reading all namespaces.
   std::string read_past() {
     KeysAtRevision past(session_, root_);
-    std::string resume_flags = past.go_back(options_.backup);
+    past.go_back(options_);
+    rewind_deletion(past);
+    std::string resume_flags = past.announce();
     names_ = {state_.key};
     for (std::string from = root_;;) {
       const std::vector<mvcc::KeyValue> next = past.read(from, client::prefix_end(root_), 1);
@@ -385,8 +414,10 @@ class NamespaceUndo {
     for (const UndoWrite& each : rest.writes)
       if (each.on_conflict != UndoWrite::OnConflict::ignore)
         plan.problems.emplace(each.key,
-                              each.seen ? "the node ports aren't reserved"
-                                        : "it is missing; the garbage collector deletes objects whose owners are gone");
+                              each.action == "update" ? "the node ports aren't reserved"
+                              : each.action == "adopt"
+                                  ? "it lacks its owner references"
+                                  : "it is missing; the garbage collector deletes objects whose owners are gone");
     for (const std::string& key : rest.unbound)
       plan.problems.emplace(key, "its volume isn't Bound yet; check kube-controller-manager");
     write(problems_text(plan));
@@ -417,7 +448,7 @@ cli::Command undo_command(CommandContext& session) {
           "compacted, from its backup, which is restored in $TMPDIR. Shows the changes and asks first. They are\n"
           "ordinary writes, in several transactions. Nothing is deleted without --delete-new.",
       .group = kKeyValueGroup,
-      .flags = {{"key", &options->selection.keys, "exact `KEY`; may be given several times"},
+      .flags = {{"exact-key", &options->selection.keys, "exact `KEY`; may be given several times"},
                 {"prefix", &options->selection.prefixes, "`PREFIX` of the keys; may be given several times"},
                 {"pattern", &options->selection.patterns,
                  "`GLOB` for whole keys, in which * and ? match no slash; may be given several times"},
@@ -428,10 +459,11 @@ cli::Command undo_command(CommandContext& session) {
                 {"only-deleted", &options->only_deleted, "bring deleted keys back, and leave all others"},
                 {"detach-leases", &options->detaches,
                  "write keys whose lease is gone without one, instead of skipping them"},
+                {"cluster", &options->cluster, "also ask the other members for times, at their advertised URLs"},
                 {"dry-run", &options->dry_run, "list all changes, and make none"},
                 {"yes", &options->yes, "don't ask"}},
       .run = [&session, options](const cli::Arguments& arguments) {
-        if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --key or --prefix");
+        if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --exact-key or --prefix");
         options->check();
         options->name_space.empty() ? KeysUndo(session, *options).run() : NamespaceUndo(session, *options).run();
       }};

@@ -154,12 +154,19 @@ absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::s
   RETURN_IF_ERROR(to.status());
   request.target = to->path + (to->path.empty() || url.ends_with('/') ? "/" : "");
   request.timeout = request.timeout.value_or(std::chrono::seconds(10));
+  const bool is_azure_imds = http::find_field(request.fields, "metadata").has_value();
   auto response = client.send(*to, std::move(request));
   RETURN_IF_ERROR(response.status());
   if (response->status == 200) return std::string(trim(response->body));
-  const std::string reason = parse_xml(response->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
-  return make_status(response->status >= 500 || response->status == 429 ? absl::StatusCode::kUnavailable
-                                                                        : absl::StatusCode::kFailedPrecondition,
+  std::string reason = parse_xml(response->body).value_or(XmlTexts()).first("/ErrorResponse/Error/Message");
+  json::JsonReader(response->body).object([&](std::string_view name, json::JsonReader& value) {
+    return name == "error_description" ? value.string(reason) : value.skip();
+  });
+  reason = reason.substr(0, reason.find_first_of("\r\n"));  // trace IDs follow
+  // Azure's instance metadata service responds with 404 or 410 while it is being updated.
+  const bool is_transient = response->status >= 500 || response->status == 429 ||
+                            (is_azure_imds && (response->status == 404 || response->status == 410));
+  return make_status(is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kFailedPrecondition,
                      fmt::format("{} answers HTTP {} {}", to->authority(), response->status, abbreviate(reason, 300)));
 }
 

@@ -136,7 +136,7 @@ void RemoteStore::back_off(int failures) {
 }
 
 absl::StatusOr<http::HttpResponse> RemoteStore::call(const Request& request) {
-  const int attempts_max = retries_ || request.is_always_retried ? kAttempts : 1;
+  const int attempts_max = retries_ ? kAttempts : 1;
   for (int attempts = 1;; ++attempts) {
     absl::StatusOr<http::HttpResponse> response = attempt(request);
     if (!absl::IsUnavailable(response.status()) || attempts == attempts_max) return response;

@@ -34,8 +34,7 @@ class RemoteStore : public backup::ObjectStore {
     Query query = {};
     http::HttpFields fields = {};
     std::string_view body = {};
-    size_t response_bytes = 0;       // for the timeout
-    bool is_always_retried = false;  // even after disable_retries()
+    size_t response_bytes = 0;  // for the timeout
   };
   struct UploadState {
     std::string key;

@@ -131,7 +131,9 @@ class PrefetchingStore final : public ReadOnlyStore {
     return with_retries<std::vector<std::string>>([&] { return store_->list(directory); });
   }
 
-  bool has_deleted_objects(const std::string& directory) override { return store_->has_deleted_objects(directory); }
+  absl::StatusOr<bool> has_deleted_objects(const std::string& directory) override {
+    return with_retries<bool>([&] { return store_->has_deleted_objects(directory); });
+  }
 
   void prefetch(std::vector<std::string> names) override {
     heads_.clear();

@@ -77,9 +77,10 @@ class S3Store final : public RemoteStore {
     return std::vector(names.begin(), names.end());
   }
 
-  bool has_deleted_objects(const std::string& directory) override {
-    const Request request{.query = {{"versions", ""}, {"prefix", url_.prefix + directory}}, .is_always_retried = true};
+  absl::StatusOr<bool> has_deleted_objects(const std::string& directory) override {
+    const Request request{.query = {{"versions", ""}, {"prefix", url_.prefix + directory}}};
     const absl::StatusOr<XmlTexts> page = call_for(request, "ListVersionsResult");
+    if (absl::IsUnavailable(page.status()) || absl::IsCancelled(page.status())) return page.status();
     return page.ok() && page->contains("/DeleteMarker");
   }
 

@@ -59,6 +59,12 @@ API_SERVER = f"""
     {KUBERNETES}/kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 \\
         --controllers=namespace,garbagecollector,serviceaccount &>$machine/units/controllers.log &
     until kubectl get serviceaccount default; do sleep 1; done"""
+DELETE_NAMESPACE = """
+    kubectl create namespace shop
+    kubectl -n shop create configmap prices --from-literal=apple=3
+    kubectl -n shop create service nodeport web --tcp=80
+    kubectl delete namespace shop
+    holdfastctl compaction $(holdfastctl get / -w fields | sed -n 's/"Revision" : //p')"""
 HAS_DATA = "prints hello holdfastctl get greeting"
 HAS_NEW_REVISION = "prints 1000000002 holdfastctl get greeting -w json"
 
@@ -71,7 +77,8 @@ AROUND = {
     "replace-member.md": (CLUSTER, ["wait $terminal", "ETCDCTL_ENDPOINTS=10.0.0.3:2379", HAS_DATA]),
     "backup.md": (CLUSTER, [HAS_DATA, HAS_NEW_REVISION]),
     "continuous-backup.md": (CLUSTER, [HAS_DATA, 'prints "$REVISION" holdfastctl get greeting -w json']),
-    "undo.md": ([API_SERVER], ["prints prices kubectl -n shop get configmaps", "prints green holdfastctl get /app/colour"]),
+    "undo.md": ([API_SERVER, DELETE_NAMESPACE],
+                ["prints prices kubectl -n shop get configmaps", "prints green holdfastctl get /app/colour"]),
     "lost-majority.md": ([*CLUSTER, "on 'stop_unit holdfast@$NAME KILL; rm -r /var/lib/holdfast/$NAME' 2 3"],
                          [HAS_DATA, HAS_NEW_REVISION]),
     # A call would otherwise come from the address that it goes to, which the caller's certificate doesn't name. The restart

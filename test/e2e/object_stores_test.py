@@ -149,6 +149,11 @@ class WithVersions:
         self.assertIn("read-only", self.check(past, status=1))
         with self.subTest("the error points to the versions"):
             self.assertIn("as-of", self.backup("list", status=1))
+        with self.subTest("even after an outage"):
+            failures = iter([(503, b"")] * 4)
+            self.proxy.hook = lambda request: "&versions" in request.path and next(failures, None)
+            self.assertIn("as-of", self.backup("list", status=1))
+            self.assertIsNone(next(failures, None))
         with self.subTest("a member restores from them"):
             clone, = self.cluster().members
             clone.flags = [past.replace("backup-url", "restore-source"), self.access[1], "--restore-from-backup=latest"]
@@ -184,6 +189,16 @@ class Moto(AnyStore, WithVersions, WithEncryption, BackupCase):
 
 class Minio(AnyStore, WithVersions, WithEncryption, BackupCase):
     serve = object_stores.minio
+
+    def test_versions_outlive_an_overwrite_and_a_deletion(self):
+        def shorten(request):
+            if "&versions" in request.path:
+                query = request.path[request.path.index("?"):].replace("&prefix=", "&max-keys=2&prefix=")
+                return 200, self.bucket.request("GET", query).partition("\r\n\r\n")[2].encode()
+
+        self.proxy.hook = shorten
+        super().test_versions_outlive_an_overwrite_and_a_deletion()
+        self.assertTrue(self.requests("version-id-marker="))
 
     def test_refused_batches(self):
         self.proxy.hook = lambda request: "?delete" in request.path and (501, b"")
@@ -246,6 +261,22 @@ class Azurite(AnyStore, BackupCase):
         os.environ["AZURE_STORAGE_CONNECTION_STRING"] = f"AccountName=holdfast;AccountKey={object_stores.KEY};BlobEndpoint={self.bucket.endpoint}"
         self.access[0] = "--backup-url=azure://holdfast/bucket"
         self.check()
+
+    def test_listing_in_pages(self):
+        os.environ.update(AZURE_STORAGE_KEY="", AZURE_STORAGE_SAS_TOKEN=self.bucket.sas)  # which doesn't sign the query
+        self.proxy.hook = lambda request: setattr(request, "path", request.path.replace("maxresults=1000", "maxresults=1"))
+        member, = self.cluster().start().members
+        for _ in range(3):
+            self.client(member).Put(key=b"k")
+            self.wait_for_backup(member)
+        self.assertEqual(self.restored_hash(), member.hash_kv())
+        self.assertTrue(self.requests("marker="))
+
+    def test_identity_errors(self):
+        responses = iter([(404, b""), (410, b"")])
+        self.proxy.hook = lambda _: next(responses, (400, b'{"error_description":"Identity not found"}'))
+        os.environ.update(AZURE_STORAGE_KEY="", AZURE_POD_IDENTITY_AUTHORITY_HOST=self.endpoint)
+        self.assertIn("Identity not found", self.backup("list", self.access[0] + "&provider=azure", status=1))
 
     def test_identities(self):
         def imitate(request):

@@ -31,6 +31,14 @@ def history(test, member, *arguments):
     return [each for each in lines if "event" in each], [each for each in lines if "source" in each]
 
 
+def stored(uid, *owners, terminating=False):
+    """Returns a Kubernetes object in protobuf."""
+    def field(number, value):
+        return bytes([number << 3 | 2, len(value)]) + value
+    references = b"".join(field(13, field(4, owner.encode())) for owner in owners)
+    return b"k8s\0" + field(2, field(1, field(5, uid.encode()) + field(9, b"\x08\x01") * terminating + references))
+
+
 def shift_clock(member, seconds):
     """Patches clock_gettime in the member's copy of the vDSO, because faketime can't reach a static binary."""
     def base(pid):
@@ -118,6 +126,10 @@ class Undo(BackupCase):
         os.close(terminal)
         self.assertEqual(process.returncode, 1)
         self.assertEqual(self.pairs(), self.before | {b"/a/7": (b"newest", 0)})
+        with self.subTest("history continues after a corrupt object"):
+            for path in self.store.glob("**/snapshots/*"):
+                path.write_bytes(b"corrupt")
+            self.assertRegex(ctl(self, self.member, "history", "/a/7", *self.access), r"(?s)created.*couldn't be read.*in the cluster")
 
 
 class WithoutBackup(BackupCase):
@@ -139,11 +151,12 @@ class WithoutBackup(BackupCase):
     def test_keys_and_patterns_in_creation_order(self):
         self.start()
         undo = self.put_and_delete(dict.fromkeys(["/z", "/z2", "/b/x", "/a/x", "/a/y", "/a/deep/x"]))
-        self.assertEqual(self.planned(*undo, "--key=/z"), ["/z"])
-        self.assertEqual(self.planned(*undo, "--key=/z", "--key=/a/x", "--pattern=/*/x", "--prefix=/b"), ["/z", "/b/x", "/a/x"])
-        for wrong in [], ["--prefix="], ["--pattern=*"], ["--key=/z", "--namespace=a"], ["--key=/z", "--delete-new", "--only-deleted"]:
+        self.assertEqual(self.planned(*undo, "--exact-key=/z"), ["/z"])
+        self.assertEqual(self.planned(*undo, "--exact-key=/z", "--exact-key=/a/x", "--pattern=/*/x", "--prefix=/b"), ["/z", "/b/x", "/a/x"])
+        for wrong in ([], ["--prefix="], ["--pattern=*"], ["--exact-key=/z", "--namespace=a"],
+                      ["--exact-key=/z", "--delete-new", "--only-deleted"]):
             ctl(self, self.member, *undo, *wrong, status=128)
-        self.assertRegex(ctl(self, self.member, "undo", "--key=/z", "--to-time=1h", status=1), r"(?s)--to-time is 2.*no member knows")
+        self.assertRegex(ctl(self, self.member, "undo", "--exact-key=/z", "--to-time=1h", status=1), r"(?s)--to-time is 2.*no endpoint knows.*--cluster")
 
     def test_keys_and_order_of_a_namespace(self):
         self.start()
@@ -162,6 +175,33 @@ class WithoutBackup(BackupCase):
             self.kv.Put(key=b"/k/namespaces/shop", value=value)
             self.assertIn(refusal, ctl(self, self.member, *undo, "--yes", status=1))
         self.assertEqual(self.planned(*undo, "--only-deleted"), own[1:])
+
+    def put_objects(self, objects):
+        return [self.kv.Put(key=b"/registry/" + key.encode(), value=value).header.revision for key, value in objects.items()][-1]
+
+    def test_owners_and_reruns(self):
+        def plan(status=0):
+            return ctl(self, self.member, "undo", "--namespace=n", f"--to-revision={revision}", "--dry-run", status=status)
+        self.start()
+        claim = "persistentvolumeclaims/n/data"
+        before = self.put_objects({
+            "namespaces/n": stored("n"), "a.io/cakes/n/a": stored("cake"), "configmaps/n/a": stored("map", "cake"),
+            "statefulsets/n/db": stored("db", "map"), claim: stored("claim", "db"), "secrets/n/sealed": b"k8s:enc:",
+            "configmaps/n/child": stored("child", "sealed"), "serviceaccounts/n/default": stored("account"),
+            "persistentvolumeclaims/n/old": stored("old", terminating=True)})
+        for _ in range(2):
+            revision = self.put_objects({"namespaces/n": stored("n", terminating=True)})
+        self.kv.DeleteRange(key=b"/", range_end=b"0")
+        self.assertRegex(plan(), rf'(?s)back to revision {before},.*old": it was already Terminating.*db": its owners')
+        self.assertNotRegex(plan(), "adopt|restore .*statefulsets")
+        self.put_objects({"apiextensions.k8s.io/customresourcedefinitions/cakes.a.io": b""})
+        self.assertRegex(plan(), "(?s)n/data.*n/db.*n/sealed.*n/child.*adopt")
+        self.put_objects({"namespaces/n": stored("n"), claim: stored("claim"), "serviceaccounts/n/default": stored("new")})
+        self.assertIn("Keys to adopt: 1", plan())
+        self.put_objects({claim: stored("claim", "db")})
+        self.assertNotRegex(plan(), "adopt|default")
+        self.kv.Compact(revision=before + 1)
+        self.assertIn(f"revision {before} is compacted", plan(1))
 
     def test_history(self, binary=harness.HOLDFAST):
         def events(*arguments):
@@ -188,7 +228,7 @@ class Slow(BackupCase):
 
         def plan():
             self.moment = now()
-            return ctl(self, member, "undo", "--key=none", "--to-time", self.moment, status=None)
+            return ctl(self, member, "undo", "--exact-key=none", "--to-time", self.moment, status=None)
         harness_wait(lambda: f"revision {revision}," in plan(), 60, plan)
         return self.moment, revision
 
@@ -202,7 +242,7 @@ class Slow(BackupCase):
         moment, _ = self.time_of_state(leader)
         lagging.resume()
         leader.etcdctl("del", "/orders")
-        ctl(self, lagging, "undo", "--prefix=/", "--to-time", moment, "--delete-new", "--yes")
+        ctl(self, lagging, "undo", "--cluster", "--prefix=/", "--to-time", moment, "--delete-new", "--yes")
         self.assertEqual([leader.get("/orders"), leader.get("/good")], ["all", "yes"])
 
     def test_member_with_a_slow_clock(self):
@@ -214,8 +254,8 @@ class Slow(BackupCase):
         moment, revision = self.time_of_state(good)
         good.etcdctl("del", "/orders")
         time.sleep(7)  # the slow clock passes `moment` after the mistake
-        self.assertIn(f"revision {revision},", ctl(self, slow, "undo", "--key=/orders", "--to-time", moment, "--dry-run"))
-        (event,), _ = history(self, slow, "/orders", "--since", moment)
+        self.assertIn(f"revision {revision},", ctl(self, slow, "undo", "--cluster", "--exact-key=/orders", "--to-time", moment, "--dry-run"))
+        (event,), _ = history(self, slow, "/orders", "--cluster", "--since", moment)
         self.assertGreaterEqual(event["time"][:19], moment[:19])
 
     def test_ancestor_timeline(self):
@@ -230,7 +270,7 @@ class Slow(BackupCase):
                     "--initial-cluster", member.cluster.initial_cluster(), "--initial-advertise-peer-urls", member.peer_url)
         self.wait_for_backup(member.start().wait_ready(), 2)
         self.assertEqual([each["revision"] for each in history(self, member, "/a", *self.access)[0]], [2, 3])
-        undo = ["undo", "--key=/a", "--yes", *self.access]
+        undo = ["undo", "--exact-key=/a", "--yes", *self.access]
         ctl(self, member, *undo, "--to-revision=2")
         self.assertEqual(member.get("/a"), "first")
         self.assertIn("branched", ctl(self, member, *undo, "--to-revision=4", status=1))
