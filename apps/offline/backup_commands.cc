@@ -172,10 +172,10 @@ void restore_backup(BackupFlags& options) {
       const backup::RestoreWorkspace place = access.place(directory);
       restore_into(place);
       RETURN_IF_ERROR(console.files.rename(place.database(), config.backend_path()));
-      RETURN_IF_ERROR(
-          backup::write_backup_record(console.files, config.member_dir(),
-                                      {.origin = {access.manifest().id, timeline.info.name,
-                                                  restored.restore_point.revision, catalog.back().info.name}}));
+      RETURN_IF_ERROR(backup::write_backup_record(
+          console.files, config.member_dir(),
+          {.origin = {access.manifest().id, timeline.info.name, restored.restore_point.revision,
+                      catalog.back().info.name, console.clock.unix_nanoseconds()}}));
       // The IDs are derived from the token, so neither the old members nor those from another restore point can join.
       config.initial_cluster_token += fmt::format(" {} {} {}", timeline.info.name, last_index.value, revision.value);
       return recovery::create_cluster(place.environment, config,

@@ -303,7 +303,8 @@ std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) c
   auto clone = std::make_unique<Machine>(std::move(world), address, Role::clone, std::move(config), wiring_,
                                          snapshot_piece_bytes_, process_options_);
   clone->database_options = database_options;
-  clone->backup_store = backup_store;
+  // The twin of a single member is a cluster with an equal claim to the backup; test/backup covers that.
+  if (member_->info().cluster()->voters().size() > 1) clone->backup_store = backup_store;
   clone->mount(copy_volume());
   clone->must_stay_silent_ = is_staging && !expects_corruption &&
                              disk_.peek(config_.member_dir() + "/last-start", 0, SIZE_MAX).ends_with('\n');

@@ -113,7 +113,8 @@ bool SimulatedBackup::can_restore(Revision revision, bool reads) {
   if (latest == nullptr || latest->head()->reached.revision < revision) return false;
   backup::Objects needed = backup::chain_after(latest->recent_logs, latest->snapshots.back().end.index);
   needed.insert(needed.begin(), latest->snapshots.back());
-  return needed.back().end == latest->head()->end && std::ranges::none_of(needed, [&](const backup::ObjectInfo& each) {
+  return !objects_.at(needed.front().name).empty() && needed.back().end == latest->head()->end &&
+         std::ranges::none_of(needed, [&](const backup::ObjectInfo& each) {
            return reads && unreadable_.contains(each.name) &&
                   !backup::ObjectReader::check(reliable_, repository->keys, each.name).ok();
          });
@@ -127,6 +128,8 @@ absl::Status SimulatedBackup::check_timeline(const backup::BackupReader& reader,
     if (!damages_objects_ && (!absl::IsNotFound(fault) || options_.retention == env::Duration())) return fault;
   if (verified.ranges.empty()) return absl::OkStatus();
   const auto& [first, last] = verified.ranges.back();
+  if (!damages_objects_ && last.revision != timeline.head()->reached.revision)
+    return absl::DataLossError("its last revision can't be reached");
   const bool keeps_all = options_.retention == env::Duration();
   const Revision oldest_needed =
       std::max(timeline.info.first_revision,

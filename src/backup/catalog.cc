@@ -23,13 +23,13 @@ bool contains_target(const StoredTimeline& timeline, const RestoreTarget& target
   if (!timeline.error.ok())
     return !target.is_before({timeline.info.began.time, timeline.info.first_revision});  // perhaps
   if (timeline.snapshots.empty()) return false;
-  RestorePoint first = timeline.snapshots.front().reached;
-  if (first.time == 0) first.time = timeline.info.began.time;
-  const int64_t last_time = timeline.last_time();
-  const bool has_unknown_end = target.time && last_time == 0;  // the replay finds out
+  const RestorePoint first{timeline.first_time(), timeline.snapshots.front().reached.revision};
+  // If the times have stopped, the last of them may be in older log objects. The replay finds out.
+  const bool is_open_ended = target.time && first.time != 0 && timeline.snapshots.back().reached.time == 0 &&
+                             timeline.head()->reached.time == 0;
   return target.is_latest() ||
          (!target.is_before(first) &&
-          (has_unknown_end || target.is_reached_at({last_time, timeline.head()->reached.revision})));
+          (is_open_ended || target.is_reached_at({timeline.last_time(), timeline.head()->reached.revision})));
 }
 
 absl::Status refuse_choice(std::string text, const Catalog& catalog) {
@@ -101,6 +101,14 @@ const ObjectInfo* StoredTimeline::head() const {
   if (!recent_logs.empty() && (snapshots.empty() || recent_logs.back().end.index >= snapshots.back().end.index))
     return &recent_logs.back();
   return snapshots.empty() ? nullptr : &snapshots.back();
+}
+
+int64_t StoredTimeline::first_time() const {
+  if (!snapshots.empty() && snapshots.front().reached.time == 0 && info.began.time != 0) return info.began.time;
+  for (const Objects* objects : {&snapshots, &recent_logs})
+    for (const ObjectInfo& each : *objects)
+      if (each.reached.time != 0) return each.reached.time;
+  return 0;
 }
 
 int64_t StoredTimeline::last_time() const {

@@ -29,6 +29,7 @@ struct StoredTimeline {
   absl::Status error = {};            // why it couldn't be listed
 
   const ObjectInfo* head() const;  // the object with the highest index; null if there is none
+  int64_t first_time() const;      // 0: unknown
   int64_t last_time() const;       // 0: unknown
 };
 StoredTimeline list_timeline(ObjectStore& store, const RepositoryKeys& keys, const Timeline& info);

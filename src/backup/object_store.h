@@ -41,7 +41,7 @@ class ObjectStore {
   // Deletes objects, with few requests if the store can. Missing ones are no error. May stop at the first error.
   virtual absl::Status remove(const std::vector<std::string>& names) = 0;
   // True if `directory` of a versioned bucket has had objects that are now deleted; false if the store doesn't tell.
-  virtual bool has_deleted_objects(const std::string& directory) { return false; }
+  virtual absl::StatusOr<bool> has_deleted_objects(const std::string& directory) { return false; }
   // A hint that replaces the previous one: the caller will read these objects in this order, each from its beginning
   // and in ranges of kRangeBytes.
   virtual void prefetch(std::vector<std::string> names) {}

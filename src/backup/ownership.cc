@@ -4,7 +4,7 @@
 
 #include "cluster/desired_members.h"
 #include "fmt/format.h"
-#include "json/record.h"
+#include "json/struct_codec.h"
 
 namespace holdfast::backup {
 
@@ -22,6 +22,7 @@ OwnershipDecision not_the_owner(Action action, std::string_view why) {
 const Timeline* own_timeline(const Manifest& manifest, const BackupRecord& record) {
   const Timeline* own =
       record.repository == manifest.id && !record.is_disowned ? manifest.find(record.timeline) : nullptr;
+  if (own == nullptr && !record.is_disowned) own = manifest.find(record.attempt);
   for (const Timeline& each : manifest.timelines)
     if (own != nullptr && own->has_ended && !own->is_revoked && each.parent == own->name &&
         each.cluster == own->cluster)
@@ -30,7 +31,9 @@ const Timeline* own_timeline(const Manifest& manifest, const BackupRecord& recor
 }
 
 OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidence& evidence, bool is_silent) {
-  // One new object may be a late request of a dead cluster.
+  if (evidence.record.origin.latest.empty())
+    return not_the_owner(Action::wait, "this cluster came from --restore-source, which is read-only");
+  // One object without a time may be a late request of a dead cluster.
   if (evidence.record.is_disowned || evidence.changes > 1 ||
       evidence.record.origin.latest != manifest.timelines.back().name)
     return not_the_owner(Action::refuse,
@@ -55,6 +58,13 @@ BackupRecord read_backup_record(env::FileSystem& files, const std::string& membe
 absl::Status write_backup_record(env::FileSystem& files, const std::string& member_directory,
                                  const BackupRecord& record) {
   return env::replace_file(files, member_directory + "/backup", json::write_record(record) + "\n");
+}
+
+void learn_from_peer(BackupRecord& own, const BackupRecord& peer) {
+  if (own.repository != 0) return;
+  if (own.origin.repository == 0) own.origin = peer.origin;
+  if (peer.repository != 0) std::tie(own.repository, own.timeline) = std::tie(peer.repository, peer.timeline);
+  own.is_disowned = own.is_disowned || peer.is_disowned;
 }
 
 OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvidence& evidence) {

@@ -17,12 +17,13 @@ struct RestoreOrigin {
   uint64_t repository = 0;
   std::string timeline = {};
   Revision revision = {};
-  std::string latest = {};  // the repository's last timeline at that time
+  std::string latest = {};  // the repository's last timeline at that time; empty for --restore-source
+  int64_t time = 0;         // Unix nanoseconds
   std::string flag = {};    // the value of --restore-from-backup
   bool operator==(const RestoreOrigin&) const = default;
   static void fields(auto& self, auto&& visit) {
     visit("repository", self.repository), visit("timeline", self.timeline), visit("revision", self.revision);
-    visit("latest", self.latest), visit("flag", self.flag);
+    visit("latest", self.latest), visit("time", self.time), visit("flag", self.flag);
   }
 };
 
@@ -34,16 +35,21 @@ struct BackupRecord {
   std::vector<std::string> peer_urls = {};  // that this member advertised when its cluster owned the repository
   bool is_disowned = false;                 // it has since seen another cluster write there
   RestoreOrigin origin = {};
+  std::string attempt = {};  // a timeline that it has tried to begin, perhaps with a success that it hasn't seen
   bool operator==(const BackupRecord&) const = default;
   static void fields(auto& self, auto&& visit) {
     visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline);
     visit("peerURLs", self.peer_urls), visit("isDisowned", self.is_disowned), visit("origin", self.origin);
+    visit("attempt", self.attempt);
   }
 };
 // A missing or malformed file gives an empty record.
 BackupRecord read_backup_record(env::FileSystem& files, const std::string& member_directory);
 absl::Status write_backup_record(env::FileSystem& files, const std::string& member_directory,
                                  const BackupRecord& record);
+
+// Fills in what `own` lacks from the record of a peer that uses the same repository.
+void learn_from_peer(BackupRecord& own, const BackupRecord& peer);
 
 // How a timeline's newest objects relate to the member's Raft log.
 enum class Match : uint8_t {
@@ -62,7 +68,7 @@ struct OwnershipEvidence {
   bool has_seen_own_writes = false;           // this process has seen its cluster write the remembered timeline
   bool adopts = false;                        // on an operator's command
   env::Duration silence{};                    // for how long the member has watched without seeing a new object
-  int changes = 0;                            // how often it has seen one
+  int changes = 0;                            // how often it has seen one that is newer than its restore
 };
 struct OwnershipDecision {
   enum class Action : uint8_t {
@@ -82,22 +88,20 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
 
 // What a member tells its peers, as MemberStatus::backup.
 struct PeerState {
-  std::string store = {};  // these three are from its BackupRecord
-  uint64_t repository = 0;
-  std::string timeline = {};
+  BackupRecord record = {};
   uint64_t key = 0;  // these two are its settings
   env::Duration retention{};
   uint64_t rank = 0;        // how well it is suited as the writer
   bool is_writing = false;  // with recent success; otherwise the next fields are void
   uint64_t generation = 0;  // of the manifest
   Index head = {};          // the last entry in the backup; 0 while it begins a timeline
-  uint64_t lost_base = 0;   // the nonce of a snapshot from which a restore would fail
+  std::string head_name = {};
+  uint64_t lost_base = 0;  // the nonce of a snapshot from which a restore would fail
   bool is_restorable = false, is_contested = false;
   env::Duration age{};
 
   static void fields(auto& self, auto&& visit) {
-    visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline),
-        visit("key", self.key);
+    visit("record", self.record), visit("headName", self.head_name), visit("key", self.key);
     visit("retention", self.retention), visit("rank", self.rank), visit("isWriting", self.is_writing);
     visit("generation", self.generation), visit("head", self.head), visit("lostBase", self.lost_base);
     visit("isRestorable", self.is_restorable), visit("isContested", self.is_contested), visit("age", self.age);

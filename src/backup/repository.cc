@@ -10,7 +10,7 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "json/record.h"
+#include "json/struct_codec.h"
 
 namespace holdfast::backup {
 
@@ -192,7 +192,10 @@ absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& k
     if (copies.ok()) names.insert(names.end(), copies->begin(), copies->end());
   }
   absl::StatusOr<Repository> repository = read_newest(store, std::move(names), keys, trust);
-  if (absl::IsNotFound(repository.status()) && store.has_deleted_objects(kManifestDirectory))
+  const absl::StatusOr<bool> was_deleted =
+      absl::IsNotFound(repository.status()) ? store.has_deleted_objects(kManifestDirectory) : false;
+  RETURN_IF_ERROR(was_deleted.status());
+  if (*was_deleted)
     return absl::DataLossError(
         "the backup was deleted, but the bucket has its versions. To restore them, add as-of=TIME to the URL, with a "
         "time before the deletion");

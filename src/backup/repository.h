@@ -40,6 +40,7 @@ struct Timeline {
   bool has_ended = false;   // a later timeline has replaced it
   bool is_revoked = false;  // on an operator's command, so its cluster doesn't contest that
   Timestamp ended = {};
+  env::Duration retention{};  // of its own cluster, when it ended
 
   bool operator==(const Timeline&) const = default;
   static void fields(auto& self, auto&& visit) {
@@ -47,7 +48,7 @@ struct Timeline {
         visit("branch", self.branch);
     visit("cause", self.cause), visit("restoreFlag", self.restore_flag), visit("began", self.began);
     visit("firstRevision", self.first_revision), visit("hasEnded", self.has_ended), visit("isRevoked", self.is_revoked);
-    visit("ended", self.ended);
+    visit("ended", self.ended), visit("retention", self.retention);
   }
 };
 // Returns 0 if `name` isn't that of a timeline.

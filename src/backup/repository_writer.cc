@@ -75,8 +75,13 @@ absl::Status RepositoryWriter::list_store() {
         repository_.manifest.is_contested() && inputs.record.repository != 0 && each.name != inputs.record.timeline;
     if (timeline.head() != nullptr && !is_rival) heads += timeline.head()->name;
   }
+  const auto is_after_restore = [&](const StoredTimeline& each) {
+    return each.head() != nullptr &&
+           (each.head()->reached.time == 0 || each.head()->reached.time > inputs.record.origin.time);
+  };
   if (heads != heads_before) watched_.since = now();
-  if (heads != heads_before && !heads_before.empty()) ++watched_.changes;
+  if (heads != heads_before && !heads_before.empty() && std::ranges::any_of(timelines_, is_after_restore))
+    ++watched_.changes;
   watched_.heads = std::move(heads);
   state_ = State::listed;
   return absl::OkStatus();
@@ -171,14 +176,14 @@ absl::Status RepositoryWriter::resume(const StoredTimeline& timeline, const Capt
   const Timestamp time{captured.restore_point.time, parts_.appender.uptime()};
   if (base_)
     start_audit(timeline, time);  // first, because a full store refuses the manifest until something has expired
-  RETURN_IF_ERROR(maintain(time));
+  RETURN_IF_ERROR(maintain(timeline, time));
   state_ = State::attached;
   if (inputs.action == BackupAction::adopt) parts_.on_action_done(absl::OkStatus());
   return absl::OkStatus();
 }
 
 absl::Status RepositoryWriter::check_base(const StoredTimeline& timeline) {
-  constexpr uint64_t kFramesChecked = 4;  // the Auditor reads the rest
+  constexpr uint64_t kFramesChecked = 4;  // the TimelineAudit reads the rest
   base_.reset();
   const ObjectInfo &head = *timeline.head(), *const base =
                                                  timeline.snapshots.empty() ? nullptr : &timeline.snapshots.back();
@@ -214,11 +219,11 @@ void RepositoryWriter::start_audit(const StoredTimeline& timeline, Timestamp tim
   has_skipped_audit_ = std::exchange(is_bulk_busy_, true);
   if (has_skipped_audit_) return;
   const int64_t intervals = (now() - std::exchange(audited_at_, now())) / parts_.options.interval;
-  Auditor::Job job{repository_, timeline, time, effective_retention(),
-                   (std::min(intervals, 2 * parts_.options.audit_intervals) + 1) / 3};
+  TimelineAudit::Job job{repository_, timeline, time, effective_retention(),
+                         (std::min(intervals, 2 * parts_.options.audit_intervals) + 1) / 3};
   if (repository_.is_unsettled) job.repository.directories.clear();
   parts_.bulk.executor.post([this, job = std::move(job), nonce = timeline.snapshots.back().nonce] {
-    parts_.log.executor.post([this, nonce, result = auditor_.run(job)] {
+    parts_.log.executor.post([this, nonce, result = audit_.run(job)] {
       is_bulk_busy_ = false;
       parts_.health.report(Work::audit, result.warning);
       if (!result.loss.ok()) lose_base(nonce, result.loss);
@@ -227,7 +232,7 @@ void RepositoryWriter::start_audit(const StoredTimeline& timeline, Timestamp tim
   });
 }
 
-absl::Status RepositoryWriter::maintain(Timestamp time) {
+absl::Status RepositoryWriter::maintain(const StoredTimeline& timeline, Timestamp time) {
   Manifest& manifest = repository_.manifest;
   const Manifest before = manifest;
   if (!manifest.is_contested()) {
@@ -241,8 +246,15 @@ absl::Status RepositoryWriter::maintain(Timestamp time) {
   for (Timeline& each : manifest.timelines)
     if (each.has_ended && (each.ended.time == 0 || (time.time != 0 && each.ended.time > time.time + kClockSetbackMax)))
       each.ended.time = time.time;
-  std::erase_if(manifest.timelines,
-                [&](const Timeline& each) { return each.has_ended && has_expired(each.ended, time, retention); });
+  for (Timeline& each : manifest.timelines)
+    if (each.name == timeline.info.name && each.began.time == 0) each.began.time = timeline.first_time();
+  std::erase_if(
+      manifest.timelines,
+      [&](const Timeline& each) {  // A cluster that has taken over by itself doesn't shorten another's retention.
+        const bool is_ours = each.is_revoked || each.cluster == parts_.source.member.cluster_id();
+        return each.has_ended && has_expired(each.ended, time, retention) &&
+               (is_ours || has_expired(each.ended, time, each.retention));
+      });
   if (needs_rotation()) rotate_key(repository_, parts_.inputs.keys, parts_.environment.secrets);
   if (manifest == before && !repository_.is_unsettled) return absl::OkStatus();
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
@@ -315,6 +327,7 @@ absl::Status RepositoryWriter::start_snapshot(const Capture& captured,
       object.uptime = std::max(
           {object.uptime, each.info.began.uptime, each.head() != nullptr ? each.head()->uptime : env::Duration()});
     state_ = State::uploading;
+    parts_.inputs.record.attempt = object.timeline;
     parts_.recorder.release(captured.index);
   }
   object.kind = ObjectKind::snapshot;
@@ -375,7 +388,8 @@ absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decisio
     const bool ends = decision.action == Action::replace || decision.action == Action::adopt ||
                       (decision.action == Action::succeed && each.name == decision.timeline);
     each.is_revoked = each.is_revoked || decision.action == Action::adopt;
-    if (ends && !std::exchange(each.has_ended, true)) each.ended = time;
+    if (ends && !each.has_ended) std::tie(each.ended, each.retention) = std::tie(time, manifest.retention);
+    each.has_ended = each.has_ended || ends;
   }
   Timeline child{.name = snapshot.timeline,
                  .cluster = parts_.source.member.cluster_id(),

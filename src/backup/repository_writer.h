@@ -7,10 +7,10 @@
 #include <optional>
 #include <set>
 
-#include "backup/auditor.h"
 #include "backup/backup_options.h"
 #include "backup/log_appender.h"
 #include "backup/ownership.h"
+#include "backup/timeline_audit.h"
 
 namespace holdfast::backup {
 
@@ -82,14 +82,15 @@ class RepositoryWriter {
   void lose_base(uint64_t nonce, const absl::Status& status);
   env::Duration effective_retention() const;
   void start_audit(const StoredTimeline& timeline, Timestamp time);
-  absl::Status maintain(Timestamp time);
+  absl::Status maintain(const StoredTimeline& timeline, Timestamp time);
+  // `snapshot` is shared with the bulk lane.
   absl::Status start_snapshot(const Capture& captured, const std::shared_ptr<GuardedSnapshot>& snapshot);
   absl::Status upload_snapshot(const ObjectInfo& object, const RepositoryKeys& keys, GuardedSnapshot& snapshot);
   void finish_snapshot(const absl::Status& status);
   absl::Status publish_timeline(const OwnershipDecision& decision, const ObjectInfo& snapshot);
 
   const Parts parts_;
-  Auditor auditor_{parts_.bulk.store, parts_.environment.random};  // used on the bulk lane
+  TimelineAudit audit_{parts_.bulk.store, parts_.environment.random};  // used on the bulk lane
 
   // From the last listing.
   Repository repository_;  // its generation is 0 if it isn't stored yet

@@ -1,4 +1,4 @@
-#include "backup/auditor.h"
+#include "backup/timeline_audit.h"
 
 #include <algorithm>
 
@@ -12,7 +12,7 @@ namespace holdfast::backup {
 namespace {
 
 // A lifecycle rule that deletes the oldest objects leaves no gap.
-absl::Status check_oldest_snapshot(const Auditor::Job& job) {
+absl::Status check_oldest_snapshot(const TimelineAudit::Job& job) {
   const Manifest& manifest = job.repository.manifest;
   const ObjectInfo& oldest = job.timeline.snapshots.front();
   const env::Duration age = std::max(job.now.uptime - oldest.uptime, env::Duration(job.now.time - oldest.reached.time));
@@ -25,7 +25,7 @@ absl::Status check_oldest_snapshot(const Auditor::Job& job) {
 
 }  // namespace
 
-Auditor::Result Auditor::run(const Job& job) {
+TimelineAudit::Result TimelineAudit::run(const Job& job) {
   Result result{.warning = find_gap(job)};
   result.warning.Update(check_oldest_snapshot(job));
   absl::Status expiry = expire_objects(job);
@@ -45,7 +45,7 @@ Auditor::Result Auditor::run(const Job& job) {
 }
 
 // A process begins anywhere in the chain, so that restarts don't keep it from ever reaching the end.
-absl::Status Auditor::reread(const Job& job) {
+absl::Status TimelineAudit::reread(const Job& job) {
   const ObjectInfo& base = job.timeline.snapshots.back();
   if (base_ != base.name || unread_.empty()) {
     unread_ = chain_after(job.timeline.recent_logs, base.end.index);
@@ -64,7 +64,7 @@ absl::Status Auditor::reread(const Job& job) {
 }
 
 // Looks at one shard and its link to the next, and stays there while it has a gap.
-absl::Status Auditor::find_gap(const Job& job) {
+absl::Status TimelineAudit::find_gap(const Job& job) {
   const StoredTimeline& timeline = job.timeline;
   if (timeline.snapshots.size() == 1 || timeline.shards.empty()) return absl::OkStatus();
   const auto found = std::ranges::lower_bound(
@@ -88,7 +88,7 @@ absl::Status Auditor::find_gap(const Job& job) {
 }
 
 // The snapshots go first, so that an interrupted deletion leaves nothing that looks complete.
-absl::Status Auditor::expire_objects(const Job& job) {
+absl::Status TimelineAudit::expire_objects(const Job& job) {
   const RepositoryKeys& keys = job.repository.keys;
   const ObjectInfo* const oldest = oldest_needed_snapshot(job.timeline.snapshots, job.now, job.retention);
   if (oldest == nullptr || oldest->name == expired_before_) return absl::OkStatus();
@@ -103,7 +103,7 @@ absl::Status Auditor::expire_objects(const Job& job) {
   return absl::OkStatus();
 }
 
-absl::Status Auditor::remove_timeline(const RepositoryKeys& keys, const std::string& name) {
+absl::Status TimelineAudit::remove_timeline(const RepositoryKeys& keys, const std::string& name) {
   const StoredTimeline timeline = list_timeline(store_, keys, {name});
   RETURN_IF_ERROR(timeline.error);
   RETURN_IF_ERROR(remove_up_to(keys, object_directory(name, ObjectKind::snapshot), Index(UINT64_MAX)));
@@ -119,7 +119,7 @@ absl::Status Auditor::remove_timeline(const RepositoryKeys& keys, const std::str
   return absl::OkStatus();
 }
 
-absl::Status Auditor::remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last) {
+absl::Status TimelineAudit::remove_up_to(const RepositoryKeys& keys, const std::string& directory, Index last) {
   const auto listing = list_objects(store_, keys, directory);
   RETURN_IF_ERROR(listing.status());
   std::vector<std::string> names;

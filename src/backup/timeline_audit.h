@@ -1,4 +1,4 @@
-// The Auditor rereads a timeline's objects, looks for gaps in its past, and deletes what has expired
+// A TimelineAudit rereads a timeline's objects, looks for gaps in its past, and deletes what has expired
 // (docs/decisions/0121). It blocks on the store, and must be used on one executor.
 #pragma once
 
@@ -8,9 +8,9 @@
 
 namespace holdfast::backup {
 
-class Auditor {
+class TimelineAudit {
  public:
-  Auditor(ObjectStore& store, env::RandomSource& random) : store_(store), random_(random) {}
+  TimelineAudit(ObjectStore& store, env::RandomSource& random) : store_(store), random_(random) {}
 
   struct Job {
     Repository repository;    // both as they were just listed

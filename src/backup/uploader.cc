@@ -6,7 +6,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "fmt/format.h"
-#include "json/record.h"
+#include "json/struct_codec.h"
 
 namespace holdfast::backup {
 
@@ -90,13 +90,15 @@ absl::Status Uploader::request(BackupAction action) {
 void Uploader::finish_request(const absl::Status& status) {
   if (std::exchange(inputs_.action, BackupAction::none) == BackupAction::none) return;
   const MutexLock lock(mutex_);
-  published_.timeline = inputs_.record.timeline;
+  if (status.ok()) published_.record.timeline = inputs_.record.timeline;
   request_ = {request_.id, false, std::string(message(status))};
 }
 
 Uploader::State Uploader::state() {
   const MutexLock lock(mutex_);
-  return {health_.state(), published_.timeline, published_.is_contested, published_.key, request_};
+  const BackupHealth::State health = health_.state();
+  return {health, health.is_restorable ? published_.record.timeline : "", published_.is_contested, published_.key,
+          request_};
 }
 
 // --- what the peers see ---
@@ -110,17 +112,15 @@ uint64_t Uploader::rank() const {
 }
 
 void Uploader::publish(bool is_writing) {
-  const BackupRecord& record = inputs_.record;
   const MutexLock lock(mutex_);
-  published_ = {.store = record.store,
-                .repository = record.repository,
-                .timeline = record.is_disowned || record.repository == 0 ? "" : record.timeline,
+  published_ = {.record = inputs_.record,
                 .key = key_id(inputs_.keys),
                 .retention = options_.retention,
                 .rank = rank(),
                 .is_writing = is_writing,
                 .generation = writer_.repository().generation,
                 .head = writer_.is_attached() ? appender_.head().end.index : Index(0),
+                .head_name = appender_.head().name,
                 .lost_base = inputs_.lost_base,
                 .is_contested = is_writing ? writer_.repository().manifest.is_contested() : published_.is_contested};
   published_at_ = parts_.log.executor.now();
@@ -152,7 +152,7 @@ void Uploader::begin_round() {
   if (round_began_ == env::Instant() && !finished_ && parts_.time.confirmed_time() == 0 &&
       lane.now() - writer_seen_ < kStartupWaitMax)
     return void(timer_ = lane.post_after(kStartupPause, [this] { begin_round(); }));
-  if (round_began_ == env::Instant()) writer_seen_ = lane.now();
+  if (round_began_ == env::Instant()) writer_seen_ = lane.now() - kStartupPause;
   round_began_ = lane.now();
   is_woken_ = false;
   is_last_round_ = static_cast<bool>(finished_);
@@ -189,14 +189,14 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
         status.ok() && status->is_running() && status->id == id && status->cluster == parts_.source.member.cluster_id();
     if (!runs && !cluster::runs_etcd(status)) silent += std::ranges::count(voters, id);
     auto peer = runs ? json::read_record<PeerState>(status->backup) : std::nullopt;
-    if (!peer || (peer->store != record.store && (record.repository == 0 || peer->repository != record.repository)))
+    if (!peer || (peer->record.store != record.store &&
+                  (record.repository == 0 || peer->record.repository != record.repository)))
       continue;
     present += std::ranges::count(voters, id);
     if (status->is_stopping && is_last_round_) peer->is_writing = false;
-    if (record.repository == 0 && peer->repository != 0)
-      std::tie(record.repository, record.timeline) = std::tie(peer->repository, peer->timeline);
+    learn_from_peer(record, peer->record);
     if (peer->is_writing && writer_.is_attached() &&
-        (peer->repository != record.repository || peer->generation > writer_.repository().generation))
+        (peer->record.repository != record.repository || peer->generation > writer_.repository().generation))
       writer_.detach();
     peers[id] = *std::move(peer);
   }
@@ -214,8 +214,15 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
     return end_writing(failed_precondition(fmt::format("this member is fenced: {}", describe(member.fence()))));
   const PeerStates peers = read_peers(statuses);
   const bool was_writing = writer_.is_attached() || writer_.is_beginning();
-  const PeerState* const better = better_writer(member.member_id(), {.rank = rank(), .is_writing = was_writing}, peers);
-  const bool is_vacant = better_writer({}, {}, peers) == nullptr, leads = member.leader() == member.member_id();
+  const PeerState* better = better_writer(member.member_id(), {.rank = rank(), .is_writing = was_writing}, peers);
+  const PeerState* const current = better_writer({}, {}, peers);
+  const bool is_vacant = current == nullptr, leads = member.leader() == member.member_id();
+  if (better == nullptr) next_check_ = {};
+  if (better == nullptr && !is_vacant && !was_writing && current->head)
+    if (const absl::Status status = check_same_store(*current); !status.ok()) {
+      finish_request(status);
+      better = current;
+    }
   if (was_writing || !is_vacant) writer_seen_ = round_began_;
   const bool defers = is_vacant && !was_writing && !leads && !is_last_round_ && inputs_.action == BackupAction::none &&
                       !health_.fails(Work::log) && round_began_ - writer_seen_ < kFollowerGrace * options_.interval;
@@ -242,19 +249,29 @@ absl::Status Uploader::follow(const PeerState& writer) {
   if (writer.is_restorable) health_.set_complete_at(round_began_ - writer.age);
   if (!writer.head) return absl::OkStatus();
   recorder_.release(writer.head);
-  inputs_.record = {inputs_.record.store, writer.repository, writer.timeline, parts_.config.advertise_peer_urls};
+  inputs_.record = {inputs_.record.store, writer.record.repository, writer.record.timeline,
+                    parts_.config.advertise_peer_urls};
   inputs_.has_seen_own_writes = true;
   inputs_.lost_base = writer.lost_base;
   {
     const MutexLock lock(mutex_);
-    published_.timeline = writer.timeline;
+    published_.record.timeline = writer.record.timeline;
     published_.is_contested = writer.is_contested;
   }
   if (is_last_round_ || (round_began_ < next_check_ && !health_.fails(Work::log))) return absl::OkStatus();
   next_check_ = round_began_ + 3 * options_.audit_intervals * options_.interval;
+  return check_same_store(writer);
+}
+
+// An old copy of the repository has the same manifest, but not the newest object.
+absl::Status Uploader::check_same_store(const PeerState& writer) {
   const absl::StatusOr<Repository> found = open_repository(parts_.log.store, inputs_.keys);
   if (found.ok()) inputs_.forget_old_keys(*found);
-  if (found.ok() ? found->manifest.id == writer.repository : !absl::IsNotFound(found.status())) return found.status();
+  const bool is_plain = timeline_number(writer.head_name.substr(0, writer.head_name.find('/'))) != 0 &&
+                        writer.head_name.find('.') == std::string::npos;
+  absl::Status status =
+      found.ok() && is_plain ? parts_.log.store.read(writer.head_name, 0, 1).status() : found.status();
+  if (!absl::IsNotFound(status)) return status;
   return failed_precondition(
       "--backup-url doesn't lead to the repository that the other members use; all must share one directory or bucket");
 }
@@ -282,9 +299,10 @@ void Uploader::end_writing(const absl::Status& status) {
   if (!status.ok()) {
     writer_.detach();
     finish_request(status);
-    next_takeover_ = round_began_ + options_.audit_intervals * options_.interval;
   }
-  if (health_.fails(Work::snapshot)) next_takeover_ = round_began_ + options_.audit_intervals * options_.interval;
+  // A failure while nobody else writes says nothing about this member.
+  if ((!status.ok() && writer_seen_ == round_began_) || health_.fails(Work::snapshot))
+    next_takeover_ = round_began_ + options_.audit_intervals * options_.interval;
   publish(status.ok() && !is_last_round_);
   is_woken_ = is_woken_ || writer_.needs_snapshot();
   end_round();

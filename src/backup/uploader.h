@@ -41,7 +41,7 @@ class Uploader {
     std::string error = {};
   };
   struct State : BackupHealth::State {
-    std::string timeline;  // empty: none yet
+    std::string timeline;  // empty unless it is restorable, and so known to be this cluster's
     bool is_contested;     // see Manifest
     uint64_t key;          // key_id() of the key file
     Request request;       // the last one
@@ -55,6 +55,7 @@ class Uploader {
   void choose_role(const cluster::MemberStatuses& statuses);
   PeerStates read_peers(const cluster::MemberStatuses& statuses);
   absl::Status follow(const PeerState& writer);
+  absl::Status check_same_store(const PeerState& writer);
   void write(bool is_current);
   void end_writing(const absl::Status& status);
   void end_round();

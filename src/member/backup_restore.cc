@@ -24,14 +24,35 @@ absl::StatusOr<RestoreChoice> parse_restore_choice(const std::string& text) {
       "timeline that `holdfastutl backup list` shows");
 }
 
-BackupRestore::BackupRestore(const RestoreSource& source, const cluster::MemberConfig& config,
-                             const cluster::Environment& environment, cluster::OpenEngine open_engine)
+BackupRestore::BackupRestore(const RestoreSource& source, const std::optional<BackupParts>& own,
+                             const cluster::MemberConfig& config, const cluster::Environment& environment,
+                             cluster::OpenEngine open_engine)
     : source_(source),
+      own_(own),
       config_(config),
       place_{{environment.files, environment.clock, environment.log, unexported_metrics_},
              environment.process,
              std::move(open_engine),
              config.restore_dir()} {}
+
+// At the next disaster, they would discard all that the cluster has written since.
+absl::Status BackupRestore::check_for_leftover_flags(const backup::Manifest& manifest) const {
+  for (const backup::Timeline& each : manifest.timelines)
+    if (each.restore_flag == source_.choice && source_.choice != "latest" && source_.choice != "if-any")
+      return failed_precondition(
+          fmt::format("the flag seems to be left over from the restore that began {}, which is newer than {}. "
+                      "Use latest, or `holdfastutl backup restore`",
+                      each.name, source_.choice));
+  if (!source_.is_separate || !own_) return absl::OkStatus();
+  const auto own = backup::open_repository(own_->bulk.store, own_->options.keys);
+  if (!own.ok())
+    return absl::IsNotFound(own.status()) || absl::IsDataLoss(own.status()) ? absl::OkStatus() : own.status();
+  if (own->manifest.timelines.empty() || manifest.find(own->manifest.timelines.back().name) != nullptr)
+    return absl::OkStatus();
+  return failed_precondition(
+      "--backup-url has a backup that --restore-source lacks. To restore that one, remove --restore-source. "
+      "To restore the source again, use a new --backup-url");
+}
 
 absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   env::FileSystem& files = place_.environment.files;
@@ -41,18 +62,13 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   const auto repository = backup::open_repository(source_.store, source_.keys);
   const bool is_empty =
       repository.ok() ? repository->manifest.timelines.empty() : absl::IsNotFound(repository.status());
+  if (is_empty || repository.ok())
+    RETURN_IF_ERROR(check_for_leftover_flags(is_empty ? backup::Manifest() : repository->manifest));
   if (is_empty && source_.choice == "if-any") {
     log.warn("there is no backup; starting an empty cluster");
     return absl::OkStatus();
   }
   RETURN_IF_ERROR(repository.status());
-  const bool is_specific = !choice->timeline.empty() || !choice->target.is_latest();
-  for (const backup::Timeline& each : repository->manifest.timelines)
-    if (is_specific && each.restore_flag == source_.choice)
-      return failed_precondition(
-          fmt::format("the flag seems to be left over from the restore that began {}, which is newer than {}. "
-                      "Use latest, or `holdfastutl backup restore`",
-                      each.name, source_.choice));
   const backup::Catalog catalog = backup::read_catalog(source_.store, *repository);
   const auto timeline = backup::choose_timeline(catalog, choice->timeline, choice->target);
   RETURN_IF_ERROR(timeline.status());
@@ -65,7 +81,11 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   restored->machine.reset();
   restored_ = restored->restore_point;
   first_revision_ = backup::revision_after(catalog, repository->manifest, place_.environment.clock.unix_nanoseconds());
-  origin_ = {repository->manifest.id, (*timeline)->info.name, restored_->revision, catalog.back().info.name,
+  origin_ = {repository->manifest.id,
+             (*timeline)->info.name,
+             restored_->revision,
+             source_.is_separate ? "" : catalog.back().info.name,
+             place_.environment.clock.unix_nanoseconds(),
              source_.choice};
   // The fsync takes long, so it belongs to this step.
   const auto file = files.open(place_.database(), env::OpenMode::read_write);

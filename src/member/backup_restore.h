@@ -23,7 +23,8 @@ struct BackupParts {
 struct RestoreSource {
   backup::ObjectStore& store;
   backup::UserKeys keys;
-  std::string choice;  // the flag's value
+  std::string choice;        // the flag's value
+  bool is_separate = false;  // it is --restore-source
 };
 
 struct RestoreChoice {
@@ -35,8 +36,8 @@ absl::StatusOr<RestoreChoice> parse_restore_choice(const std::string& text);
 
 class BackupRestore {
  public:
-  // `source` and `config` must outlive it. `open_engine` needn't fsync.
-  BackupRestore(const RestoreSource& source, const cluster::MemberConfig& config,
+  // `source`, `own` and `config` must outlive it. `open_engine` needn't fsync.
+  BackupRestore(const RestoreSource& source, const std::optional<BackupParts>& own, const cluster::MemberConfig& config,
                 const cluster::Environment& environment, cluster::OpenEngine open_engine);
 
   // Builds the database in a temporary directory. Does nothing if there is no backup and --restore-from-backup is
@@ -49,7 +50,10 @@ class BackupRestore {
   void remove_temporary_files();
 
  private:
+  absl::Status check_for_leftover_flags(const backup::Manifest& manifest) const;
+
   const RestoreSource& source_;
+  const std::optional<BackupParts>& own_;
   const cluster::MemberConfig& config_;
   env::NullMetrics unexported_metrics_;
   const backup::RestoreWorkspace place_;

@@ -189,8 +189,8 @@ void Boot::wait_for_cluster(absl::Status unusable) {
 void Boot::restore() {
   if (!enter(State::restoring)) return;
   CHECK(parts_.restore && origin_);
-  restore_ =
-      std::make_unique<BackupRestore>(*parts_.restore, config_, parts_.environment, engine_opener(backend::Sync::no));
+  restore_ = std::make_unique<BackupRestore>(*parts_.restore, parts_.backup, config_, parts_.environment,
+                                             engine_opener(backend::Sync::no));
   const auto finish = [this, self = origin_->members.front()](absl::Status status) {
     if (status.ok()) status = restore_->install(self);
     restore_->remove_temporary_files();

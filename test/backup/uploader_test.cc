@@ -175,7 +175,8 @@ TEST_F(Uploading, EachLostObjectIsReplaced) {
   w.options.retention = {};
   w.restart();
   for (int fault = 0; fault < 4; ++fault) {
-    w.run_for(7s), w.run(BackupAction::snapshot), w.run_for(20s);
+    if (fault > 0) w.run(BackupAction::snapshot);  // keeps the chain short
+    w.run_for(20s);
     const StoredTimeline before = latest();
     const std::string name = fault < 2 ? before.snapshots.back().name : before.recent_logs.rbegin()[1].name;
     fault % 2 == 0 ? void(objects.erase(name)) : void(++objects[name].back());
@@ -288,8 +289,9 @@ TEST_F(Uploading, ADrillDoesntTakeOverEvenIfTheOwnerDiesLater) {
 
 TEST_F(Uploading, AnOwnerThatWasTakenForDeadContests) {
   w.restart();
+  other.options.retention = 5s;  // which doesn't apply to the owner's timeline
   start_restored();
-  other.run_for(20s);
+  other.run_for(50s);
   EXPECT_EQ(latest().info.cause, "restore");
   w.restart();
   EXPECT_THAT(restored({}), HasSubstr("two clusters claim"));

@@ -37,7 +37,7 @@ class MembershipPlanTest : public testing::Test {
   }
   Status& wipe(char name) {
     stop(name);
-    return statuses[name] = {Status::State::empty, MemberId(1000 + name), {name}, true, "", input.self.wanted};
+    return statuses[name] = {Status::State::empty, MemberId(1000 + name), {name}, {}, true, "", input.self.wanted};
   }
   std::string step() {
     input.participants = list_participants(input.self.wanted, input.self.members);

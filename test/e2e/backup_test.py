@@ -149,6 +149,35 @@ class Restore(BackupCase):
         self.assertEqual(revisions, sorted(set(revisions)))
         self.assertEqual(sorted(self.store.rglob("*")), before)
 
+    def test_a_leftover_source_doesnt_replace_the_clusters_own_backup(self):
+        cluster = self.cluster().start()
+        member, = cluster.members
+        self.wait_for_backup(member)
+        destroy(cluster)
+        member.flags += [f"--restore-source={self.store.rename(self.folder / 'old')}", "--restore-from-backup=latest"]
+        self.store.mkdir()
+        self.wait_for_backup(member.start(state="auto").wait_ready())
+        destroy(cluster)
+        self.assertIn("remove --restore-source", member.start_in_vain(state="auto"))
+
+    def test_a_leader_with_an_old_copy_of_the_repository_doesnt_take_over(self):
+        cluster = self.cluster(*[harness.HOLDFAST] * 3).start()
+        leader, member = cluster.leader(), cluster.followers()[0]
+        self.wait_for_backup(leader)
+        member.stop()
+        link = self.folder / "link"
+        link.symlink_to(self.store)
+        member.start(f"--backup-url={link}").wait_ready()
+        harness_wait(lambda: member.metric("holdfast_backup_restorable"), 60, member.log)
+        for _ in range(3):  # until it has left the writing to the leader
+            leader.put("k", "v"), self.wait_for_backup(leader)
+        subprocess.run(["cp", "-r", self.store, self.folder / "copy"])
+        link.unlink(), link.symlink_to(self.folder / "copy")
+        leader.put("k", "v"), self.wait_for_backup(leader)
+        leader.etcdctl("move-leader", member.hex_id())
+        member.wait_until_said("the repository that the other members use")
+        member.put("k", "v"), self.wait_for_backup(member)
+
     def test_the_key_rotates_once_all_members_have_it(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3)
         for member in cluster.members:
@@ -231,7 +260,10 @@ class Restore(BackupCase):
         start(timeline)
         for member in cluster.members:
             harness_wait(lambda: "v" in member.etcdctl("get", "k", check=False).stdout, 120, member.log, member)
-        self.assertGreater(self.wait_for_backup(first, histories=2)["firstRevision"], 10**9)
+        record = pathlib.Path(member.data_dir, "member/backup")
+        harness_wait(lambda: record.exists() and json.loads(record.read_text())["origin"]["repository"] or self.histories()[1:], 60)
+        first.kill()  # the others resume the backup without it
+        self.assertGreater(self.wait_for_backup(member.wait_ready(), histories=2)["firstRevision"], 10**9)
         destroy(cluster)
         start(timeline)
         harness_wait(lambda: not first.running(), 60, first.log)

@@ -2,7 +2,7 @@
 #include <cstdlib>
 
 #include "backup/repository.h"
-#include "json/record.h"
+#include "json/struct_codec.h"
 #include "s3/s3_store.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {

@@ -43,8 +43,13 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
   }
   cluster::MemberStatus& make_empty(const std::string& name, uint64_t id) {
     return *(remote.statuses["http://" + name + ":1"] =
-                 cluster::MemberStatus{State::empty, MemberId(id), name, true,
-                                       cluster::token_digest(config.initial_cluster_token), config.initial_cluster});
+                 cluster::MemberStatus{State::empty,
+                                       MemberId(id),
+                                       name,
+                                       {},
+                                       true,
+                                       cluster::token_digest(config.initial_cluster_token),
+                                       config.initial_cluster});
   }
   // Its cluster has a member `listed` at this member's URL.
   cluster::MemberStatus& make_running(MemberId listed) {
