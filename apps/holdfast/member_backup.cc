@@ -116,7 +116,8 @@ std::optional<member::RestoreSource> MemberBackup::restore_source() {
 }
 
 void MemberBackup::cancel_restore() {
-  if (restore_store_ != nullptr) restore_store_->cancel();
+  for (backup::ObjectStore* store : {restore_store_.get(), bulk_store_.get()})
+    if (store != nullptr) store->cancel();
 }
 
 void MemberBackup::describe(backup::Uploader& uploader, holdfastpb::InspectResponse::Backup& to) {

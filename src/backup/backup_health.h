@@ -14,7 +14,7 @@ class BackupHealth {
  public:
   BackupHealth(const cluster::Environment& environment, env::Duration interval);
 
-  enum class Work : uint8_t { log, snapshot, keys, audit };
+  enum class Work : uint8_t { peers, log, snapshot, keys, audit };
   // Records the last result of `work`, unless that was cancelled.
   void report(Work work, const absl::Status& status);
   bool fails(Work work) const;
@@ -38,7 +38,7 @@ class BackupHealth {
   env::Gauge &age_, &restorable_;
   env::Counter &uploaded_bytes_, &failures_, &losses_;
   mutable Mutex mutex_;
-  std::array<std::string, 4> errors_ ABSL_GUARDED_BY(mutex_);  // by Work
+  std::array<std::string, 5> errors_ ABSL_GUARDED_BY(mutex_);  // by Work
   env::Instant complete_at_ ABSL_GUARDED_BY(mutex_) = clock_.now();
   env::Instant restorable_until_ ABSL_GUARDED_BY(mutex_), next_warning_ ABSL_GUARDED_BY(mutex_);
 };

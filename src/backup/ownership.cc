@@ -12,6 +12,9 @@ namespace {
 
 using Action = OwnershipDecision::Action;
 
+constexpr std::string_view kLacksWrites =
+    "the backup has writes that this cluster lacks, because a copy of the cluster has run, or disks were rolled back";
+
 OwnershipDecision not_the_owner(Action action, std::string_view why) {
   return {action, "",
           fmt::format(
@@ -31,8 +34,6 @@ const Timeline* own_timeline(const Manifest& manifest, const BackupRecord& recor
 }
 
 OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidence& evidence, bool is_silent) {
-  if (evidence.record.origin.latest.empty())
-    return not_the_owner(Action::wait, "this cluster came from --restore-source, which is read-only");
   // One object without a time may be a late request of a dead cluster.
   if (evidence.record.is_disowned || evidence.changes > 1 ||
       evidence.record.origin.latest != manifest.timelines.back().name)
@@ -95,6 +96,7 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
       evidence.silence / kSilenceIntervals >= std::max(manifest.owner.interval, evidence.self.interval);
   const Timeline* const own = own_timeline(manifest, record);
   if (own == nullptr && is_restored) return after_restore(manifest, evidence, is_silent);
+  if (record.is_disowned && record.repository == manifest.id) return not_the_owner(Action::refuse, kLacksWrites);
   if (own == nullptr || own->is_revoked) return not_the_owner(Action::wait, "the backup belongs to another cluster");
   if (!own->has_ended && match_of(own->name) == Match::unknown)
     return is_silent
@@ -103,9 +105,7 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   // An old copy must not get a say, but a cluster that was taken for dead or was overtaken by its twin must.
   if (evidence.has_seen_own_writes || match_of(record.timeline) == Match::same)
     return {Action::contest, record.timeline, "conflict"};
-  return not_the_owner(
-      Action::refuse,
-      "the backup has writes that this cluster lacks, so this is a copy, or its disks were rolled back");
+  return not_the_owner(Action::refuse, kLacksWrites);
 }
 
 const PeerState* better_writer(MemberId id, const PeerState& self, const PeerStates& peers) {

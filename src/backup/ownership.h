@@ -12,12 +12,12 @@ namespace holdfast::backup {
 inline constexpr int kHeartbeatIntervals = 5;  // after so many without a write, the owner logs a request
 inline constexpr int kSilenceIntervals = 12;   // after so many without an object, it counts as gone
 
-// Where a restored member's data came from.
+// Where a restored member's data came from. Empty for --restore-source, which gives no claim to the repository.
 struct RestoreOrigin {
   uint64_t repository = 0;
   std::string timeline = {};
   Revision revision = {};
-  std::string latest = {};  // the repository's last timeline at that time; empty for --restore-source
+  std::string latest = {};  // the repository's last timeline at that time
   int64_t time = 0;         // Unix nanoseconds
   std::string flag = {};    // the value of --restore-from-backup
   bool operator==(const RestoreOrigin&) const = default;

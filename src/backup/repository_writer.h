@@ -110,7 +110,8 @@ class RepositoryWriter {
 
   bool is_bulk_busy_ = false, has_skipped_audit_ = false;
   int64_t snapshot_failures_ = 0;
-  env::Instant next_snapshot_, audited_at_ = now();
+  env::Instant next_snapshot_;
+  env::Instant audited_at_ = now() - parts_.options.audit_intervals * parts_.options.interval;
 };
 
 }  // namespace holdfast::backup

@@ -212,17 +212,12 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
   const consensus::MemberInfo& member = parts_.source.member;
   if (member.fence() != consensus::Fence::none)
     return end_writing(failed_precondition(fmt::format("this member is fenced: {}", describe(member.fence()))));
-  const PeerStates peers = read_peers(statuses);
+  if (!peer_state().is_writing) writer_.detach();  // after a pause, others may have written
+  PeerStates peers = read_peers(statuses);
+  if (!is_last_round_) check_writers(peers);
   const bool was_writing = writer_.is_attached() || writer_.is_beginning();
-  const PeerState* better = better_writer(member.member_id(), {.rank = rank(), .is_writing = was_writing}, peers);
-  const PeerState* const current = better_writer({}, {}, peers);
-  const bool is_vacant = current == nullptr, leads = member.leader() == member.member_id();
-  if (better == nullptr) next_check_ = {};
-  if (better == nullptr && !is_vacant && !was_writing && current->head)
-    if (const absl::Status status = check_same_store(*current); !status.ok()) {
-      finish_request(status);
-      better = current;
-    }
+  const PeerState* const better = better_writer(member.member_id(), {.rank = rank(), .is_writing = was_writing}, peers);
+  const bool is_vacant = better_writer({}, {}, peers) == nullptr, leads = member.leader() == member.member_id();
   if (was_writing || !is_vacant) writer_seen_ = round_began_;
   const bool defers = is_vacant && !was_writing && !leads && !is_last_round_ && inputs_.action == BackupAction::none &&
                       !health_.fails(Work::log) && round_began_ - writer_seen_ < kFollowerGrace * options_.interval;
@@ -230,7 +225,7 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
     writer_.detach();
     refusals_ = 0;
     publish(false);
-    if (better != nullptr) health_.report(Work::log, follow(*better));
+    if (better != nullptr) follow(*better);
     return end_round();
   }
   if (!was_writing && !leads) coverage_probe<"backup.follower_takes_over">();
@@ -241,39 +236,48 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
                                  [this](const absl::Status& status) { write(status.ok()); });
 }
 
-// Occasionally checks that this member could take over.
-absl::Status Uploader::follow(const PeerState& writer) {
-  for (const Work work : {Work::snapshot, Work::audit}) health_.report(work, absl::OkStatus());
+void Uploader::follow(const PeerState& writer) {
+  for (const Work work : {Work::log, Work::snapshot, Work::audit}) health_.report(work, absl::OkStatus());
   health_.set_restorable_until(writer.is_restorable ? round_began_ + kReportValidity * options_.interval
                                                     : env::Instant());
   if (writer.is_restorable) health_.set_complete_at(round_began_ - writer.age);
-  if (!writer.head) return absl::OkStatus();
+  if (!writer.head) return;
   recorder_.release(writer.head);
   inputs_.record = {inputs_.record.store, writer.record.repository, writer.record.timeline,
                     parts_.config.advertise_peer_urls};
   inputs_.has_seen_own_writes = true;
   inputs_.lost_base = writer.lost_base;
-  {
-    const MutexLock lock(mutex_);
-    published_.record.timeline = writer.record.timeline;
-    published_.is_contested = writer.is_contested;
-  }
-  if (is_last_round_ || (round_began_ < next_check_ && !health_.fails(Work::log))) return absl::OkStatus();
-  next_check_ = round_began_ + 3 * options_.audit_intervals * options_.interval;
-  return check_same_store(writer);
+  const MutexLock lock(mutex_);
+  published_.record = inputs_.record;
+  published_.is_contested = writer.is_contested;
 }
 
-// An old copy of the repository has the same manifest, but not the newest object.
-absl::Status Uploader::check_same_store(const PeerState& writer) {
+// A peer counts as a writer only if its newest object is in this member's store. One of the two may have an old copy
+// of the repository, and then both are kept up to date.
+void Uploader::check_writers(PeerStates& peers) {
+  const std::map<MemberId, env::Instant> before = std::exchange(checked_at_, {});
+  absl::Status result;
+  for (auto& [id, peer] : peers) {
+    if (!peer.is_writing || !peer.head) continue;
+    const bool is_known =
+        before.contains(id) && round_began_ - before.at(id) < 3 * options_.audit_intervals * options_.interval;
+    absl::Status status = is_known ? absl::OkStatus() : find_object(peer.head_name);
+    if (status.ok()) checked_at_[id] = is_known ? before.at(id) : round_began_;
+    peer.is_writing = !absl::IsNotFound(status);
+    if (!peer.is_writing)
+      status = failed_precondition(fmt::format(
+          "--backup-url leads to another place on member {:x}; all members must share one directory or bucket",
+          id.value));
+    result.Update(status);
+  }
+  health_.report(Work::peers, result);
+}
+
+absl::Status Uploader::find_object(const std::string& name) {
   const absl::StatusOr<Repository> found = open_repository(parts_.log.store, inputs_.keys);
-  if (found.ok()) inputs_.forget_old_keys(*found);
-  const bool is_plain = timeline_number(writer.head_name.substr(0, writer.head_name.find('/'))) != 0 &&
-                        writer.head_name.find('.') == std::string::npos;
-  absl::Status status =
-      found.ok() && is_plain ? parts_.log.store.read(writer.head_name, 0, 1).status() : found.status();
-  if (!absl::IsNotFound(status)) return status;
-  return failed_precondition(
-      "--backup-url doesn't lead to the repository that the other members use; all must share one directory or bucket");
+  RETURN_IF_ERROR(found.status());
+  inputs_.forget_old_keys(*found);
+  return found->keys.has_signed(name) ? parts_.log.store.read(name, 0, 1).status() : absl::NotFoundError(name);
 }
 
 void Uploader::write(bool is_current) {

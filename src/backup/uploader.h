@@ -54,8 +54,9 @@ class Uploader {
   void reload_keys();
   void choose_role(const cluster::MemberStatuses& statuses);
   PeerStates read_peers(const cluster::MemberStatuses& statuses);
-  absl::Status follow(const PeerState& writer);
-  absl::Status check_same_store(const PeerState& writer);
+  void follow(const PeerState& writer);
+  void check_writers(PeerStates& peers);
+  absl::Status find_object(const std::string& name);
   void write(bool is_current);
   void end_writing(const absl::Status& status);
   void end_round();
@@ -76,7 +77,8 @@ class Uploader {
   LogAppender appender_;
   RepositoryWriter writer_;
   env::TimerId timer_ = 0;  // 0 during a round
-  env::Instant round_began_, writer_seen_, next_takeover_, next_check_;
+  env::Instant round_began_, writer_seen_, next_takeover_;
+  std::map<MemberId, env::Instant> checked_at_;  // of the peers that write
   bool is_woken_ = false, is_last_round_ = false;
   int64_t refusals_ = 0;  // consecutive rounds
   Task finished_;

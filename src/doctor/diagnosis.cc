@@ -476,13 +476,12 @@ class ClusterChecks {
     const std::string seen = state.is_restorable() ? fmt::format("The newest restore point is {} old.", age)
                                                    : fmt::format("It has known no complete backup for {}.", age);
     const std::string advice = fmt::format(
-        "Read its log, and check the store and the credentials. The backup continues by itself. `holdfastutl backup "
-        "list "
+        "Unless the error names a remedy, check the store and the credentials. `holdfastutl backup list "
         "--backup-url={}` shows what is there.",
         shell_word(state.url()));
     if (!state.error().empty())
-      add(Severity::warning, "backup-fails", fmt::format("{} can't back up: {}.", member.name(), state.error()), seen,
-          advice);
+      add(state.is_restorable() ? Severity::warning : Severity::critical, "backup-fails",
+          fmt::format("{} can't back up: {}.", member.name(), state.error()), seen, advice);
     else if (state.age_ms() > 10 * state.interval_ms())  // as in the alert and the console
       add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
     if (metric(member, "holdfast_backup_losses_total") > 0)

@@ -45,13 +45,11 @@ absl::Status BackupRestore::check_for_leftover_flags(const backup::Manifest& man
                       each.name, source_.choice));
   if (!source_.is_separate || !own_) return absl::OkStatus();
   const auto own = backup::open_repository(own_->bulk.store, own_->options.keys);
-  if (!own.ok())
-    return absl::IsNotFound(own.status()) || absl::IsDataLoss(own.status()) ? absl::OkStatus() : own.status();
-  if (own->manifest.timelines.empty() || manifest.find(own->manifest.timelines.back().name) != nullptr)
-    return absl::OkStatus();
+  if (own.ok() ? own->manifest.timelines.empty() : absl::IsNotFound(own.status())) return absl::OkStatus();
   return failed_precondition(
-      "--backup-url has a backup that --restore-source lacks. To restore that one, remove --restore-source. "
-      "To restore the source again, use a new --backup-url");
+      fmt::format("--restore-source needs an unused --backup-url, or none, but this one may have newer data ({}). To "
+                  "restore that, remove --restore-source",
+                  own.ok() ? "it has a backup" : message(own.status())));
 }
 
 absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
@@ -81,12 +79,13 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   restored->machine.reset();
   restored_ = restored->restore_point;
   first_revision_ = backup::revision_after(catalog, repository->manifest, place_.environment.clock.unix_nanoseconds());
-  origin_ = {repository->manifest.id,
-             (*timeline)->info.name,
-             restored_->revision,
-             source_.is_separate ? "" : catalog.back().info.name,
-             place_.environment.clock.unix_nanoseconds(),
-             source_.choice};
+  if (!source_.is_separate)
+    origin_ = {repository->manifest.id,
+               (*timeline)->info.name,
+               restored_->revision,
+               catalog.back().info.name,
+               place_.environment.clock.unix_nanoseconds(),
+               source_.choice};
   // The fsync takes long, so it belongs to this step.
   const auto file = files.open(place_.database(), env::OpenMode::read_write);
   return file.ok() ? (*file)->sync() : file.status();

@@ -11,12 +11,13 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(abandoned_requests auto backup identity quotas OPTIONS PARTS core threads)
+holdfast_e2e_tests(abandoned_requests auto identity quotas OPTIONS PARTS core threads)
 holdfast_e2e_tests(footprint learner scripts scrub wal_corruption OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
 holdfast_e2e_tests(disk_faults OPTIONS PARTS core threads SELECT "not endurance")
+holdfast_e2e_tests(backup OPTIONS PARTS core threads SELECT "not (retention or pruned)")
 holdfast_e2e_tests(undo OPTIONS PARTS core threads SELECT "not Slow")
 holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 
@@ -27,6 +28,7 @@ holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential disc
 holdfast_e2e_tests(findings findings_network standard_alerts OPTIONS PARTS e2e TIMEOUT 900)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(docs OPTIONS PARTS e2e SELECT "not test_undo")
+holdfast_python_test(e2e_backup_expiry backup_test.py SELECT "retention or pruned" NEEDS programs PARTS e2e)
 holdfast_python_test(e2e_undo_slow undo_test.py SELECT Slow NEEDS programs PARTS e2e)
 holdfast_python_test(e2e_docs_undo docs_test.py SELECT test_undo NEEDS programs PARTS backup)
 holdfast_e2e_tests(s3 OPTIONS PARTS backup)

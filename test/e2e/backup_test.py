@@ -160,7 +160,7 @@ class Restore(BackupCase):
         destroy(cluster)
         self.assertIn("remove --restore-source", member.start_in_vain(state="auto"))
 
-    def test_a_leader_with_an_old_copy_of_the_repository_doesnt_take_over(self):
+    def test_a_leader_with_an_old_copy_of_the_repository_doesnt_stop_the_backup(self):
         cluster = self.cluster(*[harness.HOLDFAST] * 3).start()
         leader, member = cluster.leader(), cluster.followers()[0]
         self.wait_for_backup(leader)
@@ -175,7 +175,7 @@ class Restore(BackupCase):
         link.unlink(), link.symlink_to(self.folder / "copy")
         leader.put("k", "v"), self.wait_for_backup(leader)
         leader.etcdctl("move-leader", member.hex_id())
-        member.wait_until_said("the repository that the other members use")
+        leader.wait_until_said("all members must share one directory")
         member.put("k", "v"), self.wait_for_backup(member)
 
     def test_the_key_rotates_once_all_members_have_it(self):
