@@ -92,7 +92,10 @@ groups:
 
       # --- the cluster is slow or unstable ---
       - alert: EtcdLeaderChangesOften
-        expr: max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
+        # Each restart can explain one change, as in a rolling restart.
+        expr: >-
+          max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) > 3
+          unless max by (job) (increase(etcd_server_leader_changes_seen_total[15m])) <= 3 + sum by (job) (changes(process_start_time_seconds[15m]))
         for: 5m
         labels: {severity: warning}
         annotations:
