@@ -119,8 +119,8 @@ std::vector<std::string> allocations_of(std::string_view service) {
 std::string with_node_port(std::string_view allocation, uint64_t port) {
   const std::string_view range = bytes_at(allocation, kPortRangePath);
   uint64_t first = 0, last = 0;
-  const char* const end = range.data() + range.size();
-  if (const char* const dash = std::from_chars(range.data(), end, first).ptr; dash != end)
+  const char* const end = range.end();
+  if (const char* const dash = std::from_chars(range.begin(), end, first).ptr; dash != end)
     std::from_chars(dash + 1, end, last);
   if (port < first || port > last) return std::string(allocation);
   std::string bitmap(bytes_at(allocation, kBitmapPath));

@@ -44,7 +44,7 @@ class ObjectStore {
   virtual absl::StatusOr<bool> has_deleted_objects(const std::string& directory) { return false; }
   // A hint that replaces the previous one: the caller will read these objects in this order, each from its beginning
   // and in ranges of kRangeBytes.
-  virtual void prefetch(std::vector<std::string> names) {}
+  virtual void prefetch(const std::vector<std::string>& names) {}
   // Any thread. Makes running and later calls fail soon.
   virtual void cancel() = 0;
 };

@@ -92,8 +92,7 @@ absl::Status wrong_key(uint64_t needed, const UserKeys& keys) {
 
 absl::StatusOr<Repository> read_manifest(ObjectStore& store, const ManifestName& name, const UserKeys& keys,
                                          Trust trust) {
-  const absl::Status corrupt =
-      absl::DataLossError(fmt::format("the manifest {}{} is corrupt", name.timeline, name.name));
+  absl::Status corrupt = absl::DataLossError(fmt::format("the manifest {}{} is corrupt", name.timeline, name.name));
   const absl::StatusOr<std::string> text = store.read(name.timeline + name.name, 0, kRangeBytes);
   if (!text.ok()) return absl::IsNotFound(text.status()) ? corrupt : text.status();
   std::vector<std::string> lines = absl::StrSplit(*text, absl::MaxSplits('\n', 2));
@@ -227,7 +226,7 @@ void rotate_key(Repository& repository, const UserKeys& keys, env::SecretRandom&
 // manifest that arrives late has a lower generation than whatever was stored after its claim.
 absl::Status update_repository(ObjectStore& store, Repository& repository, const UserKeys& keys,
                                env::SecretRandom& random) {
-  const absl::Status conflict = absl::AbortedError("another member is changing the manifest");
+  absl::Status conflict = absl::AbortedError("another member is changing the manifest");
   const std::string* const key = find_key(keys, repository.manifest.key);
   if (key == nullptr && repository.manifest.key != 0) return wrong_key(repository.manifest.key, keys);
   auto names = list_manifests(store);

@@ -22,7 +22,7 @@ absl::Status missing_log(const std::string& timeline, Index after) {
 void prefetch_objects(ObjectStore& store, const Objects& objects) {
   std::vector<std::string> names(objects.size());
   std::ranges::transform(objects, names.begin(), &ObjectInfo::name);
-  store.prefetch(std::move(names));
+  store.prefetch(names);
 }
 
 // Reads `next`, and checks that it continues `last`, and agrees with each of `logs` that ends within it.

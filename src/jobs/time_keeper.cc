@@ -32,6 +32,7 @@ void TimeKeeper::run() {
       is_clock_confirmed(offset, parts_.member.member_id(), parts_.member.cluster()->voters(), parts_.peers.peers());
   confirmed_offset_ = is_confirmed ? offset : 0;
   if (!is_confirmed) parts_.peers.refresh(std::chrono::seconds(3));
+  if (parts_.reader.can_read_now()) current_until_ = now + kLagMax;  // a single member needn't wake other threads
   sample();
   if (!is_confirmed || !keeps_up()) run_after(std::chrono::milliseconds(250));
   if (is_reading_ || !parts_.member.leader() || now + kRenewalMargin < current_until_.load()) return;

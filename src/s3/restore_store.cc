@@ -135,11 +135,11 @@ class PrefetchingStore final : public ReadOnlyStore {
     return with_retries<bool>([&] { return store_->has_deleted_objects(directory); });
   }
 
-  void prefetch(std::vector<std::string> names) override {
+  void prefetch(const std::vector<std::string>& names) override {
     heads_.clear();
     ranges_.clear();
     if (names.empty()) store_->disconnect();
-    expected_.assign(std::move_iterator(names.begin()), std::move_iterator(names.end()));
+    expected_.assign(names.begin(), names.end());
     request_heads();
   }
 
