@@ -18,7 +18,10 @@ enum RequestField : uint8_t {
   kGapFrom,
   kGapTo,
   kGapRecords,
-  kFirstIndex
+  kFirstIndex,
+  kTerm,
+  kCommittedTerm,
+  kCommittedIndex
 };
 enum ResponseField : uint8_t {
   kRecordKey = 1,
@@ -64,6 +67,14 @@ bool unpack(std::string_view bytes, const auto& numbers) {
   return std::ranges::all_of(numbers, [&](uint64_t* number) { return wire::consume_varint(bytes, *number); });
 }
 
+void decode_log_field(const wire::Field& field, RepairRequest& request) {
+  if (field.number == kIndex) request.index = Index(field.varint);
+  if (field.number == kFirstIndex) request.first = Index(field.varint);
+  if (field.number == kTerm) request.term = Term(field.varint);
+  if (field.number == kCommittedTerm) request.committed.term = Term(field.varint);
+  if (field.number == kCommittedIndex) request.committed.index = Index(field.varint);
+}
+
 // Returns false if the field is malformed.
 bool decode_log_field(const wire::Field& field, RepairResponse& response) {
   if (field.number == kSummary) return unpack(field.bytes, numbers_of(response.summary));
@@ -101,6 +112,9 @@ std::string encode(const RepairRequest& request) {
     writer.put_uint64(kGapRecords, gap.records_max);
   }
   writer.put_nonzero_uint64(kFirstIndex, request.first.value);
+  writer.put_nonzero_uint64(kTerm, request.term.value);
+  writer.put_nonzero_uint64(kCommittedTerm, request.committed.term.value);
+  writer.put_nonzero_uint64(kCommittedIndex, request.committed.index.value);
   return with_checksum(std::move(bytes));
 }
 
@@ -136,9 +150,8 @@ std::optional<RepairRequest> decode_repair_request(std::string_view bytes) {
     if (field.number == kMember) request.member = MemberId(field.varint);
     if (field.number == kKind) request.kind = static_cast<RepairRequest::Kind>(field.varint);
     if (field.number == kKey) request.keys.emplace_back(field.bytes);
-    if (field.number == kIndex) request.index = Index(field.varint);
+    decode_log_field(field, request);
     if (field.number == kOffset) request.offset = field.varint;
-    if (field.number == kFirstIndex) request.first = Index(field.varint);
     if (field.number == kGapBucket) {
       if (field.varint >= backend::kBucketCount || request.gaps.size() == backend::Gap::kCountMax) return std::nullopt;
       request.gaps.emplace_back().bucket = static_cast<backend::Bucket>(field.varint);

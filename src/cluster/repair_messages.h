@@ -45,6 +45,9 @@ struct RepairRequest {
   uint64_t offset = 0;
   std::vector<backend::Gap> gaps = {};
   Index first = {};
+  // Optional for Kind::summary: the requester's term, and an entry that it knows to be committed.
+  Term term = {};
+  raft::EntryId committed = {};
 };
 
 struct RepairResponse {

@@ -182,20 +182,27 @@ bool GuardedNode::admit(const raft::Message& message) {
   return false;
 }
 
+bool GuardedNode::report_committed(raft::EntryId entry, Term peer_term) {
+  // A leader of this member's term may not have what a later term has committed.
+  if (has_leader() || peer_term > term() || entry.index <= committed()) return false;
+  if (!entry.term || raft().log().term_or_zero(entry.index) != entry.term) return false;
+  commit_to(entry.index);
+  step_down();  // a campaign must begin with the new voters
+  return true;
+}
+
 // The member with the longest log may not know that a removal is committed, and then waits for too many votes.
 void GuardedNode::learn_commit_from(const raft::Message& request) {
   const auto& log = raft().log();
   if (has_leader() || request.commit <= committed() || request.commit > request.index) return;
-  // A leader of this member's term may not have what a later term has committed.
-  if (request.term > term() + (request.type == raft::MessageType::pre_vote ? 1 : 0)) return;
   if (!request.log_term || log.term_or_zero(request.index) != request.log_term) return;
   const auto entries = log.entries(committed() + 1, UINT64_MAX);
   const auto is_committed_removal = [&](const raft::Entry& entry) {
     return entry.index <= request.commit && is_removal(entry);
   };
   if (!entries.ok() || std::none_of(entries->begin(), entries->end(), is_committed_removal)) return;
-  commit_to(request.commit);
-  step_down();  // a campaign must begin with the new voters
+  report_committed({log.term_or_zero(request.commit), request.commit},
+                   request.term - (request.type == raft::MessageType::pre_vote ? 1 : 0));
 }
 
 void GuardedNode::step_from_peer(raft::Message message) {

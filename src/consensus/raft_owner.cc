@@ -288,6 +288,11 @@ void RaftOwner::impose_fence(Fence fence) {
   schedule_ready();
 }
 
+void RaftOwner::report_committed(raft::EntryId entry, Term peer_term) {
+  if (node_.fence() != Fence::none && node_.fence() != Fence::lost_entries) return;
+  if (node_.report_committed(entry, peer_term)) schedule_ready();
+}
+
 void RaftOwner::report_unknown_peer(MemberId id) {
   node_.report_unknown_peer(id);
   schedule_ready();

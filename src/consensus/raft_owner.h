@@ -109,6 +109,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void request_read_index(uint64_t request_id) override;
   void impose_fence(Fence fence);  // see GuardedNode
   void report_unknown_peer(MemberId id);
+  void report_committed(raft::EntryId entry, Term peer_term);
   void report_unreachable(MemberId id);
   void report_snapshot(MemberId id, raft::SnapshotStatus status);
 

@@ -48,7 +48,8 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
     on_response(std::move(response));
   };
   if (request->kind == cluster::RepairRequest::Kind::summary)
-    return parts_.raft.executor().post([this, done = std::move(done)]() mutable {
+    return parts_.raft.executor().post([this, request = *std::move(request), done = std::move(done)]() mutable {
+      if (request.member) parts_.raft.report_committed(request.committed, request.term);
       done(cluster::encode(cluster::RepairResponse{.summary = summarize_log()}));
     });
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {

@@ -240,6 +240,22 @@ void RepairPeers::add_status(Survey& survey, const std::string& url,
     if (member.id != local_.self.node_id) learned_urls_.insert(member.peer_urls.begin(), member.peer_urls.end());
 }
 
+// A fetched database must reach this member's snapshot, but peers without a leader may not know that it is committed.
+// Only the donors are told, because removed members may have other entries with the same IDs.
+void RepairPeers::report_commit(Survey survey, UniqueFunction<void(Survey)> done) {
+  const wal::SalvagedLog& log = local_.log;
+  std::vector<std::string> lagging;
+  for (size_t i = 0; i < survey.logs.size(); ++i)
+    if (survey.logs[i].committed.index < log.snapshot.index) lagging.push_back(survey.donors[i]);
+  if (lagging.empty() || survey.has_leader || !log.corruption.ok() || log.end != wal::LogEnd::intact)
+    return done(std::move(survey));
+  send(lagging,
+       {.kind = cluster::RepairRequest::Kind::summary,
+        .term = log.state.term,
+        .committed = {log.snapshot.term, log.snapshot.index}},
+       [survey = std::move(survey), done = std::move(done)](const Responses&) mutable { done(std::move(survey)); });
+}
+
 void RepairPeers::survey(UniqueFunction<void(Survey)> done) {
   learned_urls_.insert(local_.peer_urls.begin(), local_.peer_urls.end());
   const std::vector<std::string> urls(learned_urls_.begin(), learned_urls_.end());
@@ -266,7 +282,7 @@ void RepairPeers::survey(UniqueFunction<void(Survey)> done) {
             std::move(machines),
             [this, urls, survey = std::move(survey), done = std::move(done)](const auto& statuses) mutable {
               for (size_t i = 0; i < urls.size(); ++i) add_status(survey, urls[i], statuses[i]);
-              done(std::move(survey));
+              report_commit(std::move(survey), std::move(done));
             });
       });
 }

@@ -61,6 +61,7 @@ class RepairPeers {
 
  private:
   void add_status(Survey& survey, const std::string& url, const absl::StatusOr<cluster::MemberStatus>& status);
+  void report_commit(Survey survey, UniqueFunction<void(Survey)> done);
 
   env::Executor& executor_;
   cluster::RemoteCluster& remote_;

@@ -321,5 +321,24 @@ TEST_F(GuardedNodeTest, LearnsFromACandidateThatARemovalIsCommitted) {
   EXPECT_EQ(committed_after_request(Term(2)), removal.index);
 }
 
+TEST_F(GuardedNodeTest, LeaderlessMemberCommitsWhatAPeerReportsAsCommitted) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  const raft::EntryId entry{Term(2), kFirstIndex + 1};
+  node.step_from_peer({.type = raft::MessageType::app,
+                       .to = MemberId(1),
+                       .from = MemberId(3),
+                       .term = Term(2),
+                       .log_term = Term(1),
+                       .index = kFirstIndex,
+                       .entries = {raft::Entry{.term = entry.term, .index = entry.index}}});
+  EXPECT_FALSE(node.report_committed(entry, Term(2))) << "its leader decides";
+  node.campaign();
+  EXPECT_FALSE(node.report_committed(entry, Term(4))) << "a later term may have committed it";
+  EXPECT_FALSE(node.report_committed({Term(3), entry.index}, Term(3))) << "the peer has another entry there";
+  EXPECT_FALSE(node.report_committed({Term(0), entry.index + 1}, Term(3))) << "it is beyond the log";
+  EXPECT_TRUE(node.report_committed(entry, Term(3)));
+  EXPECT_EQ(node.committed(), entry.index);
+}
+
 }  // namespace
 }  // namespace holdfast::consensus
