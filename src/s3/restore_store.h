@@ -1,4 +1,4 @@
-// open_restore_store() returns a read-only object store that prefetches in parallel, and outlasts outages.
+// open_restore_store() returns a read-only object store that prefetches in parallel, and retries failed requests.
 #pragma once
 
 #include <functional>
