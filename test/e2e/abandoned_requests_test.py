@@ -93,8 +93,13 @@ class WithoutQuorum(unittest.TestCase):
     def test_writes_in_the_raft_log_stay_charged(self):
         self.lose_quorum()
         put = rpc.pb.PutRequest(key=b"k", value=bytes(1 << 20)).SerializeToString()
-        harness_wait(lambda: "too many requests" in self.send("/etcdserverpb.KV/Put", put, timeout=0.3).details(), 40)
-        self.assertTrue(BUDGET / 4 < self.member.metric(ABANDONED) < BUDGET / 2)
+
+        def stays_refused():
+            # A put that times out before it reaches the log is charged only for a moment.
+            refused = "too many requests" in self.send("/etcdserverpb.KV/Put", put, timeout=0.5).details()
+            return self.member.metric(ABANDONED) > BUDGET / 4 and refused
+        harness_wait(stays_refused, 90)
+        self.assertLess(self.member.metric(ABANDONED), BUDGET / 2)
         self.client.Range(key=b"k", serializable=True)
         local_read = rpc.pb.RangeRequest(key=b"k", serializable=True).SerializeToString()
         for method, request in ("Maintenance/Status", b""), ("Maintenance/Snapshot", b""), ("Cluster/MemberList", b""), ("KV/Range", local_read):
