@@ -183,11 +183,11 @@ bool GuardedNode::admit(const raft::Message& message) {
 }
 
 bool GuardedNode::report_committed(raft::EntryId entry, Term peer_term) {
-  // A leader of this member's term may not have what a later term has committed.
-  if (has_leader() || peer_term > term() || entry.index <= committed()) return false;
+  if (has_leader() || peer_term.value > kCounterMax || entry.index <= committed()) return false;
   if (!entry.term || raft().log().term_or_zero(entry.index) != entry.term) return false;
   commit_to(entry.index);
-  step_down();  // a campaign must begin with the new voters
+  // A campaign must begin with the new voters. A leader of an earlier term may not have the entry.
+  step_down(peer_term);
   return true;
 }
 
@@ -201,8 +201,8 @@ void GuardedNode::learn_commit_from(const raft::Message& request) {
     return entry.index <= request.commit && is_removal(entry);
   };
   if (!entries.ok() || std::none_of(entries->begin(), entries->end(), is_committed_removal)) return;
-  report_committed({log.term_or_zero(request.commit), request.commit},
-                   request.term - (request.type == raft::MessageType::pre_vote ? 1 : 0));
+  const Term peer_term = request.term - (request.type == raft::MessageType::pre_vote ? 1 : 0);
+  if (peer_term <= term()) report_committed({log.term_or_zero(request.commit), request.commit}, peer_term);
 }
 
 void GuardedNode::step_from_peer(raft::Message message) {

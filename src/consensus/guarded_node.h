@@ -77,8 +77,8 @@ class GuardedNode : private raft::RawNode {
   // except for Fence::other_history, which lasts until a restart.
   void impose_fence(Fence fence);
   void report_unknown_peer(MemberId id);  // see PeerListener
-  // A peer in `peer_term` knows that `entry` is committed. A member that has the entry but no leader commits it too, and
-  // returns true.
+  // A peer in `peer_term` knows that `entry` is committed. A member that has the entry but no leader commits it too,
+  // adopts that term if it is higher, and returns true.
   bool report_committed(raft::EntryId entry, Term peer_term);
 
  private:

@@ -333,10 +333,10 @@ TEST_F(GuardedNodeTest, LeaderlessMemberCommitsWhatAPeerReportsAsCommitted) {
                        .entries = {raft::Entry{.term = entry.term, .index = entry.index}}});
   EXPECT_FALSE(node.report_committed(entry, Term(2))) << "its leader decides";
   node.campaign();
-  EXPECT_FALSE(node.report_committed(entry, Term(4))) << "a later term may have committed it";
   EXPECT_FALSE(node.report_committed({Term(3), entry.index}, Term(3))) << "the peer has another entry there";
   EXPECT_FALSE(node.report_committed({Term(0), entry.index + 1}, Term(3))) << "it is beyond the log";
-  EXPECT_TRUE(node.report_committed(entry, Term(3)));
+  EXPECT_TRUE(node.report_committed(entry, Term(4)));
+  EXPECT_EQ(node.term(), Term(4)) << "it must not follow a leader of term 3, which may lack the entry";
   EXPECT_EQ(node.committed(), entry.index);
 }
 
