@@ -3,6 +3,8 @@
 #include <future>
 
 #include "base/errors.h"
+#include "cluster/desired_members.h"
+#include "os/mounts.h"
 #include "os/system.h"
 #include "s3/restore_store.h"
 #include "s3/s3_store.h"
@@ -106,7 +108,8 @@ std::optional<member::BackupParts> MemberBackup::parts() {
                   .interval = config_.backup_interval,
                   .retention = config_.backup_retention,
                   .keys = keys_,
-                  .reload_keys = [this] { return backup::load_keys(environment_.files, config_.backup_key_file); }}};
+                  .reload_keys = [this] { return backup::load_keys(environment_.files, config_.backup_key_file); },
+                  .locate = [](const std::string& path) { return cluster::token_digest(os::location_of(path)); }}};
 }
 
 std::optional<member::RestoreSource> MemberBackup::restore_source() {

@@ -5,7 +5,6 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
 #include "base/text.h"
-#include "config/go_values.h"
 
 namespace holdfast::ctl {
 
@@ -17,13 +16,11 @@ struct HistoryOptions {
   bool is_prefix = false, only_deleted = false, cluster = false;
 };
 
-backup::RestoreTarget parse_since(const std::string& text, int64_t now) {
+backup::RestoreTarget parse_since(const std::string& text, const utl::BackupAccess& access) {
   if (text.empty()) return {};
   if (const int64_t revision = cli::parse_int(text, 10).value_or(0); revision > 0)
     return {.revision = Revision(revision)};
-  if (const auto ago = config::parse_go_duration(text); ago.ok() && *ago > env::Duration())
-    return {.time = now - ago->count()};
-  if (const std::optional<int64_t> time = backup::parse_time(text)) return {.time = time};
+  if (const std::optional<int64_t> time = access.parse_time_or_age(text)) return {.time = time};
   refuse_arguments("--since must be a revision, a time such as 2026-12-25T10:00:00Z, or how long ago, such as 15m");
 }
 
@@ -34,7 +31,7 @@ class KeyHistory {
         options_(options),
         key_(std::move(key)),
         range_(key_range({key_}, {.prefix = options.is_prefix})),
-        since_(parse_since(options.since, options.backup.console.clock.unix_nanoseconds())),
+        since_(parse_since(options.since, options.backup)),
         clocks_(session, options.cluster) {}
 
   void run() {

@@ -135,11 +135,11 @@ Revision choose_revision(const BackupFlags& options, const backup::Catalog& cata
   if (options.keeps_revision && options.new_revision != 0)
     refuse_flags("give either --keep-revision or --new-revision");
   if (options.keeps_revision) return Revision(0);
-  const Revision fresh =
-      backup::revision_after(catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds());
+  const Revision fresh = backup::revision_for_restore(
+      catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds(), os::SystemRandom().next());
   if (options.new_revision == 0 && options.member.initial_cluster.find(',') == std::string::npos) return fresh;
   const Revision given(static_cast<int64_t>(options.new_revision));
-  if (given < backup::revision_after(catalog, options.access.manifest(), 0))
+  if (given < backup::revision_after(catalog))
     refuse_flags(
         fmt::format("all members must start at the same unused revision; give each --new-revision={}", fresh.value));
   return given;
@@ -228,6 +228,12 @@ std::vector<cli::Flag> BackupAccess::target_flags() {
   return flags;
 }
 
+std::optional<int64_t> BackupAccess::parse_time_or_age(const std::string& text) const {
+  const auto age = config::parse_go_duration(text);
+  return age.ok() && *age > env::Duration() ? console.clock.unix_nanoseconds() - age->count()
+                                            : backup::parse_time(text);
+}
+
 backup::RestoreTarget BackupAccess::target() const {
   if (time_ != kUnset && revision_ != kUnset) refuse_flags("give either --to-time or --to-revision");
   if (revision_ != kUnset) {
@@ -236,9 +242,7 @@ backup::RestoreTarget BackupAccess::target() const {
     return {.revision = Revision(revision)};
   }
   if (time_ == kUnset) return {};
-  if (const auto ago = config::parse_go_duration(time_); ago.ok() && *ago > env::Duration())
-    return {.time = console.clock.unix_nanoseconds() - ago->count()};
-  const std::optional<int64_t> time = backup::parse_time(time_);
+  const std::optional<int64_t> time = parse_time_or_age(time_);
   if (!time)
     refuse_flags("--to-time must be a time with its zone, such as 2026-12-25T10:00:00Z, or how long ago, such as 15m");
   return {.time = time};

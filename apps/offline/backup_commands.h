@@ -39,6 +39,8 @@ class BackupAccess {
   // Returns the restore point that these flags select; the latest if neither is given. Exits if both are given, or if a
   // value is invalid.
   backup::RestoreTarget target() const;
+  // Converts "2026-12-25T10:00:00Z", or "15m" before now, to Unix nanoseconds.
+  std::optional<int64_t> parse_time_or_age(const std::string& text) const;
   // True if --to-time is a duration before now, such as "15m", instead of a timestamp.
   bool is_time_relative() const;
   // Reads the manifest, and lists all timelines, regardless of --timeline. The store is only read. With `is_key_optional`,

@@ -20,6 +20,8 @@ struct BackupOptions {
   env::Duration retention{};                                   // how far back a restore must be possible; 0: forever
   UserKeys keys = {};                                          // at startup
   std::function<absl::StatusOr<UserKeys>()> reload_keys = {};  // may block, or be empty
+  // Returns a text that changes when a directory is copied, or is attached to another machine.
+  std::function<std::string(const std::string&)> locate = [](const std::string&) { return std::string(); };
   // The remaining options exist so that tests can lower them.
   // A log object is built in memory, and is cut off when it reaches this size.
   size_t object_bytes = 8 << 20;

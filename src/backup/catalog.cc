@@ -193,13 +193,23 @@ Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& ta
   return usable;
 }
 
-Revision revision_after(const Catalog& catalog, const Manifest& manifest, int64_t now) {
+Revision revision_after(const Catalog& catalog) {
   constexpr int64_t kUnsavedRevisionsMax = 1'000'000'000;
   Revision highest;
   for (const StoredTimeline& each : catalog)
     highest =
         std::max({highest, each.info.first_revision, each.head() != nullptr ? each.head()->reached.revision : highest});
-  return highest + kUnsavedRevisionsMax + std::max<int64_t>(now - manifest.created, 0) / 1000;
+  return highest + kUnsavedRevisionsMax;
+}
+
+Revision revision_for_restore(const Catalog& catalog, const Manifest& manifest, int64_t now, uint64_t random) {
+  constexpr uint64_t kRandomRange = uint64_t{1} << 46;  // 128 such restores stay within JavaScript's integers
+  constexpr int64_t kSkewMax = env::Duration(std::chrono::seconds(1)).count();
+  int64_t newest = manifest.created;
+  for (const StoredTimeline& each : catalog)
+    if (!each.info.has_ended) newest = std::max(newest, each.last_time());
+  const int64_t age = (std::max(now, newest) - manifest.created) / 1000;
+  return revision_after(catalog) + age + (now + kSkewMax < newest ? static_cast<int64_t>(random % kRandomRange) : 0);
 }
 
 bool has_expired(Timestamp then, Timestamp now, env::Duration retention) {

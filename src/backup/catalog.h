@@ -69,9 +69,12 @@ absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, co
 // Returns the snapshots from which a replay may reach `target`, the best first.
 Objects choose_snapshots(const StoredTimeline& timeline, const RestoreTarget& target);
 
-// Returns a revision above all that clients of these timelines may have seen. It grows by a million each second, so it
-// is also above those of earlier restores, which the repository may know nothing about.
-Revision revision_after(const Catalog& catalog, const Manifest& manifest, int64_t now);
+// Returns a revision above all that clients of these timelines may have seen.
+Revision revision_after(const Catalog& catalog);
+// Returns the first revision of a restored cluster. It must also differ from those of earlier restores, which the
+// repository may know nothing about. So it grows by a million each second. If `now` is before a time in the backup, as
+// on a machine that boots with a fixed date, it is derived from `random` instead.
+Revision revision_for_restore(const Catalog& catalog, const Manifest& manifest, int64_t now, uint64_t random);
 
 // True if both clocks say that `then` is at least `retention` ago.
 bool has_expired(Timestamp then, Timestamp now, env::Duration retention);

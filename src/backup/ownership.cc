@@ -49,6 +49,17 @@ OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidenc
   return {Action::replace, evidence.record.origin.timeline, "restore"};
 }
 
+// A copy looks like a move for as long as its original is down. So it gets a timeline of its own, which the original
+// can contest.
+OwnershipDecision after_move(const Manifest& manifest, const OwnershipEvidence& evidence, const Timeline& own,
+                             bool is_silent) {
+  if (!cluster::overlap(evidence.self.peer_urls, manifest.owner.peer_urls))
+    return not_the_owner(Action::wait, "this cluster may be a copy, because its disks and its peer URLs have changed");
+  if (!is_silent)
+    return {Action::wait, "", "this member's data was moved or copied, so it is checking that the original is gone"};
+  return {Action::succeed, own.name, "move"};
+}
+
 }  // namespace
 
 BackupRecord read_backup_record(env::FileSystem& files, const std::string& member_directory) {
@@ -66,6 +77,7 @@ void learn_from_peer(BackupRecord& own, const BackupRecord& peer) {
   if (own.origin.repository == 0) own.origin = peer.origin;
   if (peer.repository != 0) std::tie(own.repository, own.timeline) = std::tie(peer.repository, peer.timeline);
   own.is_disowned = own.is_disowned || peer.is_disowned;
+  own.may_be_copy = own.may_be_copy || peer.may_be_copy;
 }
 
 OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvidence& evidence) {
@@ -81,7 +93,9 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   for (auto each = manifest.timelines.rbegin();
        each != manifest.timelines.rend() && match_of(each->name) != Match::ahead; ++each) {
     if (each->has_ended || match_of(each->name) != Match::same) continue;
-    if (evidence.adopts && manifest.is_contested()) return {Action::adopt, each->name, "adoption"};
+    if (record.may_be_copy && !evidence.adopts) break;
+    if (evidence.adopts && (manifest.is_contested() || record.may_be_copy))
+      return {Action::adopt, each->name, "adoption"};
     return {Action::resume, each->name};
   }
   if (!evidence.is_current) return {Action::wait, "", "this member has no quorum, or is behind"};
@@ -98,6 +112,9 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   if (own == nullptr && is_restored) return after_restore(manifest, evidence, is_silent);
   if (record.is_disowned && record.repository == manifest.id) return not_the_owner(Action::refuse, kLacksWrites);
   if (own == nullptr || own->is_revoked) return not_the_owner(Action::wait, "the backup belongs to another cluster");
+  if (record.may_be_copy)
+    return own->has_ended || match_of(own->name) == Match::other ? not_the_owner(Action::refuse, kLacksWrites)
+                                                                 : after_move(manifest, evidence, *own, is_silent);
   if (!own->has_ended && match_of(own->name) == Match::unknown)
     return is_silent
                ? OwnershipDecision{Action::succeed, own->name, "gap"}

@@ -35,12 +35,24 @@ struct BackupRecord {
   std::vector<std::string> peer_urls = {};  // that this member advertised when its cluster owned the repository
   bool is_disowned = false;                 // it has since seen another cluster write there
   RestoreOrigin origin = {};
-  std::string attempt = {};  // a timeline that it has tried to begin, perhaps with a success that it hasn't seen
+  std::string attempt = {};   // a timeline that it has tried to begin, perhaps with a success that it hasn't seen
+  std::string location = {};  // BackupOptions::locate() at the last start
+  // The data has been moved or copied, and nothing has shown since that the member still belongs to the owner.
+  bool may_be_copy = false;
+
+  // Notes that the member's cluster writes this timeline, which ends all doubts.
+  void confirm(uint64_t own_repository, const std::string& own_timeline, const std::vector<std::string>& urls) {
+    *this = {.store = store,
+             .repository = own_repository,
+             .timeline = own_timeline,
+             .peer_urls = urls,
+             .location = location};
+  }
   bool operator==(const BackupRecord&) const = default;
   static void fields(auto& self, auto&& visit) {
     visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline);
     visit("peerURLs", self.peer_urls), visit("isDisowned", self.is_disowned), visit("origin", self.origin);
-    visit("attempt", self.attempt);
+    visit("attempt", self.attempt), visit("location", self.location), visit("mayBeCopy", self.may_be_copy);
   }
 };
 // A missing or malformed file gives an empty record.

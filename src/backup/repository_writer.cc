@@ -146,7 +146,7 @@ absl::Status RepositoryWriter::attach(const Capture& captured, bool is_current) 
   if (repository_.generation == 0 && !inputs.agrees_on_key)
     return failed_precondition(
         "a new repository needs a majority of the members, and the same --backup-key-file on all");
-  if (decision.action == Action::succeed) {
+  if (decision.action == Action::succeed && !inputs.record.may_be_copy) {
     coverage_probe<"backup.gap">();
     // A full store may have caused it.
     if (!own->snapshots.empty())
@@ -163,14 +163,14 @@ absl::Status RepositoryWriter::resume(const StoredTimeline& timeline, const Capt
   WriterInputs& inputs = parts_.inputs;
   // Peers that spell the URL differently count only from the next round on.
   if (inputs.record.repository != repository_.manifest.id) inputs.agrees_on_key = inputs.agrees_on_retention = false;
-  inputs.record = {inputs.record.store, repository_.manifest.id, timeline.info.name, parts_.config.advertise_peer_urls};
-  inputs.has_seen_own_writes = true;
+  inputs.record.confirm(repository_.manifest.id, timeline.info.name, parts_.config.advertise_peer_urls);
+  const bool may_have_twin = !std::exchange(inputs.has_seen_own_writes, true);
   RETURN_IF_ERROR(check_base(timeline));
   parts_.appender.continue_after(*timeline.head(), timeline.last_time());
   const env::Duration shortest = parts_.options.audit_intervals * parts_.options.interval;
   const env::Duration pause =
       shortest + shortest / kChainObjectsMax * std::min(std::ssize(timeline.recent_logs), kChainObjectsMax);
-  next_listing_ = listed_at_ + pause;
+  next_listing_ = listed_at_ + (may_have_twin ? std::min(pause, kSilenceIntervals * parts_.options.interval) : pause);
   parts_.health.set_restorable_until(base_ ? next_listing_ + kHeartbeatIntervals * parts_.options.interval
                                            : env::Instant());
   const Timestamp time{captured.restore_point.time, parts_.appender.uptime()};
@@ -248,13 +248,10 @@ absl::Status RepositoryWriter::maintain(const StoredTimeline& timeline, Timestam
       each.ended.time = time.time;
   for (Timeline& each : manifest.timelines)
     if (each.name == timeline.info.name && each.began.time == 0) each.began.time = timeline.first_time();
-  std::erase_if(
-      manifest.timelines,
-      [&](const Timeline& each) {  // A cluster that has taken over by itself doesn't shorten another's retention.
-        const bool is_ours = each.is_revoked || each.cluster == parts_.source.member.cluster_id();
-        return each.has_ended && has_expired(each.ended, time, retention) &&
-               (is_ours || has_expired(each.ended, time, each.retention));
-      });
+  std::erase_if(manifest.timelines, [&](const Timeline& each) {
+    return each.has_ended && has_expired(each.ended, time, retention) &&
+           (!each.is_inherited || has_expired(each.ended, time, each.retention));
+  });
   if (needs_rotation()) rotate_key(repository_, parts_.inputs.keys, parts_.environment.secrets);
   if (manifest == before && !repository_.is_unsettled) return absl::OkStatus();
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
@@ -388,6 +385,8 @@ absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decisio
     const bool ends = decision.action == Action::replace || decision.action == Action::adopt ||
                       (decision.action == Action::succeed && each.name == decision.timeline);
     each.is_revoked = each.is_revoked || decision.action == Action::adopt;
+    each.is_inherited =
+        !each.is_revoked && (each.is_inherited || record.may_be_copy || decision.action == Action::replace);
     if (ends && !each.has_ended) std::tie(each.ended, each.retention) = std::tie(time, manifest.retention);
     each.has_ended = each.has_ended || ends;
   }
@@ -408,7 +407,7 @@ absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decisio
   if (!manifest.is_contested()) manifest.owner = describe_self();
   if (parts_.inputs.agrees_on_retention && !manifest.is_contested()) manifest.retention = parts_.options.retention;
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
-  record = {record.store, manifest.id, child.name, parts_.config.advertise_peer_urls};
+  record.confirm(manifest.id, child.name, parts_.config.advertise_peer_urls);
   lacks_entries_ = false;
   parts_.environment.log.warn("began a new timeline of the backup",
                               {{"timeline", child.name}, {"parent", child.parent}, {"cause", child.cause}});

@@ -53,6 +53,10 @@ Uploader::Uploader(Parts parts, BackupOptions options)
     inputs_.record.store = store;
     inputs_.record.repository = 0;
   }
+  inputs_.record.location = options_.locate(parts_.config.member_dir());
+  if (!stored_record_.timeline.empty() &&
+      (inputs_.record.location != stored_record_.location || parts_.config.force_new_cluster))
+    inputs_.record.may_be_copy = true;
   publish(false);
   parts_.source.status = [this] { return json::write_record(peer_state()); };
   // Until the store has responded, any segment may be needed.
@@ -243,8 +247,7 @@ void Uploader::follow(const PeerState& writer) {
   if (writer.is_restorable) health_.set_complete_at(round_began_ - writer.age);
   if (!writer.head) return;
   recorder_.release(writer.head);
-  inputs_.record = {inputs_.record.store, writer.record.repository, writer.record.timeline,
-                    parts_.config.advertise_peer_urls};
+  inputs_.record.confirm(writer.record.repository, writer.record.timeline, parts_.config.advertise_peer_urls);
   inputs_.has_seen_own_writes = true;
   inputs_.lost_base = writer.lost_base;
   const MutexLock lock(mutex_);

@@ -30,6 +30,7 @@ BackupRestore::BackupRestore(const RestoreSource& source, const std::optional<Ba
     : source_(source),
       own_(own),
       config_(config),
+      random_(environment.random),
       place_{{environment.files, environment.clock, environment.log, unexported_metrics_},
              environment.process,
              std::move(open_engine),
@@ -78,7 +79,8 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   RETURN_IF_ERROR(restored.status());
   restored->machine.reset();
   restored_ = restored->restore_point;
-  first_revision_ = backup::revision_after(catalog, repository->manifest, place_.environment.clock.unix_nanoseconds());
+  first_revision_ = backup::revision_for_restore(catalog, repository->manifest,
+                                                 place_.environment.clock.unix_nanoseconds(), random_.next());
   if (!source_.is_separate)
     origin_ = {repository->manifest.id,
                (*timeline)->info.name,

@@ -55,6 +55,7 @@ class BackupRestore {
   const RestoreSource& source_;
   const std::optional<BackupParts>& own_;
   const cluster::MemberConfig& config_;
+  env::RandomSource& random_;
   env::NullMetrics unexported_metrics_;
   const backup::RestoreWorkspace place_;
   std::optional<backup::RestorePoint> restored_;  // nullopt without a backup

@@ -1,5 +1,7 @@
 #include "os/mounts.h"
 
+#include <sys/stat.h>
+
 #include <algorithm>
 #include <filesystem>
 #include <fstream>
@@ -46,6 +48,17 @@ env::MountPoint mount_point_of(const std::string& directory) {
     outer = &mount;
   }
   return found;
+}
+
+std::string location_of(const std::string& path) {
+  struct stat file{};
+  std::string location = stat(path.c_str(), &file) == 0 ? std::to_string(file.st_ino) : "";
+  for (const char* name : {"/proc/sys/kernel/hostname", "/etc/machine-id"}) {
+    std::string line;
+    std::getline(std::ifstream(name), line);
+    location += ' ' + line;
+  }
+  return location;
 }
 
 }  // namespace holdfast::os

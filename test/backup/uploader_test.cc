@@ -265,6 +265,49 @@ TEST_F(Uploading, AnOldCloneWritesNothing) {
   EXPECT_TRUE(objects == before);
 }
 
+TEST_F(Uploading, AFreshCloneOnAnotherMachineWritesNothingEvenIfItStartsFirst) {
+  w.restart();
+  copy_disk();
+  other.options.locate = [](const std::string&) { return "elsewhere"; };
+  other.restart();
+  other.put('o'), other.put('o'), other.restart();
+  w.run_for(1s), w.restart(), w.put();
+  run_both(40s);
+  other.run_for(1min);
+  EXPECT_EQ(repository().manifest.timelines.size(), 1);
+  EXPECT_EQ(restored({}), "2");
+  EXPECT_THAT(other.uploader->state().error, HasSubstr("writes that this cluster lacks"));
+}
+
+TEST_F(Uploading, AMovedClusterGetsItsOwnTimelineWhichAnOriginalCanContest) {
+  w.options.retention = 1h;
+  w.restart();
+  const int64_t before = w.put();
+  w.run_for(3s);
+  copy_disk();
+  other.options.retention = 5s;
+  other.config.force_new_cluster = true;
+  other.restart();
+  other.put('o'), other.put('o'), other.run_for(2min);
+  EXPECT_EQ(latest().info.cause, "move") << other.uploader->state().error;
+  EXPECT_EQ(restored({}), "4");
+  EXPECT_EQ(restored({.time = before}), "2");
+  w.restart(), w.put();
+  EXPECT_THAT(restored({}), HasSubstr("two clusters claim"));
+  EXPECT_EQ(restored({}, w.uploader->state().timeline), "3");
+}
+
+TEST_F(Uploading, RestoresWithAStuckClockGetDifferentRevisions) {
+  w.restart(), w.run_for(1min);
+  const auto revision = [&](int64_t now, uint64_t random) {
+    return revision_for_restore({latest()}, repository().manifest, now, random);
+  };
+  const int64_t now = w.clock.unix_nanoseconds();
+  EXPECT_EQ(revision(now + 1'000'000'000, 1), revision(now, 2) + 1'000'000);
+  EXPECT_EQ(revision(0, 1'000'000), revision(0, 0) + 1'000'000);
+  EXPECT_GT(revision(0, 0), revision_after({latest()}));
+}
+
 TEST_F(Uploading, TwinsMakeTheLatestAmbiguousUntilOneAdopts) {
   w.restart();
   copy_disk();
