@@ -33,6 +33,13 @@ const Timeline* own_timeline(const Manifest& manifest, const BackupRecord& recor
   return own;
 }
 
+// Having owned another repository proves nothing about this one.
+bool may_be_copy(const Manifest& manifest, const BackupRecord& record) {
+  const bool has_owned_another =
+      record.repository != manifest.id && !record.timeline.empty() && manifest.find(record.timeline) == nullptr;
+  return (record.may_be_copy || has_owned_another) && manifest.find(record.attempt) == nullptr;
+}
+
 OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidence& evidence, bool is_silent) {
   // One object without a time may be a late request of a dead cluster.
   if (evidence.record.is_disowned || evidence.changes > 1 ||
@@ -47,17 +54,6 @@ OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidenc
   if (!is_silent)
     return {Action::wait, "", "this cluster was restored, and is checking that the backup's previous owner is gone"};
   return {Action::replace, evidence.record.origin.timeline, "restore"};
-}
-
-// A copy looks like a move for as long as its original is down. So it gets a timeline of its own, which the original
-// can contest.
-OwnershipDecision after_move(const Manifest& manifest, const OwnershipEvidence& evidence, const Timeline& own,
-                             bool is_silent) {
-  if (!cluster::overlap(evidence.self.peer_urls, manifest.owner.peer_urls))
-    return not_the_owner(Action::wait, "this cluster may be a copy, because its disks and its peer URLs have changed");
-  if (!is_silent)
-    return {Action::wait, "", "this member's data was moved or copied, so it is checking that the original is gone"};
-  return {Action::succeed, own.name, "move"};
 }
 
 }  // namespace
@@ -77,7 +73,6 @@ void learn_from_peer(BackupRecord& own, const BackupRecord& peer) {
   if (own.origin.repository == 0) own.origin = peer.origin;
   if (peer.repository != 0) std::tie(own.repository, own.timeline) = std::tie(peer.repository, peer.timeline);
   own.is_disowned = own.is_disowned || peer.is_disowned;
-  own.may_be_copy = own.may_be_copy || peer.may_be_copy;
 }
 
 OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvidence& evidence) {
@@ -90,12 +85,16 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   if (evidence.has_moved && !evidence.adopts)
     return not_the_owner(Action::wait,
                          "this member may be a copy, because its peer URL has changed without `member update`");
+  // While its original is down, nothing tells a copy from a move.
+  if (may_be_copy(manifest, record) && !evidence.adopts &&
+      std::ranges::any_of(manifest.timelines,
+                          [&](const Timeline& each) { return match_of(each.name) != Match::other; }))
+    return not_the_owner(Action::wait,
+                         "this cluster may be a copy, because its disks, machines, members or repository have changed");
   for (auto each = manifest.timelines.rbegin();
        each != manifest.timelines.rend() && match_of(each->name) != Match::ahead; ++each) {
     if (each->has_ended || match_of(each->name) != Match::same) continue;
-    if (record.may_be_copy && !evidence.adopts) break;
-    if (evidence.adopts && (manifest.is_contested() || record.may_be_copy))
-      return {Action::adopt, each->name, "adoption"};
+    if (evidence.adopts && manifest.is_contested()) return {Action::adopt, each->name, "adoption"};
     return {Action::resume, each->name};
   }
   if (!evidence.is_current) return {Action::wait, "", "this member has no quorum, or is behind"};
@@ -112,9 +111,6 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   if (own == nullptr && is_restored) return after_restore(manifest, evidence, is_silent);
   if (record.is_disowned && record.repository == manifest.id) return not_the_owner(Action::refuse, kLacksWrites);
   if (own == nullptr || own->is_revoked) return not_the_owner(Action::wait, "the backup belongs to another cluster");
-  if (record.may_be_copy)
-    return own->has_ended || match_of(own->name) == Match::other ? not_the_owner(Action::refuse, kLacksWrites)
-                                                                 : after_move(manifest, evidence, *own, is_silent);
   if (!own->has_ended && match_of(own->name) == Match::unknown)
     return is_silent
                ? OwnershipDecision{Action::succeed, own->name, "gap"}

@@ -37,7 +37,8 @@ struct BackupRecord {
   RestoreOrigin origin = {};
   std::string attempt = {};   // a timeline that it has tried to begin, perhaps with a success that it hasn't seen
   std::string location = {};  // BackupOptions::locate() at the last start
-  // The data has been moved or copied, and nothing has shown since that the member still belongs to the owner.
+  std::vector<MemberId> voters = {};  // when its cluster last owned the repository
+  // The data has been moved, copied or forced into a new cluster, and no unmoved peer has been seen since.
   bool may_be_copy = false;
 
   // Notes that the member's cluster writes this timeline, which ends all doubts.
@@ -48,11 +49,14 @@ struct BackupRecord {
              .peer_urls = urls,
              .location = location};
   }
+  // True if the member has seen its cluster own the repository, and is still where it was then.
+  bool is_confirmed() const { return !peer_urls.empty() && !may_be_copy; }
   bool operator==(const BackupRecord&) const = default;
   static void fields(auto& self, auto&& visit) {
     visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline);
     visit("peerURLs", self.peer_urls), visit("isDisowned", self.is_disowned), visit("origin", self.origin);
     visit("attempt", self.attempt), visit("location", self.location), visit("mayBeCopy", self.may_be_copy);
+    visit("voters", self.voters);
   }
 };
 // A missing or malformed file gives an empty record.

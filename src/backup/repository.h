@@ -41,7 +41,6 @@ struct Timeline {
   bool is_revoked = false;  // on an operator's command, so its cluster doesn't contest that
   Timestamp ended = {};
   env::Duration retention{};  // of its own cluster, when it ended
-  bool is_inherited = false;  // by a cluster that has taken over without a command, and so can't shorten `retention`
 
   bool operator==(const Timeline&) const = default;
   static void fields(auto& self, auto&& visit) {
@@ -49,7 +48,7 @@ struct Timeline {
         visit("branch", self.branch);
     visit("cause", self.cause), visit("restoreFlag", self.restore_flag), visit("began", self.began);
     visit("firstRevision", self.first_revision), visit("hasEnded", self.has_ended), visit("isRevoked", self.is_revoked);
-    visit("ended", self.ended), visit("retention", self.retention), visit("isInherited", self.is_inherited);
+    visit("ended", self.ended), visit("retention", self.retention);
   }
 };
 // Returns 0 if `name` isn't that of a timeline.

@@ -32,7 +32,8 @@ bool may_have_diverged(const consensus::MemberInfo& member) {
 // --- attaching ---
 
 bool RepositoryWriter::needs_rotation() const {
-  return parts_.inputs.agrees_on_key && repository_.manifest.key != key_id(parts_.inputs.keys);
+  return parts_.inputs.agrees_on_key && !repository_.manifest.is_contested() &&
+         repository_.manifest.key != key_id(parts_.inputs.keys);
 }
 
 bool RepositoryWriter::needs_listing() const {
@@ -146,7 +147,7 @@ absl::Status RepositoryWriter::attach(const Capture& captured, bool is_current) 
   if (repository_.generation == 0 && !inputs.agrees_on_key)
     return failed_precondition(
         "a new repository needs a majority of the members, and the same --backup-key-file on all");
-  if (decision.action == Action::succeed && !inputs.record.may_be_copy) {
+  if (decision.action == Action::succeed) {
     coverage_probe<"backup.gap">();
     // A full store may have caused it.
     if (!own->snapshots.empty())
@@ -248,10 +249,13 @@ absl::Status RepositoryWriter::maintain(const StoredTimeline& timeline, Timestam
       each.ended.time = time.time;
   for (Timeline& each : manifest.timelines)
     if (each.name == timeline.info.name && each.began.time == 0) each.began.time = timeline.first_time();
-  std::erase_if(manifest.timelines, [&](const Timeline& each) {
-    return each.has_ended && has_expired(each.ended, time, retention) &&
-           (!each.is_inherited || has_expired(each.ended, time, each.retention));
-  });
+  std::erase_if(
+      manifest.timelines,
+      [&](const Timeline& each) {  // A cluster that has taken over by itself doesn't shorten another's retention.
+        const bool is_ours = each.is_revoked || each.cluster == parts_.source.member.cluster_id();
+        return each.has_ended && has_expired(each.ended, time, retention) &&
+               (is_ours || has_expired(each.ended, time, each.retention));
+      });
   if (needs_rotation()) rotate_key(repository_, parts_.inputs.keys, parts_.environment.secrets);
   if (manifest == before && !repository_.is_unsettled) return absl::OkStatus();
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
@@ -376,17 +380,29 @@ void RepositoryWriter::finish_snapshot(const absl::Status& status) {
   parts_.request_round();
 }
 
+// The previous owner may have returned while the snapshot was uploaded.
+absl::Status RepositoryWriter::check_silence() const {
+  const auto end_of = [](const StoredTimeline& each) {
+    return each.head() != nullptr ? each.head()->end.index : Index();
+  };
+  for (const StoredTimeline& before : timelines_) {
+    const StoredTimeline now = list_timeline(parts_.log.store, repository_.keys, before.info);
+    RETURN_IF_ERROR(now.error);
+    if (end_of(now) > end_of(before)) return failed_precondition("another cluster has just written to the backup");
+  }
+  return absl::OkStatus();
+}
+
 // A timeline is published only after its first snapshot, so the latest one has always been restorable.
 absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decision, const ObjectInfo& snapshot) {
   BackupRecord& record = parts_.inputs.record;
   Manifest& manifest = repository_.manifest;
+  if (decision.action == Action::replace) RETURN_IF_ERROR(check_silence());
   const Timestamp time{snapshot.reached.time, snapshot.uptime};
   for (Timeline& each : manifest.timelines) {
     const bool ends = decision.action == Action::replace || decision.action == Action::adopt ||
                       (decision.action == Action::succeed && each.name == decision.timeline);
     each.is_revoked = each.is_revoked || decision.action == Action::adopt;
-    each.is_inherited =
-        !each.is_revoked && (each.is_inherited || record.may_be_copy || decision.action == Action::replace);
     if (ends && !each.has_ended) std::tie(each.ended, each.retention) = std::tie(time, manifest.retention);
     each.has_ended = each.has_ended || ends;
   }

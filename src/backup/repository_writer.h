@@ -87,6 +87,7 @@ class RepositoryWriter {
   absl::Status start_snapshot(const Capture& captured, const std::shared_ptr<GuardedSnapshot>& snapshot);
   absl::Status upload_snapshot(const ObjectInfo& object, const RepositoryKeys& keys, GuardedSnapshot& snapshot);
   void finish_snapshot(const absl::Status& status);
+  absl::Status check_silence() const;
   absl::Status publish_timeline(const OwnershipDecision& decision, const ObjectInfo& snapshot);
 
   const Parts parts_;

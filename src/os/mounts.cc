@@ -1,6 +1,9 @@
 #include "os/mounts.h"
 
+#include <fcntl.h>
+#include <linux/magic.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 
 #include <algorithm>
 #include <filesystem>
@@ -9,6 +12,7 @@
 
 #include "absl/strings/escaping.h"
 #include "absl/strings/str_split.h"
+#include "fmt/format.h"
 
 namespace holdfast::os {
 
@@ -51,14 +55,15 @@ env::MountPoint mount_point_of(const std::string& directory) {
 }
 
 std::string location_of(const std::string& path) {
-  struct stat file{};
-  std::string location = stat(path.c_str(), &file) == 0 ? std::to_string(file.st_ino) : "";
-  for (const char* name : {"/proc/sys/kernel/hostname", "/etc/machine-id"}) {
-    std::string line;
-    std::getline(std::ifstream(name), line);
-    location += ' ' + line;
-  }
-  return location;
+  constexpr char kMachineId[] = "/etc/machine-id";
+  std::string machine;
+  // With a read-only root, systemd mounts a new ID at each boot.
+  if (struct statfs where{}; statfs(kMachineId, &where) == 0 && where.f_type != TMPFS_MAGIC)
+    std::getline(std::ifstream(kMachineId), machine);
+  // Fresh volumes assign the same inode numbers.
+  struct statx file{};
+  if (statx(AT_FDCWD, path.c_str(), 0, STATX_INO | STATX_BTIME, &file) != 0) return machine;
+  return fmt::format("{} {} {}", machine, file.stx_ino, (file.stx_mask & STATX_BTIME) != 0 ? file.stx_btime.tv_sec : 0);
 }
 
 }  // namespace holdfast::os

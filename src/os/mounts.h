@@ -20,7 +20,7 @@ std::vector<Mount> read_mounts(const std::string& root = "");
 env::MountPoint mount_point_of(const std::string& directory);
 
 // Describes the machine and the inode of `path`. The text survives reboots and renames, but not a copy of the file, nor
-// a clone of the machine that gets its own host name or machine ID.
+// a clone of the machine that gets its own machine ID.
 std::string location_of(const std::string& path);
 
 }  // namespace holdfast::os

@@ -265,36 +265,48 @@ TEST_F(Uploading, AnOldCloneWritesNothing) {
   EXPECT_TRUE(objects == before);
 }
 
-TEST_F(Uploading, AFreshCloneOnAnotherMachineWritesNothingEvenIfItStartsFirst) {
+TEST_F(Uploading, AFreshCloneWritesNothingWhileItsOriginalIsDown) {
   w.restart();
   copy_disk();
+  const auto before = objects;
   other.options.locate = [](const std::string&) { return "elsewhere"; };
-  other.restart();
-  other.put('o'), other.put('o'), other.restart();
-  w.run_for(1s), w.restart(), w.put();
-  run_both(40s);
-  other.run_for(1min);
-  EXPECT_EQ(repository().manifest.timelines.size(), 1);
+  other.boot();
+  other.put('o'), other.put('o'), other.run_for(5min);
+  EXPECT_THAT(other.uploader->state().error, HasSubstr("may be a copy"));
+  EXPECT_TRUE(objects == before);
+  w.restart(), w.put();
   EXPECT_EQ(restored({}), "2");
-  EXPECT_THAT(other.uploader->state().error, HasSubstr("writes that this cluster lacks"));
 }
 
-TEST_F(Uploading, AMovedClusterGetsItsOwnTimelineWhichAnOriginalCanContest) {
-  w.options.retention = 1h;
-  w.restart();
-  const int64_t before = w.put();
-  w.run_for(3s);
-  copy_disk();
-  other.options.retention = 5s;
-  other.config.force_new_cluster = true;
-  other.restart();
-  other.put('o'), other.put('o'), other.run_for(2min);
-  EXPECT_EQ(latest().info.cause, "move") << other.uploader->state().error;
-  EXPECT_EQ(restored({}), "4");
-  EXPECT_EQ(restored({.time = before}), "2");
+TEST_F(Uploading, AMovedOrForcedClusterContinuesWithoutAGapOnceItAdopts) {
+  w.options.locate = [](const std::string&) { return "here"; };
   w.restart(), w.put();
-  EXPECT_THAT(restored({}), HasSubstr("two clusters claim"));
-  EXPECT_EQ(restored({}, w.uploader->state().timeline), "3");
+  const std::function<void(BackupRecord&)> changes[] = {
+      [](BackupRecord& record) { record.location = "there"; }, [](BackupRecord& record) { record = {}; },
+      [](BackupRecord& record) { record.voters = {record.voters.at(0), MemberId(1), MemberId(2)}; }};
+  for (const auto& change : changes) {
+    w.run_for(20s);
+    BackupRecord record = read_backup_record(w.disk, w.config.member_dir());
+    change(record);
+    ASSERT_TRUE(write_backup_record(w.disk, w.config.member_dir(), record).ok());
+    w.restart(), w.restart(), w.put(), w.run_for(20s);
+    EXPECT_THAT(w.uploader->state().error, HasSubstr("may be a copy"));
+    EXPECT_EQ(w.run(BackupAction::adopt), "");
+  }
+  EXPECT_EQ(restored({}), "5");
+  EXPECT_EQ(latest().info.cause, "first");
+}
+
+TEST_F(Uploading, AnOwnerThatReturnsDuringATakeoverKeepsItsTimeline) {
+  w.restart();
+  other.store.change = [this](const std::function<void()>& request) {
+    w.put(), w.run_for(2s), request();
+    return absl::OkStatus();
+  };
+  start_restored();
+  other.run_for(20s);
+  EXPECT_NE(restored({}), "1");
+  EXPECT_EQ(repository().manifest.timelines.size(), 1);
 }
 
 TEST_F(Uploading, RestoresWithAStuckClockGetDifferentRevisions) {
