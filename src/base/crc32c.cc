@@ -24,6 +24,37 @@ constexpr std::array<uint32_t, 256> make_crc_table() {
 }
 constexpr auto kCrcTable = make_crc_table();
 
+// Multiplies two polynomials modulo that of the CRC. As in a CRC, the highest bit is the coefficient of x^0.
+constexpr uint32_t multiply(uint32_t a, uint32_t b) {
+  // Each factor has only every fourth bit, so that the carries of an integer product fall into the bits between.
+  constexpr uint64_t kBits = 0x1111111111111111;
+  uint64_t product = 0;
+#pragma GCC unroll 16
+  for (int i = 0; i < 16; ++i) product ^= ((a & kBits << i / 4) * (b & kBits << i % 4)) & kBits << (i / 4 + i) % 4;
+  auto overflow = static_cast<uint32_t>(product << 1);
+  for (int i = 0; i < 4; ++i) overflow = kCrcTable[overflow & 0xff] ^ overflow >> 8;
+  return overflow ^ static_cast<uint32_t>(product >> 31);
+}
+
+// Returns the state of the CRC register after so many zero bytes.
+uint32_t append_zeros(uint32_t state, uint64_t bytes) {
+  constexpr size_t kDigitBits = 8, kDigits = 64 / kDigitBits, kBase = size_t{1} << kDigitBits;
+  // [i][n] is x^(8 * n * kBase^i).
+  static const auto powers = [] {
+    std::array<std::array<uint32_t, kBase>, kDigits> table{};
+    uint32_t unit = 1u << 23;
+    for (auto& row : table) {
+      row[0] = 1u << 31;
+      for (size_t n = 1; n < kBase; ++n) row[n] = multiply(row[n - 1], unit);
+      unit = multiply(row.back(), unit);
+    }
+    return table;
+  }();
+  for (size_t i = 0; bytes != 0; ++i, bytes /= kBase)
+    if (bytes % kBase != 0) state = multiply(state, powers[i][bytes % kBase]);
+  return state;
+}
+
 // The build targets the oldest processor of each architecture, so only extend_with_instructions() may contain CRC
 // instructions, and it is called only after this check.
 #if defined(__x86_64__)
@@ -48,6 +79,20 @@ HOLDFAST_CRC_TARGET uint32_t extend_with_instructions(uint32_t crc, std::string_
     std::memcpy(&word, at, 8);
     return word;
   };
+  // The instruction takes three cycles, but one can start in each. So three parts take no longer than one.
+  if (const size_t lane = n / 3 / 256 * 256; lane != 0) {
+    uint64_t second = 0, third = 0;
+#pragma GCC unroll 4
+    for (size_t i = 0; i < lane; i += 8) {
+      state = add_word(state, word_at(p + i));
+      second = add_word(second, word_at(p + lane + i));
+      third = add_word(third, word_at(p + 2 * lane + i));
+    }
+    state = append_zeros(static_cast<uint32_t>(state), 2 * lane) ^ append_zeros(static_cast<uint32_t>(second), lane) ^
+            third;
+    p += 3 * lane;
+    n -= 3 * lane;
+  }
   for (; n >= 64; n -= 64, p += 64) {
 #pragma GCC unroll 8
     for (size_t i = 0; i < 64; i += 8) state = add_word(state, word_at(p + i));
@@ -69,6 +114,10 @@ uint32_t crc32c_extend_portable(uint32_t crc, std::string_view data) {
   uint32_t state = ~crc;
   for (char byte : data) state = kCrcTable[(state ^ static_cast<uint8_t>(byte)) & 0xff] ^ (state >> 8);
   return ~state;
+}
+
+uint32_t crc32c_concat(uint32_t first, uint32_t second, uint64_t second_bytes) {
+  return append_zeros(first, second_bytes) ^ second;
 }
 
 uint32_t crc32c_extend(uint32_t crc, std::string_view data) {

@@ -54,10 +54,18 @@ TEST(Crc32c, KnownValues) {
   }
 }
 
+TEST(Crc32c, Concatenates) {
+  for (const size_t size : {0, 1, 255, 256, 4097, 17'000'001}) {
+    const std::string second(size, 'x');
+    EXPECT_EQ(crc32c_concat(crc32c("first"), crc32c(second), size), crc32c_extend_portable(crc32c("first"), second))
+        << size;
+  }
+}
+
 TEST(Crc32c, HardwareAndSoftwareAgree) {
   Random random(1);
   std::string bytes;
-  for (int i = 0; i < 300; ++i) {
+  for (int i = 0; i < 2500; ++i) {
     const auto before = static_cast<uint32_t>(random.next());
     EXPECT_EQ(crc32c_extend(before, bytes), crc32c_extend_portable(before, bytes)) << bytes.size();
     bytes += static_cast<char>(random.next());
