@@ -4,6 +4,7 @@
 #include <charconv>
 
 #include "base/text.h"
+#include "json/scanner.h"
 
 namespace holdfast::json {
 namespace {
@@ -62,7 +63,7 @@ std::string_view Cursor::take_token() {
   const char first = peek();
   const size_t from = at_;
   if (first == '"') {
-    for (++at_; json_[at_] != '"'; ++at_)
+    for (at_ += 1 + plain_prefix(json_.substr(at_ + 1)); json_[at_] != '"'; ++at_)
       if (json_[at_] == '\\') ++at_;
     ++at_;
   } else if (kMarks.find(first) != std::string_view::npos) {
@@ -89,7 +90,10 @@ std::optional<std::string> unquote(std::string_view token, BadUnicode bad) {
   std::string out;
   out.reserve(token.size());
   for (std::string_view text = token.substr(1, token.size() - 2); !text.empty();) {
-    if (move_character(text, out)) continue;
+    const size_t plain = plain_prefix(text);
+    out.append(text.substr(0, plain));
+    text.remove_prefix(plain);
+    if (text.empty() || move_character(text, out)) continue;
     if (bad == BadUnicode::refused) return std::nullopt;
     append_utf8(out, 0xfffd);
   }

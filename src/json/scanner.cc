@@ -1,5 +1,7 @@
 #include "json/scanner.h"
 
+#include <cstring>
+
 #include "absl/strings/ascii.h"
 #include "base/buffer.h"
 #include "fmt/format.h"
@@ -48,6 +50,19 @@ std::string quote_char(char c) {
 }
 
 }  // namespace
+
+size_t plain_prefix(std::string_view text) {
+  constexpr uint64_t kOnes = 0x0101010101010101;
+  size_t size = 0;
+  for (uint64_t word = 0; size + sizeof word <= text.size(); size += sizeof word) {
+    std::memcpy(&word, &text[size], sizeof word);
+    // A subtraction sets the high bit of a byte that was too small for it.
+    const uint64_t special =
+        word | (word - ' ' * kOnes) | ((word ^ '"' * kOnes) - kOnes) | ((word ^ '\\' * kOnes) - kOnes);
+    if ((special & 0x80 * kOnes) != 0) break;
+  }
+  return size;
+}
 
 bool Scanner::fail(char c, std::string_view context) {
   error_ = fmt::format("invalid character {} {}", quote_char(c), context);
@@ -237,6 +252,11 @@ Scanner::Event Scanner::consume(std::string_view& bytes) {
   }
   size_t used = 0;
   while (used < bytes.size()) {
+    if (const size_t plain = state_ == State::in_string ? plain_prefix(bytes.substr(used)) : 0; plain != 0) {
+      value_.append(bytes.substr(used, plain));
+      used += plain;
+      continue;
+    }
     const char c = bytes[used];
     if (value_.empty() && is_space(c)) {
       ++used;

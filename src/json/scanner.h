@@ -10,6 +10,10 @@
 
 namespace holdfast::json {
 
+// Returns the length of a prefix of `text` that a JSON string contains literally: printable ASCII without quotes and
+// backslashes. It looks at eight bytes at a time, so up to seven more may follow.
+size_t plain_prefix(std::string_view text);
+
 class Scanner {
  public:
   enum class Event : uint8_t {

@@ -1,5 +1,6 @@
 #include "rpc/json_mapping.h"
 
+#include <algorithm>
 #include <charconv>
 #include <cstdint>
 #include <set>
@@ -28,48 +29,17 @@ constexpr int kDepthMax = 1000;
 // --- reading ---
 
 // Decodes base64 like protojson, which derives alphabet and padding from the text. Ignores line breaks.
-std::optional<std::string> decode_bytes(std::string_view text) {
-  const bool url = text.find_first_of("-_") != std::string_view::npos;
-  const bool padded = text.size() % 4 == 0;
-  std::string out;
-  out.reserve(text.size() / 4 * 3 + 2);
-  uint32_t group = 0;
-  int count = 0;
-  size_t i = 0;
-  const auto value_of = [url](char c) {
-    if (c >= 'A' && c <= 'Z') return c - 'A';
-    if (c >= 'a' && c <= 'z') return c - 'a' + 26;
-    if (c >= '0' && c <= '9') return c - '0' + 52;
-    if (c == (url ? '-' : '+')) return 62;
-    if (c == (url ? '_' : '/')) return 63;
-    return -1;
-  };
-  for (; i < text.size(); ++i) {
-    if (text[i] == '\r' || text[i] == '\n') continue;
-    const int value = value_of(text[i]);
-    if (value < 0) break;
-    group = group << 6 | static_cast<uint32_t>(value);
-    if (++count < 4) continue;
-    out += static_cast<char>(group >> 16);
-    out += static_cast<char>(group >> 8);
-    out += static_cast<char>(group);
-    group = 0;
-    count = 0;
+std::optional<std::string> decode_bytes(std::string text) {
+  const auto has = [&](char c) { return text.find(c) != std::string::npos; };
+  const bool is_padded = text.size() % 4 == 0;
+  if (has('\r') || has('\n')) std::erase_if(text, [](char c) { return c == '\r' || c == '\n'; });
+  if (is_padded ? text.size() % 4 != 0 : has('=')) return std::nullopt;
+  if (has('-') || has('_')) {
+    if (has('+') || has('/')) return std::nullopt;
+    std::ranges::replace(text, '-', '+');
+    std::ranges::replace(text, '_', '/');
   }
-  size_t pads = 0;
-  for (; i < text.size(); ++i) {
-    if (text[i] == '\r' || text[i] == '\n') continue;
-    if (text[i] != '=' || !padded) return std::nullopt;
-    ++pads;
-  }
-  if (count == 1 || (padded && count != 0 && pads != static_cast<size_t>(4 - count)) || (count == 0 && pads != 0))
-    return std::nullopt;
-  if (count == 2) out += static_cast<char>(group >> 4);
-  if (count == 3) {
-    out += static_cast<char>(group >> 10);
-    out += static_cast<char>(group >> 2);
-  }
-  return out;
+  return decode_base64(text);
 }
 
 // Converts a JSON number to an integer's digits: 100, 1e2 and 100.0 are the same. Returns nothing if it isn't an
@@ -309,7 +279,7 @@ bool Reader::read_scalar(gpb::Message& message, const FieldDescriptor& field) {
       if (is_string) {
         auto text = unquote(token);
         if (!text) return fail(token_at, fmt::format("invalid UTF-8 in string {}", token));
-        if (field.type() == FieldDescriptor::TYPE_BYTES) text = decode_bytes(*text);
+        if (field.type() == FieldDescriptor::TYPE_BYTES) text = decode_bytes(*std::move(text));
         fits = store(
             field, text, [&](const std::string& v) { r.SetString(&message, &field, v); },
             [&](const std::string& v) { r.AddString(&message, &field, v); });
