@@ -99,5 +99,18 @@ class Table(unittest.TestCase):
         (row,) = rows.values()
         self.assertEqual(row[2:], ("70%", "80%", False))
 
+    def test_workloads_count_at_their_worse_size(self):
+        figures = {("a {}", "size", "holdfast"): ([1], [4]), ("b {}", "size", "holdfast"): ([1], [4]),
+                   ("a {}", "CPU time", "etcd"): ([0.2], [0.4]), ("a {}", "CPU time", "holdfast"): ([0.1], [0.8]),
+                   ("a {}", "cancelled watchers", "holdfast"): ([0, 0, 0], [0, 3, 0]),
+                   ("b {}", "wall time", "etcd"): ([9], [20]), ("b {}", "wall time", "holdfast"): ([1], [2]),
+                   ("b {}", "CPU time", "etcd"): ([1], [1]), ("b {}", "CPU time", "holdfast"): ([2], [2])}
+        rows = self.rows({(f"workload {name}", f"{figure} {factor}x", server): values
+                          for (name, figure, server), sizes in figures.items() for factor, values in zip((1, 4), sizes)})
+        self.assertEqual(rows["a 1 / 4: CPU time"][1:], ("100.0 ms / 800.0 ms (grows 8.0 x)", "2.00 / 0.50 x", "1 x", False))
+        self.assertEqual(rows["  cancelled watchers"], ("-", "0 / 3", "-", "0", False))
+        self.assertEqual(rows["Workloads below 1.0 at either size"][1], "1 of 2")
+        self.assertEqual(rows["Median of the workloads, each at its worse size"][2:], ("4.75 x", "4 x", True))
+
     def test_nothing_measured_nothing_shown(self):
         self.assertEqual(self.rows({("put", "rate", "etcd"): [5]}), {})

@@ -1,4 +1,6 @@
 """Starts, observes and stops the servers of tools/benchmarks/bench and tools/benchmarks/big."""
+import contextlib
+import ctypes
 import http.client
 import json
 import os
@@ -43,6 +45,36 @@ def parse_memory(status):
             for name, kib in re.findall(r"^(VmRSS|RssAnon|RssFile):\s+(\d+) kB", status, re.MULTILINE)}
 
 
+def slow_fsync(seconds):
+    """Returns a Server.wrapper that delays each fsync. Unlike LD_PRELOAD, it works for static binaries.
+
+    strace stops a thread at every system call until the thread makes a traced one. So it also traces the calls with which
+    glibc and Go start their threads."""
+    return ["strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--output=/dev/null",
+            "--trace=fsync,fdatasync,set_robust_list,sigaltstack", f"--inject=fsync,fdatasync:delay_exit={seconds * 1e6:.0f}"]
+
+
+@contextlib.contextmanager
+def limited_reads(path, iops, bytes_per_second=125_000_000):
+    """Yields a Server.wrapper that throttles reads from the disk of `path` like a cloud volume, or [] if no cgroup can."""
+    device, is_v1 = os.stat(path).st_dev, os.path.isdir("/sys/fs/cgroup/blkio")
+    block = pathlib.Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}")
+    group = pathlib.Path("/sys/fs/cgroup", "blkio" if is_v1 else "", f"holdfast-bench-{os.getpid()}")
+    limits = {"blkio.throttle.read_iops_device": iops, "blkio.throttle.read_bps_device": bytes_per_second} if is_v1 \
+        else {"io.max": f"riops={iops} rbps={bytes_per_second}"}
+    with contextlib.ExitStack() as cleanup:
+        wrapper = []
+        with contextlib.suppress(OSError):
+            disk = (block / ("../dev" if (block / "partition").exists() else "dev")).read_text().strip()
+            group.mkdir()
+            cleanup.callback(group.rmdir)
+            for name, limit in limits.items():
+                with open(group / name, "r+") as file:
+                    file.write(f"{disk} {limit}")
+            wrapper = ["sh", "-c", f'echo $$ >{group}/cgroup.procs && exec "$@"', "-"]
+        yield wrapper
+
+
 class Server:
     def __init__(self, label, binary, base, name="m"):
         self.label, self.binary, self.name = label, binary, name
@@ -51,6 +83,7 @@ class Server:
         self.peer_url = self.listen_peer_url = f"http://127.0.0.1:{self.peer_port}"
         self.initial_cluster, self.state, self.flags = f"{name}={self.peer_url}", "new", []
         self.tls, self.client_certificate, self.environment = False, None, {}
+        self.wrapper = []  # a command that executes the server in its own process
         self.process = None
 
     def url(self):
@@ -58,7 +91,7 @@ class Server:
 
     def command(self):
         client = self.url()
-        return [self.binary, "--name", self.name, "--data-dir", os.path.join(self.folder, "data"),
+        return [*self.wrapper, self.binary, "--name", self.name, "--data-dir", os.path.join(self.folder, "data"),
                 "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--listen-peer-urls", self.listen_peer_url, "--initial-advertise-peer-urls", self.peer_url,
                 "--initial-cluster", self.initial_cluster, "--initial-cluster-state", self.state,
@@ -123,9 +156,18 @@ class Server:
         return parse_cpu_ticks(self.proc("stat")) / os.sysconf("SC_CLK_TCK")
 
     def cpu_nanoseconds(self):
-        """Returns the CPU time of all living threads. More precise than cpu_seconds(), for short times."""
-        tasks = pathlib.Path(f"/proc/{self.process.pid}/task").iterdir()
-        return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks)
+        """Returns the CPU time of all threads, including exited ones. More precise than cpu_seconds(), for short times."""
+        clock = ctypes.c_int()
+        if ctypes.CDLL(None).clock_getcpuclockid(self.process.pid, ctypes.byref(clock)) != 0:
+            raise Failure(f"{self.label} has exited")
+        return time.clock_gettime_ns(clock.value)
+
+    def evict_from_page_cache(self):
+        """Leaves the data directory of a stopped server as cold as after a reboot."""
+        for path in filter(pathlib.Path.is_file, pathlib.Path(self.folder, "data").rglob("*")):
+            with open(path, "rb") as file:
+                os.fsync(file)
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def memory(self):
         return parse_memory(self.proc("status"))
