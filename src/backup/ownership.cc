@@ -68,6 +68,13 @@ absl::Status write_backup_record(env::FileSystem& files, const std::string& memb
   return env::replace_file(files, member_directory + "/backup", json::write_record(record) + "\n");
 }
 
+absl::Status note_forced_cluster(env::FileSystem& files, const std::string& member_directory) {
+  BackupRecord record = read_backup_record(files, member_directory);
+  if (record == BackupRecord()) return absl::OkStatus();
+  record.may_be_copy = true;
+  return write_backup_record(files, member_directory, record);
+}
+
 void learn_from_peer(BackupRecord& own, const BackupRecord& peer) {
   if (own.repository != 0) return;
   if (own.origin.repository == 0) own.origin = peer.origin;

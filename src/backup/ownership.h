@@ -37,7 +37,6 @@ struct BackupRecord {
   RestoreOrigin origin = {};
   std::string attempt = {};   // a timeline that it has tried to begin, perhaps with a success that it hasn't seen
   std::string location = {};  // BackupOptions::locate() at the last start
-  std::vector<MemberId> voters = {};  // when its cluster last owned the repository
   // The data has been moved, copied or forced into a new cluster, and no unmoved peer has been seen since.
   bool may_be_copy = false;
 
@@ -56,13 +55,16 @@ struct BackupRecord {
     visit("store", self.store), visit("repository", self.repository), visit("timeline", self.timeline);
     visit("peerURLs", self.peer_urls), visit("isDisowned", self.is_disowned), visit("origin", self.origin);
     visit("attempt", self.attempt), visit("location", self.location), visit("mayBeCopy", self.may_be_copy);
-    visit("voters", self.voters);
   }
 };
 // A missing or malformed file gives an empty record.
 BackupRecord read_backup_record(env::FileSystem& files, const std::string& member_directory);
 absl::Status write_backup_record(env::FileSystem& files, const std::string& member_directory,
                                  const BackupRecord& record);
+
+// Sets BackupRecord::may_be_copy, if the member has a record. Call it when --force-new-cluster drops members, even if the
+// backup is off, because they may return.
+absl::Status note_forced_cluster(env::FileSystem& files, const std::string& member_directory);
 
 // Fills in what `own` lacks from the record of a peer that uses the same repository.
 void learn_from_peer(BackupRecord& own, const BackupRecord& peer);

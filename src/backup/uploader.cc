@@ -126,7 +126,6 @@ void Uploader::publish(bool is_writing) {
                 .head_name = appender_.head().name,
                 .lost_base = inputs_.lost_base,
                 .is_contested = is_writing ? writer_.repository().manifest.is_contested() : published_.is_contested};
-  if (round_began_ == env::Instant()) published_.record.may_be_copy = true;  // it hasn't checked yet
   published_at_ = parts_.log.executor.now();
 }
 
@@ -218,11 +217,6 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
   if (member.fence() != consensus::Fence::none)
     return end_writing(failed_precondition(fmt::format("this member is fenced: {}", describe(member.fence()))));
   if (!peer_state().is_writing) writer_.detach();  // after a pause, others may have written
-  // That is what --force-new-cluster leaves, and the others may still return.
-  const auto members = member.cluster();
-  const int64_t gone =
-      std::ranges::count(inputs_.record.voters, nullptr, [&](MemberId id) { return members->find(id); });
-  if (!inputs_.has_seen_own_writes && 2 * gone > std::ssize(inputs_.record.voters)) inputs_.record.may_be_copy = true;
   PeerStates peers = read_peers(statuses);
   if (!is_last_round_) check_writers(peers);
   const bool was_writing = writer_.is_attached() || writer_.is_beginning();
@@ -322,7 +316,6 @@ void Uploader::end_writing(const absl::Status& status) {
 }
 
 void Uploader::end_round() {
-  if (inputs_.has_seen_own_writes) inputs_.record.voters = parts_.source.member.cluster()->voters();
   // If this fails, the peers still remember, and the next round tries again.
   if (inputs_.record != stored_record_ &&
       write_backup_record(parts_.member_files, parts_.config.member_dir(), inputs_.record).ok())

@@ -281,9 +281,9 @@ TEST_F(Uploading, AFreshCloneWritesNothingWhileItsOriginalIsDown) {
 TEST_F(Uploading, AMovedOrForcedClusterContinuesWithoutAGapOnceItAdopts) {
   w.options.locate = [](const std::string&) { return "here"; };
   w.restart(), w.put();
-  const std::function<void(BackupRecord&)> changes[] = {
-      [](BackupRecord& record) { record.location = "there"; }, [](BackupRecord& record) { record = {}; },
-      [](BackupRecord& record) { record.voters = {record.voters.at(0), MemberId(1), MemberId(2)}; }};
+  const std::function<void(BackupRecord&)> changes[] = {[](BackupRecord& record) { record.location = "there"; },
+                                                        [](BackupRecord& record) { record = {}; },
+                                                        [](BackupRecord& record) { record.may_be_copy = true; }};
   for (const auto& change : changes) {
     w.run_for(20s);
     BackupRecord record = read_backup_record(w.disk, w.config.member_dir());
