@@ -331,6 +331,7 @@ void RunningServer::create_boot() {
                             .member_executors = std::move(executors),
                             .network = {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()},
                             .names = w.names,
+                            .database = {.preloaded_bytes = os::available_memory() / 4 * 3},
                             .backup = w.backup ? w.backup->parts() : std::nullopt,
                             .restore = w.backup ? w.backup->restore_source() : std::nullopt,
                             .on_transition = [this](auto from, auto to) { on_transition(from, to); },
@@ -516,7 +517,7 @@ void RunningServer::open_services() {
   w.watch = std::make_unique<rpc::WatchService>(
       w.services->rpc(), w.member->watch_feed(), w.metrics, log_,
       rpc::WatchService::Options{config_.max_request_bytes, config_.watch_progress_notify_interval, w.random.next(),
-                                 w.settings.thresholds});
+                                 w.settings.thresholds, w.member->readers().poster()});
   w.watch->register_on(*w.grpc);
   open_monitor();
   w.services->register_all(*w.grpc);

@@ -138,7 +138,6 @@ void draw_quota(Random& random, Knobs& knobs) {
 
 void draw_watches(Random& random, Knobs& knobs) {
   knobs.clients.fragment_bytes_max = pick<size_t>(random, {50, 200, 2'000, 200'000});
-  knobs.clients.watch_scans_max = pick(random, {1, 1, 2, 4});
   if (!random.chance(1, 10)) return;
   knobs.clients.watchers = 24;
   knobs.busy_io_threads = true;

@@ -41,7 +41,6 @@ struct ClientKnobs {
   env::Duration rest_max{0};
   env::Duration read_time_max{0};       // see Machine
   size_t fragment_bytes_max = 2 << 20;  // likewise
-  int watch_scans_max = 4;              // likewise
 };
 
 struct Knobs {

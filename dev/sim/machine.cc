@@ -10,6 +10,7 @@
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "membership/cluster.h"
+#include "server/long_reads.h"
 #include "sim/peer_traffic.h"
 #include "sim/simulated_backup.h"
 #include "sim/simulated_lmdb.h"
@@ -500,7 +501,7 @@ const std::shared_ptr<watch::WatchHub>& Machine::watch_hub() {
   watch::WatchHub::Options options{.fragment_bytes_max = fragment_bytes_max,
                                    .progress_interval = std::chrono::seconds(2),
                                    .thresholds = config_.thresholds,
-                                   .scans_max = watch_scans_max};
+                                   .post_to_reader = member_->readers().poster()};
   options.append_header = [](std::string& out, Revision revision) {
     std::string header;
     wire::Writer(header).put_int64(3, revision.value);

@@ -227,7 +227,6 @@ class Machine {
   bool loses_messages = true;
   // See WatchHub::Options. Set them before the first call of watch_hub().
   size_t fragment_bytes_max = 2 << 20;
-  int watch_scans_max = watch::kWatchScansMax;
 
  private:
   class Link;

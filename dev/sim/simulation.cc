@@ -115,7 +115,6 @@ void Simulation::start_clients() {
   for (auto& machine : machines_) {
     machine->read_time_max = knobs_.clients.read_time_max;
     machine->fragment_bytes_max = knobs_.clients.fragment_bytes_max;
-    machine->watch_scans_max = knobs_.clients.watch_scans_max;
   }
   if (backup_) watch_backup();
   workload_->start();

@@ -11,8 +11,15 @@ namespace holdfast::apply {
 
 namespace pb = etcdserverpb;
 
+bool takes_last_keys(const api::RangeView& request) {
+  return request.sort_target == pb::RangeRequest::KEY && request.sort_order == pb::RangeRequest::DESCEND &&
+         request.limit > 0 && !request.has_revision_filters();
+}
+
 int64_t fetch_limit(const api::RangeView& request) {
-  if (!request.has_default_order() || request.has_revision_filters()) return 0;
+  if (is_sorted_afterwards(request) && !takes_last_keys(request) &&
+      (!request.has_default_order() || request.has_revision_filters()))
+    return 0;
   const int64_t limit = request.limit;
   return limit > 0 && limit < std::numeric_limits<int64_t>::max() ? limit + 1 : limit;
 }
@@ -118,10 +125,17 @@ void copy_pair(const mvcc::KeyValueView& from, mvccpb::KeyValue& to) {
 
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            pb::RangeResponse& response, ResponseBudget* budget_left) {
-  mvcc::RangeOptions options{
-      .revision = Revision(request.revision), .limit = fetch_limit(request), .kind = fetch_kind(request), .stop = stop};
+  mvcc::RangeOptions options{.revision = Revision(request.revision),
+                             .limit = fetch_limit(request),
+                             .kind = fetch_kind(request),
+                             .stop = stop,
+                             .modified_from = Revision(request.min_mod_revision),
+                             .takes_last = takes_last_keys(request)};
   const bool sorted = is_sorted_afterwards(request);
   const bool filtered = request.has_revision_filters();
+  const auto passes = [&](const mvcc::KeyValueView& pair) { return passes_filters(request, pair); };
+  const absl::FunctionRef<bool(const mvcc::KeyValueView&)> filter = passes;
+  if (filtered) options.filter = &filter;
   const int64_t limit = request.limit;
   Pairs& pairs = *response.mutable_kvs();
   const Thresholds& thresholds = txn.thresholds();

@@ -45,8 +45,10 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
                            etcdserverpb::RangeResponse& response, ResponseBudget* response_budget = nullptr);
 
 // Returns the limit for the store: one more than requested, to find out whether there are more keys. Returns 0 (no
-// limit) if the request has a non-default sort order or revision filters (KV-04, KV-11).
+// limit) if all pairs must be sorted first (KV-04, KV-11). It counts the pairs that pass the filters.
 int64_t fetch_limit(const api::RangeView& request);
+// True if fetch_limit() counts from the end of the range.
+bool takes_last_keys(const api::RangeView& request);
 // Checks the revision filters (KV-12).
 bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair);
 // True if the request wants an order other than ascending by key, so that the pairs must be sorted after reading.

@@ -145,6 +145,9 @@ class RangePieces final : public mvcc::PinnedPieces {
 
  private:
   absl::Status produce(std::string& out) override;
+  bool scan_keys(Pin::Reader& reader, std::string& from, Pin::Reader::KeyVisitor visit) const {
+    return reader.scan_keys(from, end_, at_, visit, Revision(request_.min_mod_revision));
+  }
   // Appends the next pair of the list.
   void append_listed(Pin::Reader& reader, std::string& out);
   // The two steps of save(). They return false if there is no memory.
@@ -197,12 +200,10 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   Pin::Reader reader(*pin_);
   if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
   RecordSorter sorter(request_, reader.thresholds().sort_surplus_pairs);
-  int64_t passed = 0;
+  int64_t passed = 0, skipped = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
-    ++selected.count;
-    const bool matches = passes_filters(request_, indexed);
-    if (matches) ++passed;
-    if (!matches || passed > taken_max) return selected.count % mvcc::kSkippedKeysPerStep != 0 || step(1);
+    if (!passes_filters(request_, indexed)) return ++skipped % mvcc::kSkippedKeysPerStep != 0 || step(1);
+    if (++passed > taken_max) return false;
     if (sorted) {
       const KeyValueView pair = by_value ? reader.get(record) : indexed;
       sorter.add(pair, record);
@@ -213,7 +214,9 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
     if (!listed_) ++unlisted_;
     return step(1);
   };
-  for (std::string from = from_; reader.scan_keys(from, end_, at_, take) && step(1);)
+  selected.count = reader.count_keys(from_, end_, at_, stop);
+  std::string from = takes_last_keys(request_) ? reader.start_of_last(from_, end_, at_, taken_max, stop) : from_;
+  while (step(1) && scan_keys(reader, from, take) && passed <= taken_max)
     if (!by_value) reader.release_records();
   if (sorted && going) {
     coverage_probe<"apply.sorted_range_in_pieces">();
@@ -236,13 +239,13 @@ absl::Status RangePieces::produce(std::string& out) {
     for (size_t i = 0; i < reader.thresholds().index_step_keys && out.size() < full && read_ < list_.size(); ++i)
       append_listed(reader, out);
   } else {
-    more = unlisted_ > 0 && reader.scan_keys(from_, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
-      if (out.size() >= full) return false;
-      if (!passes_filters(request_, indexed)) return true;
-      append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
-      unlisted_ -= 1;
-      return true;
-    });
+    more = unlisted_ > 0 && scan_keys(reader, from_, [&](const KeyValueView& indexed, RevisionPair record) {
+             if (out.size() >= full) return false;
+             if (!passes_filters(request_, indexed)) return true;
+             append_pair(out, field_, request_.keys_only ? indexed : reader.get(record));
+             unlisted_ -= 1;
+             return true;
+           });
   }
   RETURN_IF_ERROR(reader.status());
   if (out.size() > end || (out.size() < end && !more)) return response_has_changed();
@@ -275,7 +278,7 @@ bool RangePieces::save(Revision at, limits::MemoryBudget& memory) {
 bool RangePieces::list_some(Pin::Reader& reader) {
   std::string from = from_, records;
   int64_t unlisted = unlisted_;
-  const bool more = reader.scan_keys(from, end_, at_, [&](const KeyValueView& indexed, RevisionPair record) {
+  const bool more = scan_keys(reader, from, [&](const KeyValueView& indexed, RevisionPair record) {
     if (passes_filters(request_, indexed)) {
       append_record(records, record);
       --unlisted;

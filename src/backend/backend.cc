@@ -323,15 +323,15 @@ const absl::Status& ReadView::report_corruption(std::string_view what) {
   return status_ = corrupt_read_error();
 }
 
-std::optional<std::string_view> ReadView::get(RevisionPair revision) {
+std::optional<std::string_view> ReadView::get(RevisionPair revision, bool tombstone) {
   for (const auto& batch : batches_->batches) {
     if (const Batch::Record* record = batch->find(revision)) {
-      if (record->tombstone) return std::nullopt;
+      if (record->tombstone != tombstone) return std::nullopt;
       return record->view();
     }
   }
   std::string_view value;
-  if (engine().get(Bucket::key, RevisionKeyBytes(revision), value)) return value;
+  if (engine().get(Bucket::key, RevisionKeyBytes(RevisionKey{revision, tombstone}), value)) return value;
   take_error();
   return std::nullopt;
 }
@@ -339,11 +339,17 @@ std::optional<std::string_view> ReadView::get(RevisionPair revision) {
 void ReadView::prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision) {
   // Finding a record costs as much as reading it, so a sample decides for all.
   constexpr size_t kRecordsPerSample = 32;
-  const auto load = [&](size_t i) { return engine().prefetch(Bucket::key, RevisionKeyBytes(revision(i))); };
+  if (!may_block_ || count <= kRecordsPerSample / 2) return;
+  Engine::Reader& reader = engine();
+  const auto load = [&](size_t i) { return reader.prefetch(Bucket::key, RevisionKeyBytes(revision(i))); };
+  reader.may_block = false;
   bool in_memory = true;
-  for (size_t i = kRecordsPerSample / 2; may_block_ && i < count && in_memory; i += kRecordsPerSample)
-    in_memory = load(i);
-  for (size_t i = 0; i < count && !in_memory; ++i) load(i);
+  for (size_t i = kRecordsPerSample / 2; i < count && in_memory; i += kRecordsPerSample) in_memory = load(i);
+  // The first pass requests all leaves together, and the second the large values to which they point.
+  for (const bool may_block : {false, true}) {
+    reader.may_block = may_block;
+    for (size_t i = 0; i < count && !in_memory; ++i) load(i);
+  }
 }
 
 void ReadView::scan_revisions(RevisionPair from, RevisionPair to,

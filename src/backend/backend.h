@@ -103,8 +103,8 @@ class ReadView {
   // Reports corruption that only the caller can see, such as a missing record. Returns the new status().
   const absl::Status& report_corruption(std::string_view what);
 
-  // Reads Bucket::key. Returns nullopt for a tombstone, for an unknown revision, and after a failure.
-  std::optional<std::string_view> get(RevisionPair revision);
+  // Reads Bucket::key. Returns nullopt for an unknown revision, for a record of the other kind, and after a failure.
+  std::optional<std::string_view> get(RevisionPair revision, bool tombstone = false);
   // Starts loading the records revision(0) to revision(count - 1) from the disk, so that get() needn't wait for each in
   // turn. Cheap if they are in memory already.
   void prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> revision);

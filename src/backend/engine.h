@@ -205,7 +205,8 @@ class Engine {
     virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
     // Returns the number of records that were written to the bucket and not erased.
     virtual uint64_t count(Bucket bucket);
-    // Starts loading the key's value from the disk, without waiting. Returns true if it is in memory already.
+    // Starts loading the key's value from the disk, without waiting for it. Unless `may_block` is set, it stops at the first
+    // page on the way that isn't in memory. Returns true if the value is in memory already.
     virtual bool prefetch(Bucket bucket, std::string_view key) { return true; }
     // Starts loading the bucket's values from the disk, without waiting.
     virtual void prefetch(Bucket bucket) {}

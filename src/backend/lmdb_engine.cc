@@ -87,6 +87,7 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
   constexpr uint64_t kReasonBytesMax = 64 << 10;
   const auto file = files.open(options.path, env::OpenMode::read_write);
   if (!file.ok()) return file.status();
+  if (options.preloaded_bytes != 0 && (*file)->size().value_or(0) <= options.preloaded_bytes) (*file)->preload();
   const auto found = lmdb::find_state(**file, options.path);
   if (!found.ok()) return found.status();
   const lmdb::FileState& state = found->state;

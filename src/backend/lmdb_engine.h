@@ -38,6 +38,8 @@ struct LmdbOptions {
   uint64_t reserve_bytes = 8 << 20;
   // A file whose used pages are at most this large is verified completely when it is opened.
   uint64_t verified_bytes = 64 << 20;
+  // A file of at most this size is read into the page cache when it is opened. Otherwise each page costs a disk read.
+  uint64_t preloaded_bytes = 0;
   env::Counter* page_repairs = nullptr;  // optional; counts the pages that are restored from their copies in memory
 };
 

@@ -81,8 +81,9 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
     if (std::exchange(compares_, false)) RETURN_IF_ERROR(lmdb::compare_digests(tree_, found_, state_.digests[tree_]));
     return false;
   }
+  if (state_.pages.map != nullptr && tree_ == lmdb::kKeyTree && (verifies_ || !cursor_.has_own_pages()))
+    read_ahead_.on_value(cursor_.value_in_map());
   if (verifies_) {
-    if (state_.pages.map != nullptr && tree_ == lmdb::kKeyTree) read_ahead_.on_value(cursor_.value_in_map());
     const absl::StatusOr<std::string_view> stored = cursor_.value();
     if (!stored.ok()) return stored.status();
     tree_value_ = *stored;
@@ -229,7 +230,8 @@ std::unique_ptr<RecordCursor> LmdbReader::cursor(Bucket bucket, Values values) {
 bool LmdbReader::prefetch(Bucket bucket, std::string_view key) {
   std::string_view value;
   const lmdb::Tree& tree = state_.trees[static_cast<size_t>(bucket)];
-  if (lmdb::find_record(state_.pages, tree, key, nullptr, value) != lmdb::Found::yes || value.empty()) return true;
+  const lmdb::Found found = lmdb::find_record(state_.pages, tree, key, may_block ? nullptr : &env_->residency(), value);
+  if (found != lmdb::Found::yes || value.empty()) return found != lmdb::Found::not_in_memory;
   return env_->residency().check(state_.pages.map, value);
 }
 

@@ -21,14 +21,18 @@ class MemoryReader : public Engine::Reader {
   bool get(Bucket bucket, std::string_view key, std::string_view& value) override {
     const auto& map = read(bucket);
     auto it = map.find(key);
-    if (it == map.end()) return false;
+    if (image_->is_cold && !may_block) error_ = would_block_error();
+    if (it == map.end() || has_error()) return false;
+    image_->records_read += bucket == Bucket::key ? 1 : 0;
     value = it->second;
     return true;
   }
   void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) override {
     const auto& map = read(bucket);
-    for (auto it = map.lower_bound(from); it != map.end() && (to.empty() || it->first < to); ++it)
+    for (auto it = map.lower_bound(from); it != map.end() && (to.empty() || it->first < to); ++it) {
+      image_->records_read += bucket == Bucket::key ? 1 : 0;
       if (!visit(it->first, it->second)) return;
+    }
   }
   void scan_back(Bucket bucket, std::string_view before, Visitor visit) override {
     const auto& map = read(bucket);

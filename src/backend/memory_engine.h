@@ -23,7 +23,9 @@ class MemoryImage {
   };
   // Readers share this state with the image. If a reader holds it, the next commit writes to a copy.
   std::shared_ptr<State> state = std::make_shared<State>();
-  std::atomic<uint64_t> reads = 0;  // calls of the readers
+  std::atomic<uint64_t> reads = 0;         // calls of the readers
+  std::atomic<uint64_t> records_read = 0;  // of Bucket::key
+  bool is_cold = false;                    // get() then needs Reader::may_block
   uint64_t commits = 0;
   uint64_t engine_replacements = 0;  // how often another engine took over (installed snapshots)
   // Called before each commit if set. An error makes the commit fail (to simulate a full or broken disk).

@@ -40,7 +40,7 @@ struct Thresholds {
   // The work that a read may do on an I/O thread, about 1 ms. A longer read restarts on a reader thread
   // (server::LongReads).
   size_t short_read_steps = 1000;
-  // The work allowed in that second attempt, about 50 ms: enough to return a page of keys and count 400,000. A longer
+  // The work allowed in that second attempt, about 50 ms: enough to return 50,000 keys. A longer
   // read restarts once more, without a limit.
   size_t medium_read_steps = 50'000;
   // When this many reads of a client wait for a reader thread, its next ones get no time on the I/O thread.
@@ -74,8 +74,8 @@ struct Thresholds {
   size_t watch_turn_bytes = 256 << 10;
   // Matches of a watcher and an event in one turn; they take a few milliseconds at most.
   size_t watch_turn_matches = 16'384;
-  // The most lagging watchers that are resumed, or added to a catch-up scan of the store, in one turn.
-  size_t watch_turn_moves = 2048;
+  // The most lagging watchers that are served in one turn.
+  size_t watch_turn_watchers = 512;
   // Revisions in one response (etcd watchBatchMaxRevs; WAT-10).
   size_t watch_response_revisions = 1000;
   // A watch response with prev_kv is sent in pieces above this size. Without prev_kv the threshold is three times as
@@ -83,14 +83,10 @@ struct Thresholds {
   size_t watch_response_bytes = 1 << 20;
   // Watchers that match the same list of events share one encoded response. This many are cached per batch of events.
   size_t watch_cached_lists = 64;
-  // Lagging watchers catch up through a scan of the store, which runs in slices so that other tasks can run in between.
-  // One slice reads this many records: about a millisecond.
-  size_t watch_slice_records = 2000;
-  // Size of the events that a slice collects. The events of one revision stay together. If they make the slice four
-  // times as large, watchers with many events leave the scan and get them in pieces.
+  // A lagging watcher gets responses of about this size. The events of one revision stay together.
   size_t watch_slice_bytes = 256 << 10;
-  // A watcher that is at most this many revisions behind needs only a short scan, of some 10 ms.
-  size_t watch_near_revisions = 20'000;
+  // The most runs, of 24 bytes each, in a lagging watcher's mvcc::ChangePlan. It is divided by the number of plans.
+  size_t watch_plan_runs = 256 << 10;
 
   // --- backend ---
 

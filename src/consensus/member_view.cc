@@ -33,6 +33,7 @@ std::string MemberView::raft_status_json() const {
 }
 
 void BackendOperations::defragment(env::Executor& reply_on, Done done) {
+  member_.store()->hurry_compactions();
   apply_.post([this, &reply_on, done = std::move(done)]() mutable {
     // Shared because the backend's callback must be copyable; called once.
     auto shared = std::make_shared<Done>(std::move(done));

@@ -357,6 +357,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
       undecided = &each;
   }
   if (exceeded != nullptr) {
+    parts_.store()->hurry_compactions();
     parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
     return void(
         parts_.waits.fail(proposal.id, limits::prefix_full_error(exceeded->prefix, exceeded->rule->limit_bytes)));

@@ -47,6 +47,8 @@ class File {
   virtual absl::Status punch_hole(uint64_t offset, uint64_t bytes) { return absl::UnimplementedError("fallocate"); }
   // The disk space that the file occupies.
   virtual absl::StatusOr<uint64_t> allocated_bytes() { return size(); }
+  // Reads the parts of the file that aren't in the page cache, sequentially. It affects only the speed.
+  virtual void preload() {}
   virtual absl::Status sync() = 0;       // fsync
   virtual absl::Status sync_data() = 0;  // fdatasync
   // Syncs the file, then drops its cached pages, so that reads return what is on the disk. After a failed sync the

@@ -159,6 +159,7 @@ void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::Repai
       side.repairs.push_back(std::move(record));
   last_requested_ = side.repairs.empty() ? keys.back() : side.repairs.back().key;
   if (side.repairs.empty()) return fetch_records();
+  parts_.member.store()->distrust_checksums();
   const size_t count = side.repairs.size();
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
   backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key = last_requested_] {
@@ -195,6 +196,7 @@ void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> pr
     coverage_probe<"jobs.database_rebuilt">();
     parts_.log.warn("rebuilt the corrupt database");
     rebuilds_.increment();
+    parts_.member.store()->distrust_checksums();
     ++repetitions_;
     rebuilt_at_ = now;
     stuck_since_.reset();

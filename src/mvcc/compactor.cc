@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/mutant.h"
+#include "fmt/format.h"
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store_core.h"
 
@@ -23,17 +24,100 @@ constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
 constexpr int kIndexStepsPerTask = 8;
 // A step doesn't grow beyond this size of records. The pages that it copies must fit into the reserve of a full disk.
-constexpr size_t kGrownStepBytesMax = 2 << 20, kRecordHeaderBytes = 32;
+constexpr size_t kGrownStepBytesMax = 2 << 20, kRecordHeaderBytes = 16;
 
 double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
 
 // The planted bugs that delete a record of the compaction's own revision.
-bool mutant_deletes(const RevisionKey& key, bool is_last_change) {
-  if (!is_last_change) return mutant("mvcc.compaction_drops_overwritten_change");
+bool mutant_deletes(const RevisionKey& key) {
   return mutant(key.tombstone ? "mvcc.compaction_drops_tombstone_at_revision" : "mvcc.compaction_drops_live_revision");
 }
 
+// True even if the value is corrupt, because a compaction is one way to get rid of that.
+bool has_record(backend::Engine::Reader& state, const RevisionKey& id) {
+  const backend::RevisionKeyBytes wanted(id);
+  if (std::string_view value; state.get(backend::Bucket::key, wanted, value)) return true;
+  state.take_error().IgnoreError();
+  bool is_found = false;
+  state.skips_corrupt_values = true;
+  state.scan(backend::Bucket::key, wanted, {}, [&](std::string_view key, std::string_view) {
+    is_found = key == wanted.view();
+    return false;
+  });
+  state.skips_corrupt_values = false;
+  return is_found;
+}
+
 }  // namespace
+
+// Collects the deletions of one commit.
+class Compactor::Step final : public ChecksumVisitor {
+ public:
+  // It reads or deletes at least `least` records, and at most `most`, unless they are far apart.
+  Step(Compactor& compactor, backend::Engine::Reader& state, int least, int most)
+      : progress(compactor.progress_), compactor_(compactor), state_(state), least_(least), most_(most) {}
+
+  bool on_chunk(RevisionPair last, int64_t count, const RecordsChecksum& checksum) override {
+    if (last.main >= job_.at || next_removed() <= last || passed_ >= kPassedRecordsMax) return false;
+    coverage_probe<"mvcc.compaction_skips_chunk">();
+    progress.hash.add(checksum);
+    progress.kept_before += count;
+    progress.position = {last.main, last.sub + 1};
+    distance_ += checksum.bytes;
+    passed_ += kChunkCost;
+    return true;
+  }
+
+  bool on_record(const RevisionKey& id, const RecordsChecksum& checksum, bool was_read) override {
+    if (id.revision.main > job_.at || id.revision > next_removed()) return false;
+    const bool is_removed = id.revision == next_removed();
+    if (is_removed && !was_read && !has_record(state_, id)) return false;
+    if (is_removed) ++progress.next_removed;
+    if (!is_removed) ++(id.revision.main == job_.at ? progress.kept_at : progress.kept_before);
+    if (is_removed || (id.revision.main == job_.at && mutant_deletes(id))) side.erased.push_back(id);
+    if (progress.hash.includes(id, !is_removed, false)) progress.hash.add(checksum);
+    if (progress.kept_before + progress.kept_at == 0 && progress.hash.includes(id, false, true))
+      progress.hash_if_nothing_kept.add(checksum);
+    progress.position = {id.revision.main, id.revision.sub + 1};
+    is_full = !has_space_after(checksum.bytes, is_removed, was_read);
+    return !is_full;
+  }
+
+  void on_corrupt_record() override { job_.hash = CompactionJob::Hash::partial; }
+
+  Progress progress;
+  backend::SideBatch side;
+  bool is_full = false;
+
+ private:
+  static constexpr int64_t kPassedRecordsMax = 100'000, kChunkCost = 20;  // a few milliseconds
+  static constexpr uint64_t kPageBytes = 4096;
+
+  RevisionPair next_removed() const {
+    const std::vector<RevisionPair>& removed = compactor_.removed_;
+    return progress.next_removed < removed.size() ? removed[progress.next_removed] : RevisionPair{INT64_MAX, 0};
+  }
+  bool has_space_after(uint64_t bytes, bool is_removed, bool was_read) {
+    // A deletion far from the last one copies another leaf, and another chunk.
+    if (is_removed) copied_bytes_ += std::min(std::exchange(distance_, 0), 2 * kPageBytes);
+    if (!is_removed) distance_ += bytes;
+    if (is_removed || was_read) {
+      ++records_;
+      bytes_ += kRecordHeaderBytes + bytes;
+      compactor_.core_.environment.background.yield();
+    }
+    ++passed_;
+    return records_ < most_ && (records_ < least_ || bytes_ < kGrownStepBytesMax) && passed_ < kPassedRecordsMax &&
+           copied_bytes_ < std::min(kGrownStepBytesMax, static_cast<uint64_t>(least_) * kPageBytes / 2);
+  }
+
+  Compactor& compactor_;
+  CompactionJob& job_ = *compactor_.jobs_.front();
+  backend::Engine::Reader& state_;
+  const int least_, most_;
+  int64_t records_ = 0, passed_ = 0;
+  uint64_t bytes_ = 0, distance_ = 0, copied_bytes_ = 0;
+};
 
 void Compactor::add(std::shared_ptr<CompactionJob> job) {
   job->requested = core_.environment.background.now();
@@ -55,13 +139,44 @@ void Compactor::start_next() {
       if (done) done();
       continue;
     }
+    CompactionJob& job = *jobs_.front();
+    if (waits_for_watchers(job)) break;
+    core_.retained.store(job.at, std::memory_order_seq_cst);
     running_ = true;
     began_ = core_.environment.background.now();
+    if (job.has_waited) job.requested = began_;  // pins need their own time, to be saved
     longest_pause_ = {};
     deleted_ = 0;
     turn_gate();
   }
   if (!running_ && snapshot_requested_ && !core_.backend.disk_full()) extend_snapshot();
+}
+
+bool Compactor::waits_for_watchers(CompactionJob& job) {
+  if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
+  const env::Duration waited = core_.environment.background.now() - job.requested;
+  const bool is_urgent = job.at <= core_.hurried.load() || core_.backend.disk_full();
+  if (waited >= std::chrono::milliseconds(core_.options.compaction_delay_ms.value) ||
+      (is_urgent && waited >= kLongWait)) {
+    core_.options.compaction_delay_ms.count_action();
+    return false;
+  }
+  coverage_probe<"mvcc.compaction_waits_for_watchers">();
+  report_long_wait(waited, "watchers that are behind");
+  if (!std::exchange(polls_watchers_, true)) core_.post_step_after(kPinPoll, &Compactor::poll_watchers);
+  return job.has_waited = true;
+}
+
+void Compactor::poll_watchers() {
+  polls_watchers_ = false;
+  start_next();
+}
+
+void Compactor::report_long_wait(env::Duration waited, std::string_view whom) {
+  if (waited <= kLongWait || wait_reported_) return;
+  wait_reported_ = true;
+  core_.environment.log.warn(fmt::format("a compaction waits for {}; it frees no space until then", whom),
+                             {{"compact-revision", jobs_.front()->at}, {"flag", "--limit-compaction-delay"}});
 }
 
 void Compactor::request_index_snapshot() {
@@ -121,18 +236,16 @@ void Compactor::wait_for_readers() {
       core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
   if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
   if (clearance == Pins::CompactionClearance::waiting) {
-    if (now - began_ > kLongWait && !wait_reported_) {
-      wait_reported_ = true;
-      core_.environment.log.warn(
-          "a compaction waits for clients that haven't read large answers; it frees no space until then",
-          {{"compact-revision", job.at}, {"flag", "--limit-compaction-delay"}});
-    }
+    report_long_wait(now - began_, "clients that haven't read large answers");
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   }
   wait_reported_ = false;
   index_position_.clear();
-  kept_list_.clear();
-  kept_list_.reserve(core_.index.size());  // it must not grow while the index is locked
+  for (const RevisionPair record : core_.unindexed)
+    if (record.main < job.at) removed_.push_back(record);
+  core_.unindexed.erase(core_.unindexed.begin(), core_.unindexed.begin() + std::ssize(removed_));
+  const Usage usage = core_.index.usage({}, kNoEnd);
+  removed_.reserve(removed_.size() + usage.revisions - usage.keys);  // it must not grow while the index is locked
   compact_index();
 }
 
@@ -140,7 +253,7 @@ void Compactor::compact_index() {
   const int64_t at = jobs_.front()->at;
   for (int i = 0; i < kIndexStepsPerTask; ++i) {
     const env::Instant begin = core_.environment.background.now();
-    const KeyIndex::Step step = core_.index.compact(index_position_, at, kept_list_);
+    const KeyIndex::Step step = core_.index.compact(index_position_, at, removed_);
     longest_pause_ = std::max(longest_pause_, core_.environment.background.now() - begin);
     core_.environment.background.yield();
     if (step == KeyIndex::Step::end) {
@@ -153,9 +266,10 @@ void Compactor::compact_index() {
 }
 
 void Compactor::begin_walk() {
-  kept_.emplace(kept_list_);
-  hash_.emplace(jobs_.front()->previous, jobs_.front()->at);
-  position_ = {0, 0};
+  std::ranges::sort(removed_);
+  const RevisionHash hash(jobs_.front()->previous, jobs_.front()->at);
+  progress_ = {hash, hash};
+  trusts_checksums_ = core_.trusts_checksums.exchange(true);
   step_began_ = core_.environment.background.now();
   core_.post_step(&Compactor::walk);
 }
@@ -167,46 +281,25 @@ void Compactor::walk() {
   const env::Duration step_time = begin - std::exchange(step_began_, begin);
   const int limit =
       core_.options.paces_compaction && !core_.backend.disk_full() ? core_.pace.step_records(least, step_time) : least;
-  size_t bytes = 0;
-  bool is_full = false;
-  backend::SideBatch side;
-  int records = 0;
-  const RevisionPair from = position_;
-  CHECK(kept_.has_value());
-  KeptRevisions& kept = *kept_;
-  const KeptRevisions kept_before = kept;
-  absl::Status status;
-  {
-    backend::ReadView view = core_.backend.view();
-    view.skip_corrupt_values();  // a compaction is one way to get rid of them
-    view.scan_revisions(position_, {at + 1, 0}, [&](const RevisionKey& key, std::string_view value) {
-      const bool stays = kept_->contains(key.revision);
-      // Watchers may start at `at`, so all its records stay, even those that it has overwritten itself.
-      if (key.revision.main == at ? mutant_deletes(key, stays) : !stays) side.erased.push_back(key);
-      hash_->add(key, value, stays, kept_->empty());
-      position_ = {key.revision.main, key.revision.sub + 1};
-      bytes += kRecordHeaderBytes + value.size();
-      ++records;
-      core_.environment.background.yield();
-      is_full = records >= limit || (records >= least && bytes >= kGrownStepBytesMax);
-      return !is_full;
-    });
-    status = view.status();
-    if (status.ok() && (is_full ? kept.has_skipped() : !kept.has_found_all())) {
-      const absl::Status missing = view.report_corruption("the record of a key is missing");
-      if (view.has_skipped_values()) status = missing;  // it may be one of those, with a corrupt key
-    }
-    if (view.has_skipped_values() || !view.status().ok()) jobs_.front()->hash = CompactionJob::Hash::partial;
-  }
-  if (status.ok()) status = compact_index_snapshot(core_.backend.committed_view().reader(), side);
+  backend::CommittedView view = core_.backend.committed_view();
+  Step step(*this, view.reader(), least, limit);
+  backend::SideBatch& side = step.side;
+  absl::Status status = visit_checksums(view.reader(), progress_.position, trusts_checksums_, step);
+  const bool last = !step.is_full;
+  // If it were skipped, a repair would bring it back, and nothing would delete it.
+  if (status.ok() && last && step.progress.next_removed != removed_.size())
+    status = core_.backend.view().report_corruption("a record that a compaction must delete is missing");
+  if (status.ok()) status = compact_index_snapshot(view.reader(), side);
   if (!status.ok()) {
     jobs_.front()->hash = CompactionJob::Hash::partial;
-    position_ = from;
-    kept_.emplace(kept_before);
     return core_.post_step_after(kCorruptionPoll, &Compactor::walk);
   }
+  progress_ = step.progress;
   deleted_ += static_cast<int64_t>(side.erased.size());
-  const bool last = !is_full;
+  if (last && !agrees_with_index()) {
+    jobs_.front()->hash = CompactionJob::Hash::partial;
+    core_.backend.view().report_corruption("the record of a key is missing, or belongs to none").IgnoreError();
+  }
   if (last) {
     side.puts.push_back({backend::Bucket::meta, std::string(backend::kFinishedCompactKey),
                          std::string(backend::RevisionKeyBytes(RevisionPair{at, 0}).view())});
@@ -219,6 +312,12 @@ void Compactor::walk() {
   });
 }
 
+// Each record that stays from before the compaction's revision belongs to a key that is alive at that revision.
+bool Compactor::agrees_with_index() const {
+  const int64_t at = jobs_.front()->at, alive = core_.counter.count({}, kNoEnd, at, at, nullptr).value_or(0);
+  return alive >= progress_.kept_before && alive <= progress_.kept_before + progress_.kept_at;
+}
+
 void Compactor::sleep_then_walk() { core_.post_step_after(core_.options.compaction_sleep_interval, &Compactor::walk); }
 
 void Compactor::finish() {
@@ -226,6 +325,8 @@ void Compactor::finish() {
   jobs_.pop_front();
   running_ = false;
   core_.finished.store(job->at, std::memory_order_release);
+  const uint32_t hash =
+      (progress_.kept_before + progress_.kept_at == 0 ? progress_.hash_if_nothing_kept : progress_.hash).value();
   const env::Duration took = core_.environment.background.now() - began_;
   core_.metrics.db_compaction_total_ms.observe(milliseconds(took));
   core_.metrics.db_compaction_keys.add(static_cast<double>(deleted_));
@@ -234,19 +335,17 @@ void Compactor::finish() {
   core_.environment.log.info("finished scheduled compaction",
                              {{"compact-revision", job->at},
                               {"number-of-keys-compacted", deleted_},
-                              {"hash", static_cast<uint64_t>(hash_->value())},
+                              {"hash", static_cast<uint64_t>(hash)},
                               {"current-db-size-bytes", core_.backend.size()},
                               {"current-db-size-in-use-bytes", core_.backend.size_in_use()}});
   if (job->hash == CompactionJob::Hash::whole) {
-    core_.add_hash({hash_->value(), Revision(job->previous), Revision(job->at)});
+    core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
-    coverage_probe<"mvcc.compactions_overlap">();
+    if (!trusts_checksums_) core_.trusts_checksums = false;
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   core_.pace.on_finished();
-  kept_.reset();
-  kept_list_.clear();
-  kept_list_.shrink_to_fit();
+  removed_ = std::vector<RevisionPair>();
   core_.release_unused_pages();
   if (job->done) job->done();
   start_next();

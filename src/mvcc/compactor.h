@@ -2,9 +2,10 @@
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:
-//  1. Wait until the scheduled revision is durable and all readers and pins (pin.h) of older revisions are gone.
-//  2. Compact the index. This returns the list of revisions that must stay.
-//  3. Scan Bucket::key up to the revision, delete the records that aren't in the list, and compute the hash on the way.
+//  1. Wait until the scheduled revision is durable, and all watchers, readers and pins (pin.h) are done with older ones.
+//  2. Compact the index. This returns the revisions to remove.
+//  3. Delete their records in ascending order, so that a crash can't revive a key. Compute the hash on the way, from the
+//     checksums in the index snapshot (docs/decisions/0122).
 //  4. Store the finished revision in `meta`, together with the last deletions.
 //
 // Between compactions, it extends the index snapshot: the list of records from which startup builds the key index
@@ -38,10 +39,11 @@ struct CompactionJob {
   enum class Hash : uint8_t {
     whole,
     partial
-  } hash = Hash::whole;  // partial: the previous compaction hasn't finished its deletions, or a record was corrupt
+  } hash = Hash::whole;  // partial: the compaction was resumed, or has met corruption
   Task done;
   bool durable = false;  // `at` is on disk as the scheduled revision, so the job may start
   env::Instant requested;
+  bool has_waited = false;  // for watchers
 };
 
 // All methods run on the bulk executor, with StoreCore's step mutex held.
@@ -65,8 +67,20 @@ class Compactor {
   }
 
  private:
-  using Step = void (Compactor::*)();
+  class Step;
+  // How far the deletions have come. A step that fails leaves it unchanged.
+  struct Progress {
+    RevisionHash hash{0, 0};
+    RevisionHash hash_if_nothing_kept{0, 0};
+    RevisionPair position = {};
+    size_t next_removed = 0;               // index in removed_
+    int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
+  };
   void start_next();
+  bool waits_for_watchers(CompactionJob& job);
+  void poll_watchers();
+  void report_long_wait(env::Duration waited, std::string_view whom);
+  bool agrees_with_index() const;
   void turn_gate();
   void wait_for_readers();
   void compact_index();
@@ -82,6 +96,7 @@ class Compactor {
   // clients request limits its length.
   std::deque<std::shared_ptr<CompactionJob>> jobs_;
   bool running_ = false;  // a compaction, or a step of the index snapshot
+  bool polls_watchers_ = false;
   bool snapshot_requested_ = false;
   std::optional<std::string> upgrade_from_;  // see upgrade_index_snapshot()
   bool has_many_uncovered_ = false;          // reading them maps much of the file
@@ -91,10 +106,9 @@ class Compactor {
   bool wait_reported_ = false;
   env::Duration longest_pause_{};
   std::string index_position_;
-  std::vector<RevisionPair> kept_list_;
-  std::optional<KeptRevisions> kept_;
-  std::optional<RevisionHash> hash_;
-  RevisionPair position_;
+  std::vector<RevisionPair> removed_;
+  bool trusts_checksums_ = true;
+  Progress progress_;
   int64_t deleted_ = 0;
 };
 

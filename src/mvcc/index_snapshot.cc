@@ -1,6 +1,8 @@
 #include "mvcc/index_snapshot.h"
 
 #include <algorithm>
+#include <cstring>
+#include <optional>
 #include <span>
 #include <string>
 
@@ -18,45 +20,62 @@ namespace {
 
 using backend::Bucket;
 
-// A chunk is a sequence of records, followed by "SIZE" and their CRC-32C in 4 bytes, big-endian. A record is
-// eight varints and the end of its key:
+// A chunk is a sequence of records and a trailer. A record is nine varints, its CRC in 4 bytes, and the end of its key:
 //   main revision - that of the previous record, sub revision * 2 + tombstone, main revision - create revision,
-//   version, lease, bytes shared with the previous key, number of other bytes, size of the value.
-// Holdfast 0.1 wrote zeros for "SIZE", and no size. It treats our chunks as corrupt, and reads their records.
-constexpr uint64_t kHasSizes = uint64_t{0x53495a45} << 32;
-constexpr size_t kRecordNumbers = 8;
-constexpr size_t kChecksumBytes = 8;
+//   version, lease, bytes shared with the previous key, number of other bytes, size of the value,
+//   (RecordsChecksum::bytes - size of the value) * 2 + lacks_key, where 0 stands for an unknown checksum.
+// The trailer is three numbers of 8 bytes, big-endian: the bytes of all records' RecordsChecksum, or 0 if it is unknown;
+// their number and its CRC; "HASH" and the CRC of the chunk before that.
+// Holdfast 0.1 wrote only seven varints and the key, and only the last number, with zeros for "HASH". Later development
+// versions added the eighth varint, and wrote "SIZE".
+constexpr uint64_t kHashFormat = 0x48415348, kSizeFormat = 0x53495a45;
+constexpr size_t kRecordNumbers = 9;
+constexpr size_t kNumberBytes = 8, kTrailerBytes = 3 * kNumberBytes;
 constexpr size_t kChunkBytes = 4076;  // an LMDB page without its header and the engine's checksum
+
+// A second copy of such a key would take a large part of the database.
+bool is_long_key(const RecordSummary& record) {
+  return !record.id.tombstone && record.key.size() > std::max<size_t>(512, record.value_bytes / 8);
+}
 
 class ChunkWriter {
  public:
   explicit ChunkWriter(backend::SideBatch& side) : side_(side) {}
 
   void add(const RecordSummary& record) {
-    if (chunk_.size() + kRecordNumbers * wire::kVarintBytesMax + record.key.size() + kChecksumBytes > kChunkBytes)
-      flush();
+    const bool is_known = record.checksum.bytes != 0, lacks_key = record.lacks_key || (is_known && is_long_key(record));
+    const std::string_view key = lacks_key ? "" : record.key;
+    char numbers[kRecordNumbers * wire::kVarintBytesMax + sizeof(uint32_t)];
+    if (chunk_.size() + sizeof numbers + key.size() + kTrailerBytes > kChunkBytes) flush();
     const auto main = static_cast<uint64_t>(record.id.revision.main);
-    const auto shared = static_cast<size_t>(std::ranges::mismatch(key_, record.key).in1 - key_.begin());
-    wire::Writer writer(chunk_);
-    writer.varint(main - static_cast<uint64_t>(last_.revision.main));
-    writer.varint(static_cast<uint64_t>(record.id.revision.sub) * 2 + record.id.tombstone);
-    writer.varint(main - static_cast<uint64_t>(record.created));
-    writer.varint(static_cast<uint64_t>(record.version));
-    writer.varint(static_cast<uint64_t>(record.lease.value));
-    writer.varint(shared);
-    writer.varint(record.key.size() - shared);
-    writer.varint(record.value_bytes);
-    chunk_.append(record.key.substr(shared));
+    const auto shared = static_cast<size_t>(std::ranges::mismatch(key_, key).in1 - key_.begin());
+    char* end = numbers;
+    for (const uint64_t number :
+         {main - static_cast<uint64_t>(last_.revision.main),
+          static_cast<uint64_t>(record.id.revision.sub) * 2 + record.id.tombstone,
+          main - static_cast<uint64_t>(record.created), static_cast<uint64_t>(record.version),
+          static_cast<uint64_t>(record.lease.value), shared, key.size() - shared, record.value_bytes,
+          is_known ? (record.checksum.bytes - record.value_bytes) * 2 + lacks_key : 0})
+      end = wire::write_varint(end, number);
+    std::memcpy(end, &record.checksum.crc, sizeof(uint32_t));
+    chunk_.append(numbers, static_cast<size_t>(end - numbers) + sizeof(uint32_t)).append(key.substr(shared));
     last_ = record.id;
-    key_.assign(record.key);
+    key_.assign(key);
+    checksum_.append(record.checksum);
+    is_known_ = is_known_ && is_known;
+    ++count_;
   }
 
   void flush() {
     if (chunk_.empty()) return;
-    wire::append_be64(chunk_, kHasSizes | crc32c(chunk_));
-    side_.puts.push_back({Bucket::index, std::string(backend::RevisionKeyBytes(last_)), std::exchange(chunk_, {})});
+    wire::append_be64(chunk_, std::exchange(is_known_, true) ? checksum_.bytes : 0);
+    wire::append_be64(chunk_, std::exchange(count_, 0) << 32 | checksum_.crc);
+    wire::append_be64(chunk_, kHashFormat << 32 | crc32c(chunk_));
+    side_.puts.push_back({Bucket::index, std::string(backend::RevisionKeyBytes(last_)), chunk_});
+    chunk_.clear();
     last_ = {};
     key_.clear();
+    checksum_ = {};
   }
 
  private:
@@ -64,46 +83,82 @@ class ChunkWriter {
   std::string chunk_;
   RevisionKey last_;  // of the last record in chunk_
   std::string key_;   // of the same
+  RecordsChecksum checksum_;
+  bool is_known_ = true;
+  uint64_t count_ = 0;
 };
 
-// A corrupt record counts without its value.
-size_t read_value_bytes(backend::Engine::Reader* state, const RevisionKey& id) {
-  if (state == nullptr || id.tombstone) return 0;
+absl::Status read_pair(backend::Engine::Reader& state, const RevisionKey& id, KeyValueView& pair) {
   std::string_view bytes;
-  KeyValueView pair;
-  if (state->get(Bucket::key, backend::RevisionKeyBytes(id), bytes) && decode(bytes, pair)) return pair.value.size();
-  state->take_error().IgnoreError();
-  return 0;
+  if (state.get(Bucket::key, backend::RevisionKeyBytes(id), bytes) && decode(bytes, pair)) return absl::OkStatus();
+  state.take_error().IgnoreError();
+  return backend::corruption_error(
+      fmt::format("mvcc: the record of revision {}.{} is corrupt", id.revision.main, id.revision.sub));
 }
 
-// Returns false and visits nothing if the chunk is corrupt. `state` may be null, if the sizes aren't needed.
-bool visit_chunk(backend::Engine::Reader* state, std::string_view chunk,
-                 absl::FunctionRef<void(const RecordSummary&)> visit) {
-  if (chunk.size() <= kChecksumBytes) return false;
-  chunk.remove_suffix(kChecksumBytes);
-  const uint64_t format = wire::read_be64(chunk.data() + chunk.size()) ^ crc32c(chunk);
-  const bool is_old = format == 0;
-  if (!is_old && format != kHasSizes) return false;
-  uint64_t main = 0;
-  std::string key;
-  while (!chunk.empty()) {
-    uint64_t numbers[kRecordNumbers] = {};
-    for (uint64_t& number : std::span(numbers, kRecordNumbers - is_old)) CHECK(wire::consume_varint(chunk, number));
-    const auto [step, sub, age, version, lease, shared, others, value_bytes] = numbers;
-    CHECK(shared <= key.size() && others <= chunk.size());
-    main += step;
-    key.erase(shared).append(chunk.substr(0, others));
-    chunk.remove_prefix(others);
-    const RevisionKey id{{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1};
-    visit({.id = id,
-           .key = key,
-           .created = static_cast<int64_t>(main - age),
-           .version = static_cast<int64_t>(version),
-           .lease = LeaseId(static_cast<int64_t>(lease)),
-           .value_bytes = is_old ? read_value_bytes(state, id) : value_bytes,
-           .is_from_old_chunk = is_old});
+struct Chunk {
+  // Returns nothing if the bytes are corrupt.
+  static std::optional<Chunk> parse(std::string_view bytes) {
+    const auto take_number = [&] {
+      bytes.remove_suffix(kNumberBytes);
+      return wire::read_be64(bytes.data() + bytes.size());
+    };
+    if (bytes.size() <= kNumberBytes) return std::nullopt;
+    const uint64_t last = take_number(), format = last >> 32;
+    if (static_cast<uint32_t>(last) != crc32c(bytes)) return std::nullopt;
+    if (format == 0 || format == kSizeFormat) return Chunk{bytes, format == 0 ? size_t{7} : 8};
+    if (format != kHashFormat || bytes.size() < kTrailerBytes) return std::nullopt;
+    const uint64_t count_and_crc = take_number(), record_bytes = take_number();
+    return Chunk{bytes,
+                 kRecordNumbers,
+                 static_cast<int64_t>(count_and_crc >> 32),
+                 {static_cast<uint32_t>(count_and_crc), record_bytes}};
   }
-  return true;
+
+  // If `state` isn't null, it supplies what an old chunk lacks, except for corrupt records.
+  void visit(backend::Engine::Reader* state, absl::FunctionRef<void(const RecordSummary&)> visitor) const {
+    const size_t crc_bytes = record_numbers == kRecordNumbers ? sizeof(uint32_t) : 0;
+    uint64_t main = 0;
+    std::string key;
+    for (std::string_view rest = records; !rest.empty();) {
+      uint64_t numbers[kRecordNumbers] = {};
+      for (uint64_t& number : std::span(numbers, record_numbers)) CHECK(wire::consume_varint(rest, number));
+      const auto [step, sub, age, version, lease, shared, others, value_bytes, overhead] = numbers;
+      CHECK(shared <= key.size() && others <= rest.size() && crc_bytes <= rest.size() - others);
+      main += step;
+      key.erase(shared).append(rest.substr(crc_bytes, others));
+      RecordSummary record{.id = {{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1},
+                           .key = key,
+                           .created = static_cast<int64_t>(main - age),
+                           .version = static_cast<int64_t>(version),
+                           .lease = LeaseId(static_cast<int64_t>(lease)),
+                           .value_bytes = value_bytes,
+                           .checksum = {.bytes = overhead == 0 ? 0 : value_bytes + overhead / 2},
+                           .lacks_key = overhead % 2 == 1,
+                           .is_from_old_chunk = overhead == 0};
+      if (overhead != 0) {
+        std::memcpy(&record.checksum.crc, &rest.front(), sizeof(uint32_t));
+      } else if (KeyValueView pair; state != nullptr && read_pair(*state, record.id, pair).ok()) {
+        record.value_bytes = pair.value.size();
+        record.checksum = RecordsChecksum::of(record.id, pair.encoded);
+      }
+      rest.remove_prefix(crc_bytes + others);
+      visitor(record);
+    }
+  }
+
+  std::string_view records;
+  size_t record_numbers;
+  int64_t count = 0;
+  RecordsChecksum checksum = {};
+};
+
+// Returns false and visits nothing if the chunk is corrupt.
+bool visit_chunk(backend::Engine::Reader* state, std::string_view bytes,
+                 absl::FunctionRef<void(const RecordSummary&)> visit) {
+  const std::optional<Chunk> chunk = Chunk::parse(bytes);
+  if (chunk) chunk->visit(state, visit);
+  return chunk.has_value();
 }
 
 std::string key_after(std::string_view key) { return std::string(key) + '\0'; }
@@ -122,7 +177,8 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
           fmt::format("mvcc: the record of revision {}.{} is damaged", id.revision.main, id.revision.sub));
       return false;
     }
-    visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease, pair.value.size()});
+    visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease, pair.value.size(),
+           RecordsChecksum::of(id, value)});
     *bytes += value.size();
     return *bytes < bytes_max;
   });
@@ -130,24 +186,13 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
   return bytes;
 }
 
-// A record without a key is the empty one with which a restore raises the revision.
-size_t stored_bytes(const RecordSummary& record) {
-  if (record.id.tombstone || record.key.empty()) return encoded_size({.key = record.key});
-  const size_t others = encoded_size({.key = record.key,
-                                      .create_revision = Revision(record.created),
-                                      .mod_revision = Revision(record.id.revision.main),
-                                      .version = record.version,
-                                      .lease = record.lease});
-  return record.value_bytes == 0 ? others : others + 1 + wire::varint_size(record.value_bytes) + record.value_bytes;
-}
-
-bool list_records(std::string_view chunk, absl::FunctionRef<void(const RevisionKey&, size_t)> visit) {
-  bool has_sizes = false;
-  visit_chunk(nullptr, chunk, [&](const RecordSummary& record) {
-    has_sizes = !record.is_from_old_chunk;
-    if (has_sizes) visit(record.id, stored_bytes(record));
+bool list_records(std::string_view bytes, absl::FunctionRef<void(const RevisionKey&, size_t)> visit) {
+  const std::optional<Chunk> chunk = Chunk::parse(bytes);
+  if (!chunk || chunk->checksum.bytes == 0) return false;
+  chunk->visit(nullptr, [&](const RecordSummary& record) {
+    visit(record.id, record.checksum.bytes - backend::RevisionKeyBytes(record.id).view().size());
   });
-  return has_sizes;
+  return true;
 }
 
 int64_t revision_of(std::string_view prefix) {
@@ -164,10 +209,13 @@ const backend::RecordFormat kRecordFormat{.list_records = list_records, .revisio
 
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit) {
-  visit_chunk(nullptr, chunk, [&](const RecordSummary& record) { visit(record.id, record.key); });
+  visit_chunk(nullptr, chunk, [&](const RecordSummary& record) {
+    if (!record.lacks_key) visit(record.id, record.key);
+  });
 }
 
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
+                                         absl::FunctionRef<void(const absl::Status&)> on_lost_key,
                                          absl::FunctionRef<void(const RecordSummary&)> visit) {
   state.prefetch(Bucket::index);  // the chunks are spread over the file
   std::string from = first_revision_key();
@@ -176,7 +224,12 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   (void)state.take_error();  // the scan looks at one record more, which the snapshot may cover
   const auto count = [&](const RecordSummary& record) {
     ++records;
-    visit(record);
+    if (!record.lacks_key) return visit(record);
+    KeyValueView pair;
+    if (const absl::Status read = read_pair(state, record.id, pair); !read.ok()) on_lost_key(read);
+    RecordSummary with_key = record;
+    std::tie(with_key.key, with_key.lacks_key) = std::pair(pair.key, false);
+    visit(with_key);
   };
   absl::Status status;
   state.scan(Bucket::index, {}, {}, [&](std::string_view last, std::string_view chunk) {
@@ -192,6 +245,38 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
   if (!bytes.ok() || records == state.count(Bucket::key)) return bytes;
   return backend::corruption_error(
       fmt::format("mvcc: {} records were found instead of {}", records, state.count(Bucket::key)));
+}
+
+absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, bool uses_snapshot,
+                             ChecksumVisitor& visitor) {
+  const backend::RevisionKeyBytes first(from);
+  std::string next(first);
+  bool continues = true;
+  const auto read_records = [&](std::string_view end) {
+    state.skips_corrupt_values = true;
+    state.skipped_values = 0;
+    state.scan(Bucket::key, next, end, [&](std::string_view key, std::string_view value) {
+      RevisionKey id;
+      if (backend::parse_revision_key(key, id)) continues = visitor.on_record(id, RecordsChecksum::of(id, value), true);
+      return continues;
+    });
+    state.skips_corrupt_values = false;
+    if (state.skipped_values != 0) visitor.on_corrupt_record();
+  };
+  const auto visit_one_chunk = [&](std::string_view key, std::string_view bytes) {
+    const std::optional<Chunk> chunk = Chunk::parse(bytes);
+    if (RevisionKey last; !chunk || chunk->checksum.bytes == 0 || !backend::parse_revision_key(key, last))
+      read_records(key_after(key));
+    else if (next == first.view() || !visitor.on_chunk(last.revision, chunk->count, chunk->checksum))
+      chunk->visit(nullptr, [&](const RecordSummary& record) {
+        if (continues && record.id.revision >= from) continues = visitor.on_record(record.id, record.checksum, false);
+      });
+    next = key_after(key);
+    return continues && !state.has_error();
+  };
+  if (uses_snapshot) state.scan(Bucket::index, first, {}, visit_one_chunk);
+  if (continues && !state.has_error()) read_records({});
+  return state.take_error();
 }
 
 absl::StatusOr<bool> extend_index_snapshot(backend::Engine::Reader& state, uint64_t bytes_max,
@@ -228,7 +313,7 @@ backend::SideBatch upgrade_index_snapshot(backend::Engine::Reader& state, std::s
 
 absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::SideBatch& side) {
   if (side.erased.empty()) return absl::OkStatus();
-  const backend::RevisionKeyBytes first_erased(side.erased.front()), last_erased(side.erased.back());
+  const backend::RevisionKeyBytes first_erased(side.erased.front());
   ChunkWriter writer(side);
   auto erased = side.erased.begin();
   const auto keep_others = [&](const RecordSummary& record) {
@@ -236,7 +321,10 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
     if (erased == side.erased.end() || record.id < *erased) writer.add(record);
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
-    if (visit_chunk(&state, chunk, keep_others)) {
+    const bool is_affected = backend::RevisionKeyBytes(*erased).view() <= last;
+    if (!is_affected) {
+      writer.flush();
+    } else if (visit_chunk(&state, chunk, keep_others)) {
       coverage_probe<"mvcc.index_snapshot_compacted">();
       side.erased_chunks.emplace_back(last);
     } else {
@@ -244,7 +332,8 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
       writer.flush();
       side.puts.push_back({Bucket::index, std::string(last), {}});
     }
-    return last < last_erased.view();
+    while (erased != side.erased.end() && backend::RevisionKeyBytes(*erased).view() <= last) ++erased;
+    return erased != side.erased.end();
   });
   writer.flush();
   return state.take_error();

@@ -105,41 +105,83 @@ std::string_view key_prefix_of(std::string_view key, size_t prefix_bytes, size_t
   return key.substr(0, end);
 }
 
+std::string_view tree_end(std::string_view end) { return end == kNoEnd ? "" : end; }
+
+bool may_have_keys_at(const KeyTree::Summary& subtree, int64_t at) {
+  return subtree.usage.keys > 0 || subtree.newest > at;
+}
+
 }  // namespace
 
-KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found) const {
-  Step step = Step::end;
+KeyIndex::Step KeyIndex::scan(std::string& from, std::string_view end, int64_t at, KeyTree::Filter enters,
+                              KeyTree::Visitor visit) const {
+  const KeyVersions* last = nullptr;
   size_t visited = 0;
   prepare_scan(at);
   ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](const KeyVersions& entry) {
-    if (!before_end(entry.key(), end)) return false;
-    KeyVersions::State state;
-    if (entry.get(at, state) && !found(entry, state)) return false;
-    if (++visited < step_keys_) return true;
-    continue_behind(from, entry.key());
-    step = Step::more;
-    return false;
+  tree_.visit(from, tree_end(end), enters, [&](const KeyVersions& entry) {
+    last = &entry;
+    return visit(entry) && ++visited < step_keys_;
   });
-  return step;
+  if (last == nullptr || visited < step_keys_) return Step::end;
+  continue_behind(from, last->key());
+  return Step::more;
+}
+
+KeyIndex::Step KeyIndex::visit(std::string& from, std::string_view end, int64_t at, Found found,
+                               int64_t modified_from) const {
+  const auto enters = [&](const KeyTree::Summary& subtree, bool) {
+    return may_have_keys_at(subtree, at) && subtree.newest >= modified_from;
+  };
+  return scan(from, end, at, enters, [&](const KeyVersions& entry) {
+    KeyVersions::State state;
+    return !entry.get(at, state) || found(entry, state);
+  });
+}
+
+KeyIndex::Step KeyIndex::visit_back(std::string_view from, std::string& end, int64_t at, Found found) const {
+  std::string_view last;
+  size_t visited = 0;
+  const auto enters = [&](const KeyTree::Summary& subtree, bool) { return may_have_keys_at(subtree, at); };
+  const auto visit = [&](const KeyVersions& entry) {
+    last = entry.key();
+    KeyVersions::State state;
+    return (!entry.get(at, state) || found(entry, state)) && ++visited < step_keys_;
+  };
+  prepare_scan(at);
+  ReadLock lock(scan_mutex_);
+  tree_.visit(from, tree_end(end), enters, visit, KeyTree::Order::descending);
+  if (visited < step_keys_ || last <= kNoEnd) return Step::end;  // clients can't name a smaller key
+  end.assign(last);
+  return Step::more;
+}
+
+KeyIndex::Step KeyIndex::count_alive(std::string& from, std::string_view end, int64_t at, int64_t& count) const {
+  const auto enters = [&](const KeyTree::Summary& subtree, bool is_inside) {
+    if (!is_inside || subtree.newest > at) return true;
+    count += subtree.usage.keys;
+    return false;
+  };
+  return scan(from, end, at, enters, [&](const KeyVersions& entry) {
+    if (KeyVersions::State state; entry.get(at, state)) ++count;
+    return true;
+  });
 }
 
 KeyIndex::Step KeyIndex::count(std::string& from, std::string_view end, uint64_t& count) const {
-  const uint64_t last = count + step_keys_;
-  prepare_scan(INT64_MAX);
-  ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](const KeyVersions& entry) {
-    if (!before_end(entry.key(), end)) return false;
-    if (++count < last) return true;
-    continue_behind(from, entry.key());
-    return false;
-  });
-  return count == last ? Step::more : Step::end;
+  return scan(from, end, INT64_MAX, KeyTree::everything, [&](const KeyVersions&) { return ++count != 0; });
+}
+
+KeyIndex::Step KeyIndex::visit_changed(std::string& from, std::string_view end, int64_t first, int64_t last,
+                                       KeyTree::Visitor found) const {
+  const auto enters = [&](const KeyTree::Summary& subtree, bool) { return subtree.newest >= first; };
+  return scan(from, end.empty() ? from + '\0' : end, last, enters,
+              [&](const KeyVersions& entry) { return (entry.newest().main < first || found(entry)) && !end.empty(); });
 }
 
 Usage KeyIndex::usage(std::string_view from, std::string_view end) const {
   ReadLock lock(mutex_);
-  Usage sum = tree_.usage(from, end == std::string_view("\0", 1) ? "" : end);
+  Usage sum = tree_.usage(from, tree_end(end));
   for (const auto& [key, changes] : deferred_) {
     if (key < from || !before_end(key, end)) continue;
     if (const KeyVersions* entry = tree_.find(key))
@@ -162,7 +204,7 @@ KeyIndex::Step KeyIndex::visit_prefixes(std::string& from, std::string_view pref
   Usage sum;
   prepare_scan(INT64_MAX);
   ReadLock lock(scan_mutex_);
-  tree_.visit_above(from, 0, [&](const KeyVersions& entry) {
+  tree_.visit(from, {}, KeyTree::everything, [&](const KeyVersions& entry) {
     const std::string_view key = entry.key();
     if (key_prefix.empty() || !key.starts_with(key_prefix)) {
       if (!key.starts_with(prefix)) return false;
@@ -191,32 +233,25 @@ KeyIndex::Step KeyIndex::visit_prefixes(std::string& from, std::string_view pref
 
 KeyIndex::Step KeyIndex::visit_revised(std::string& from, std::string_view end, int64_t revisions,
                                        FoundUsage found) const {
-  Step step = Step::end;
-  size_t visited = 0;
-  prepare_scan(INT64_MAX);
-  ReadLock lock(scan_mutex_);
-  tree_.visit_above(from, revisions, [&](const KeyVersions& entry) {
-    if (!before_end(entry.key(), end)) return false;
+  const auto enters = [&](const KeyTree::Summary& subtree, bool) { return subtree.revisions_max > revisions; };
+  return scan(from, end, INT64_MAX, enters, [&](const KeyVersions& entry) {
     if (const Usage usage = entry.usage(); usage.revisions > revisions) found(entry.key(), usage);
-    if (++visited < step_keys_) return true;
-    continue_behind(from, entry.key());
-    step = Step::more;
-    return false;
+    return true;
   });
-  return step;
 }
 
-KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<RevisionPair>& kept) {
+KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<RevisionPair>& removed) {
   Step step = Step::end;
   size_t visited = 0;
   std::vector<std::string> dead;
   WriteLock no_scan(scan_mutex_);
   WriteLock lock(mutex_);
   merge_deferred();
-  tree_.update_from(from, [&](KeyVersions& entry) {
-    std::optional<RevisionPair> stays;
-    if (entry.compact(at, stays) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
-    if (stays) kept.push_back(*stays);
+  const auto has_history = [](const KeyTree::Summary& subtree, bool) {
+    return subtree.usage.revisions > subtree.usage.keys;
+  };
+  tree_.update_from(from, has_history, [&](KeyVersions& entry) {
+    if (entry.compact(at, removed) == KeyVersions::Left::nothing) dead.emplace_back(entry.key());
     if (++visited < step_keys_) return true;
     continue_behind(from, entry.key());
     step = Step::more;
@@ -227,18 +262,10 @@ KeyIndex::Step KeyIndex::compact(std::string& from, int64_t at, std::vector<Revi
 }
 
 KeyIndex::Step KeyIndex::keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const {
-  Step step = Step::end;
-  size_t visited = 0;
-  prepare_scan(at);
-  ReadLock lock(scan_mutex_);
-  tree_.visit(from, [&](const KeyVersions& entry) {
-    if (auto stays = entry.keep(at)) kept.push_back(*stays);
-    if (++visited < step_keys_) return true;
-    continue_behind(from, entry.key());
-    step = Step::more;
-    return false;
+  return scan(from, kNoEnd, at, KeyTree::everything, [&](const KeyVersions& entry) {
+    if (const auto stays = entry.keep(at)) kept.push_back(*stays);
+    return true;
   });
-  return step;
 }
 
 void KeyIndex::restore(const std::string_view* keys, const Record* records, size_t count,
@@ -290,7 +317,7 @@ void KeyIndex::check() const {
 void KeyIndex::visit_entries(KeyTree::Visitor visit) const {
   prepare_scan(INT64_MAX);
   ReadLock lock(mutex_);
-  tree_.visit({}, visit);
+  tree_.visit({}, {}, KeyTree::everything, visit);
 }
 
 }  // namespace holdfast::mvcc

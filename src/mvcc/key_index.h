@@ -52,9 +52,19 @@ class KeyIndex {
   // alive at `at`. `found` runs under the lock and must be short; it returns false to end the scan. If the result is
   // Step::more, `from` is set to where the next step must start.
   using Found = absl::FunctionRef<bool(const KeyVersions&, const KeyVersions::State&)>;
-  Step visit(std::string& from, std::string_view end, int64_t at, Found found) const;
+  // It may skip keys that were last modified before `modified_from`.
+  Step visit(std::string& from, std::string_view end, int64_t at, Found found, int64_t modified_from = 0) const;
+  // Like visit(), but in descending order, so it is `end` that moves.
+  Step visit_back(std::string_view from, std::string& end, int64_t at, Found found) const;
+  // Takes one step like visit(), but only adds the number of keys to `count`. It looks only at the ends of the range, and
+  // at the leaves that have changed after `at`.
+  Step count_alive(std::string& from, std::string_view end, int64_t at, int64_t& count) const;
   // Takes one step like visit(), but only adds the number of keys to `count`, including deleted keys.
   Step count(std::string& from, std::string_view end, uint64_t& count) const;
+  // Takes one step like visit(), and reports the keys that have changed at revision `first` or later. They have all
+  // their changes up to `last`. An empty `end` selects only the key `from`.
+  Step visit_changed(std::string& from, std::string_view end, int64_t first, int64_t last,
+                     KeyTree::Visitor found) const;
 
   // Returns the total Usage of the keys in [from, end), in logarithmic time. It doesn't wait for scans.
   Usage usage(std::string_view from, std::string_view end) const;
@@ -70,10 +80,9 @@ class KeyIndex {
   // Takes one step like visit(), and reports each key that has more than `revisions` revisions.
   Step visit_revised(std::string& from, std::string_view end, int64_t revisions, FoundUsage found) const;
 
-  // One step of a compaction: removes the revisions that aren't needed at `at` or later, and appends those <= `at` that
-  // must stay to `kept`.
-  Step compact(std::string& from, int64_t at, std::vector<RevisionPair>& kept);
-  // Like compact(), but changes nothing and leaves out tombstones; see KeyVersions::keep.
+  // One step of a compaction; see KeyVersions::compact(). It looks only at the leaves that have history.
+  Step compact(std::string& from, int64_t at, std::vector<RevisionPair>& removed);
+  // Takes one step over all keys, and appends the results of KeyVersions::keep().
   Step keep(std::string& from, int64_t at, std::vector<RevisionPair>& kept) const;
 
   // Adds records that were read from the backend, in the order of their revisions. Calls `ignored` for the tombstone of
@@ -110,6 +119,8 @@ class KeyIndex {
   void merge_deferred() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Makes sure that the tree has all changes up to `at`.
   void prepare_scan(int64_t at) const;
+  // Takes one step of a scan that needs the changes up to `at`.
+  Step scan(std::string& from, std::string_view end, int64_t at, KeyTree::Filter enters, KeyTree::Visitor visit) const;
   bool restore_one(KeyVersions& entry, const Record& record) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const size_t step_keys_;
@@ -124,9 +135,10 @@ class KeyIndex {
   std::atomic<int64_t> alive_ = 0, written_bytes_ = 0;
 };
 
-// Returns true if `key` is before `end`. An `end` of "\0" means no end (KV-02).
-inline bool before_end(std::string_view key, std::string_view end) {
-  return (end.size() == 1 && end[0] == '\0') || key < end;
-}
+// The end of a range that contains all keys from its beginning on (KV-02).
+inline constexpr std::string_view kNoEnd("\0", 1);
+
+// Returns true if `key` is before `end`.
+inline bool before_end(std::string_view key, std::string_view end) { return end == kNoEnd || key < end; }
 
 }  // namespace holdfast::mvcc

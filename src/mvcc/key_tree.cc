@@ -11,7 +11,7 @@ namespace holdfast::mvcc {
 namespace {
 
 // Entries are scattered in memory, so a scan loads them before they are needed.
-constexpr size_t kAhead = 8;
+constexpr size_t kAhead = 12;
 
 size_t common_prefix(std::string_view a, std::string_view b) {
   const size_t limit = std::min(a.size(), b.size());
@@ -113,6 +113,11 @@ void close_gap(T* row, size_t position, size_t count) {
   std::move(row + position + 1, row + count, row + position);
 }
 
+KeyTree::Summary summary_of(const KeyVersions& entry) {
+  const Usage usage = entry.usage();
+  return {usage, usage.revisions, entry.newest().main};
+}
+
 }  // namespace
 
 struct KeyTree::Node {
@@ -121,24 +126,20 @@ struct KeyTree::Node {
   uint32_t skip = 0;   // number of leading bytes that all keys share, at least
   uint32_t heads[kFanout];
   Node* parent = nullptr;
-  Usage usage;
-  int64_t revisions_max = 0;  // no key below has more
+  Summary summary;
 
-  void add(const Usage& more, int64_t revisions) {
-    usage += more;
-    revisions_max = std::max(revisions_max, revisions);
-  }
   explicit Node(uint16_t l) : level(l) {}
   // Loads the whole node into the cache. A binary search would wait for one cache line after the other.
-  void prefetch(size_t bytes = sizeof(Node)) const {
+  void prefetch() const {
     constexpr size_t kLineBytes = 64;
-    for (size_t at = 0; at < bytes; at += kLineBytes) __builtin_prefetch(reinterpret_cast<const char*>(this) + at);
+    for (size_t at = 0; at < sizeof(Node); at += kLineBytes)
+      __builtin_prefetch(reinterpret_cast<const char*>(this) + at);
   }
 };
 
 struct KeyTree::Leaf : Node {
   KeyVersions* entries[kFanout];  // owned
-  Leaf* next = nullptr;
+  bool is_last = true;            // of the tree
 
   struct Keys {
     KeyVersions* const* entries;
@@ -250,18 +251,15 @@ void KeyTree::prefetch(const std::string_view* keys, size_t count) const {
 
 // Also makes the node the parent of its children.
 void KeyTree::recount(Node& node) {
-  node.usage = {};
-  node.revisions_max = 0;
+  node.summary = {};
   if (node.level == 0) {
-    for (const KeyVersions* entry : std::span(static_cast<Leaf&>(node).entries, node.count)) {
-      const Usage usage = entry->usage();
-      node.add(usage, usage.revisions);
-    }
+    for (const KeyVersions* entry : std::span(static_cast<Leaf&>(node).entries, node.count))
+      node.summary.add(summary_of(*entry));
     return;
   }
   for (Node* child : std::span(static_cast<Inner&>(node).children, node.count + 1)) {
     child->parent = &node;
-    node.add(child->usage, child->revisions_max);
+    node.summary.add(child->summary);
   }
 }
 
@@ -269,8 +267,9 @@ void KeyTree::update(std::string_view key, absl::FunctionRef<void(KeyVersions&)>
   const auto [leaf, entry] = find_or_insert(key, expected);
   const Usage before = entry->usage();
   change(*entry);
-  const Usage after = entry->usage(), growth = after - before;
-  for (Node* node = leaf; node != nullptr; node = node->parent) node->add(growth, after.revisions);
+  Summary growth = summary_of(*entry);
+  growth.usage = growth.usage - before;
+  for (Node* node = leaf; node != nullptr; node = node->parent) node->summary.add(growth);
 }
 
 KeyTree::Place KeyTree::find_or_insert(std::string_view key, Expected expected) {
@@ -320,10 +319,10 @@ KeyTree::Place KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split
   ++size_;
   if (leaf.count == kFanout) {
     auto* right = new Leaf;
-    right->next = std::exchange(leaf.next, right);
+    right->is_last = std::exchange(leaf.is_last, false);
     split.right = right;
     // If keys are inserted in ascending order, leave the old leaf full.
-    const size_t middle = i == kFanout && right->next == nullptr ? kFanout : kFanout / 2;
+    const size_t middle = i == kFanout && right->is_last ? kFanout : kFanout / 2;
     right->count = static_cast<uint16_t>(kFanout - middle);
     std::copy(leaf.entries + middle, leaf.entries + kFanout, right->entries);
     leaf.count = static_cast<uint16_t>(middle);
@@ -398,7 +397,7 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
     const size_t i = leaf->row().lower_bound(key, leaf->count);
     if (i == leaf->count || leaf->entries[i]->key() != key) return false;
     for (Node* above = leaf; above != nullptr; above = above->parent)
-      above->usage = above->usage - leaf->entries[i]->usage();
+      above->summary.usage = above->summary.usage - leaf->entries[i]->usage();
     KeyVersions::destroy(leaf->entries[i]);
     close_gap(leaf->entries, i, leaf->count);
     close_gap(leaf->heads, i, leaf->count);
@@ -446,79 +445,67 @@ void KeyTree::merge_leaves(Inner& inner, size_t left) {
   auto* b = static_cast<Leaf*>(inner.children[left + 1]);
   std::copy(b->entries, b->entries + b->count, a->entries + a->count);
   a->count = static_cast<uint16_t>(a->count + b->count);
-  a->next = b->next;
-  a->add(b->usage, b->revisions_max);
+  a->is_last = b->is_last;
+  a->summary.add(b->summary);
   a->row().recompute(a->count);
   remove_child(inner, left);
   delete b;
 }
 
-void KeyTree::visit(std::string_view from, Visitor visit) const {
-  Leaf* leaf = leaf_for(from);
-  size_t i = leaf->row().lower_bound(from, leaf->count);
-  for (; leaf != nullptr; leaf = leaf->next, i = 0) {
-    for (; i < leaf->count; ++i) {
-      if (i + kAhead < leaf->count) __builtin_prefetch(leaf->entries[i + kAhead]);
-      if (!visit(*leaf->entries[i])) return;
+struct KeyTree::Traversal {
+  Filter enters;
+  absl::FunctionRef<bool(KeyVersions&)> visit;
+  Order order = Order::ascending;
+  bool recounts = false;
+
+  // Returns the position that comes `n`th in [first, end).
+  size_t nth(size_t n, size_t first, size_t end) const { return order == Order::ascending ? first + n : end - 1 - n; }
+};
+
+// A bound is empty if it lies outside of the node. Returns false if the visitor has ended the traversal.
+bool KeyTree::traverse(Node& node, std::string_view from, std::string_view end, const Traversal& traversal) {
+  if (!traversal.enters(node.summary, from.empty() && end.empty())) return true;
+  bool continues = true;
+  if (node.level > 0) {
+    auto& inner = static_cast<Inner&>(node);
+    const size_t first = from.empty() ? 0 : inner.child_for(from),
+                 last = end.empty() ? inner.count : inner.child_for(end);
+    for (size_t n = 0; continues && first + n <= last; ++n) {
+      const size_t i = traversal.nth(n, first, last + 1);
+      continues = traverse(*inner.children[i], i == first ? from : "", i == last ? end : "", traversal);
     }
-  }
-}
-
-void KeyTree::visit_above(std::string_view from, int64_t revisions, Visitor visit) const {
-  visit_below(root_, from, revisions, visit);
-}
-
-bool KeyTree::visit_below(Node* node, std::string_view from, int64_t revisions, Visitor visit) {
-  if (node->revisions_max <= revisions) return true;
-  if (node->level > 0) {
-    auto& inner = *static_cast<Inner*>(node);
-    for (size_t i = inner.child_for(from); i <= inner.count; ++i)
-      if (!visit_below(inner.children[i], std::exchange(from, {}), revisions, visit)) return false;
-    return true;
-  }
-  auto& leaf = *static_cast<Leaf*>(node);
-  const auto entry_at = [&](size_t i) {
-    if (i < leaf.count) return leaf.entries[i];
-    return leaf.next != nullptr && i - leaf.count < leaf.next->count ? leaf.next->entries[i - leaf.count]
-                                                                     : leaf.entries[0];
-  };
-  if (leaf.next != nullptr) leaf.next->prefetch(sizeof(Leaf));
-  for (size_t i = from.empty() ? 0 : leaf.row().lower_bound(from, leaf.count); i < leaf.count; ++i) {
-    entry_at(i + 2 * kAhead)->prefetch();
-    if (leaf.revisions_max > 1) entry_at(i + kAhead)->prefetch_history();
-    if (!visit(*leaf.entries[i])) return false;
-  }
-  return true;
-}
-
-void KeyTree::update_from(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> change) {
-  Leaf* leaf = leaf_for(from);
-  size_t i = leaf->row().lower_bound(from, leaf->count);
-  for (bool continues = true; continues; leaf = leaf->next, i = 0) {
-    for (; continues && i < leaf->count; ++i) {
-      if (i + kAhead < leaf->count) __builtin_prefetch(leaf->entries[i + kAhead]);
-      continues = change(*leaf->entries[i]);
-    }
-    recount(*leaf);
-    continues = continues && leaf->next != nullptr;
-    if (continues && leaf->next->parent == leaf->parent) continue;
-    for (Node* node = leaf->parent; node != nullptr; node = node->parent) recount(*node);
-  }
-}
-
-Usage KeyTree::usage_below(Node* node, std::string_view from, std::string_view end) {
-  if (from.empty() && end.empty()) return node->usage;
-  Usage sum;
-  if (node->level == 0) {
-    auto& leaf = *static_cast<Leaf*>(node);
+  } else {
+    auto& leaf = static_cast<Leaf&>(node);
+    const size_t first = from.empty() ? 0 : leaf.row().lower_bound(from, leaf.count);
     const size_t behind = end.empty() ? leaf.count : leaf.row().lower_bound(end, leaf.count);
-    for (size_t i = leaf.row().lower_bound(from, leaf.count); i < behind; ++i) sum += leaf.entries[i]->usage();
-    return sum;
+    for (size_t n = 0, loaded = 0; continues && first + n < behind; ++n) {
+      for (; loaded <= n + kAhead && first + loaded < behind; ++loaded)
+        leaf.entries[traversal.nth(loaded, first, behind)]->prefetch();
+      continues = traversal.visit(*leaf.entries[traversal.nth(n, first, behind)]);
+    }
   }
-  auto& inner = *static_cast<Inner*>(node);
-  const size_t last = end.empty() ? inner.count : inner.child_for(end);
-  for (size_t i = inner.child_for(from); i <= last; ++i)
-    sum += usage_below(inner.children[i], std::exchange(from, {}), i == last ? end : std::string_view());
+  if (traversal.recounts) recount(node);
+  return continues;
+}
+
+void KeyTree::visit(std::string_view from, std::string_view end, Filter enters, Visitor visit, Order order) const {
+  traverse(*root_, from, end, {enters, visit, order});
+}
+
+void KeyTree::update_from(std::string_view from, Filter enters, absl::FunctionRef<bool(KeyVersions&)> change) {
+  traverse(*root_, from, {}, {.enters = enters, .visit = change, .recounts = true});
+}
+
+Usage KeyTree::usage(std::string_view from, std::string_view end) const {
+  Usage sum;
+  const auto enters = [&](const Summary& subtree, bool is_inside) {
+    if (is_inside) sum += subtree.usage;
+    return !is_inside;
+  };
+  visit(from, end, enters, [&](const KeyVersions& entry) {
+    sum += entry.usage();
+    return true;
+  });
   return sum;
 }
 
@@ -527,19 +514,14 @@ void KeyTree::check() const {
   size_t count = 0;
   check_below(root_, {}, {}, 1, leaf_depth, count);
   CHECK(count == size_);
-  size_t linked = 0;
-  std::string_view last;
-  visit({}, [&](const KeyVersions& entry) {
-    CHECK(linked == 0 || last < entry.key());
-    last = entry.key();
-    ++linked;
-    return true;
-  });
-  CHECK(linked == size_);
 }
 
 void KeyTree::check_below(const Node* node, std::string_view low, std::string_view high, size_t depth,
                           size_t& leaf_depth, size_t& count) const {
+  const auto check_summary = [&](const Summary& exact) {
+    const Summary& stored = node->summary;
+    CHECK(exact.usage == stored.usage && exact.revisions_max <= stored.revisions_max && exact.newest <= stored.newest);
+  };
   auto check_row = [&](auto row) {
     for (size_t i = 0; i < node->count; ++i) {
       const std::string_view key = row.keys[i];
@@ -556,17 +538,17 @@ void KeyTree::check_below(const Node* node, std::string_view low, std::string_vi
     count += leaf->count;
     Leaf copy = *leaf;
     recount(copy);
-    CHECK(copy.usage == leaf->usage && copy.revisions_max <= leaf->revisions_max);
+    check_summary(copy.summary);
     return check_row(leaf->row());
   }
   auto* inner = const_cast<Inner*>(static_cast<const Inner*>(node));
   check_row(inner->row());
-  Usage sum;
+  Summary sum;
   for (const Node* child : std::span(inner->children, inner->count + 1)) {
-    CHECK(child->parent == inner && child->revisions_max <= inner->revisions_max);
-    sum += child->usage;
+    CHECK(child->parent == inner);
+    sum.add(child->summary);
   }
-  CHECK(sum == inner->usage);
+  check_summary(sum);
   for (size_t i = 0; i <= inner->count; ++i) {
     check_below(inner->children[i], i == 0 ? low : std::string_view(inner->separators[i - 1]),
                 i == inner->count ? high : std::string_view(inner->separators[i]), depth + 1, leaf_depth, count);

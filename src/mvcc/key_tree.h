@@ -5,9 +5,10 @@
 // the next four bytes of each key (its "head") next to the pointers. A search then mostly stays inside the nodes and
 // follows only the last pointer.
 //
-// Each node also has the Usage of all keys below it, so entries may only be changed through update() and update_from().
+// Each node also has a Summary of all keys below it, so entries may only be changed through update() and update_from().
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -39,16 +40,32 @@ class KeyTree {
   enum class Expected : uint8_t { there, absent };
   void update(std::string_view key, absl::FunctionRef<void(KeyVersions&)> change, Expected expected = Expected::there);
   void erase(std::string_view key);
-  // Visits keys >= from, ascending, until `visit` returns false.
+
+  struct Summary {
+    Usage usage;
+    // These two are upper bounds.
+    int64_t revisions_max = 0;  // of one key
+    int64_t newest = 0;         // main revision
+
+    void add(const Summary& more) {
+      usage += more.usage;
+      revisions_max = std::max(revisions_max, more.revisions_max);
+      newest = std::max(newest, more.newest);
+    }
+  };
+  // Returns false to skip a subtree. `is_inside`: all its keys are in the range of the traversal.
+  using Filter = absl::FunctionRef<bool(const Summary&, bool is_inside)>;
+  static bool everything(const Summary&, bool) { return true; }
   using Visitor = absl::FunctionRef<bool(const KeyVersions&)>;
-  void visit(std::string_view from, Visitor visit) const;
-  // Like visit(), but may skip keys that have at most `revisions` revisions, and prefetches what KeyVersions::usage()
-  // reads.
-  void visit_above(std::string_view from, int64_t revisions, Visitor visit) const;
+  enum class Order : uint8_t { ascending, descending };
+  // Visits the keys in [from, end), except for those in skipped subtrees, until `visit` returns false. An empty `end`
+  // means no upper bound.
+  void visit(std::string_view from, std::string_view end, Filter enters, Visitor visit,
+             Order order = Order::ascending) const;
   // Like visit(), but `change` may change the entries.
-  void update_from(std::string_view from, absl::FunctionRef<bool(KeyVersions&)> change);
+  void update_from(std::string_view from, Filter enters, absl::FunctionRef<bool(KeyVersions&)> change);
   // Returns the total Usage of the keys in [from, end), in logarithmic time. An empty `end` means no upper bound.
-  Usage usage(std::string_view from, std::string_view end) const { return usage_below(root_, from, end); }
+  Usage usage(std::string_view from, std::string_view end) const;
 
   // For tests: aborts the process if the tree's invariants don't hold.
   void check() const;
@@ -71,8 +88,8 @@ class KeyTree {
 
   static void destroy(Node* node);
   static void recount(Node& node);
-  static Usage usage_below(Node* node, std::string_view from, std::string_view end);
-  static bool visit_below(Node* node, std::string_view from, int64_t revisions, Visitor visit);
+  struct Traversal;
+  static bool traverse(Node& node, std::string_view from, std::string_view end, const Traversal& traversal);
   Place find_or_insert(std::string_view key, Expected expected);
   Leaf* likely_leaf_for(std::string_view key) const;
   Leaf* leaf_for(std::string_view key) const;

@@ -71,14 +71,24 @@ class KeptRevisions {
     ++next_;
     return true;
   }
-  // True if contains() was never called for some kept revision below its last argument.
-  bool has_skipped() const { return found_ != next_; }
   bool has_found_all() const { return found_ == revisions_.size(); }
   bool empty() const { return revisions_.empty(); }
 
  private:
   const std::vector<RevisionPair>& revisions_;
   size_t next_ = 0, found_ = 0;
+};
+
+// The CRC-32C and the size of consecutive records of Bucket::key, each as its key followed by its value.
+struct RecordsChecksum {
+  static RecordsChecksum of(const RevisionKey& key, std::string_view value) {
+    const backend::RevisionKeyBytes key_bytes(key);
+    return {crc32c_extend(crc32c(key_bytes), value), key_bytes.view().size() + value.size()};
+  }
+  void append(const RecordsChecksum& next) { *this = {crc32c_concat(crc, next.crc, next.bytes), bytes + next.bytes}; }
+
+  uint32_t crc = 0;
+  uint64_t bytes = 0;
 };
 
 // Computes the hash over the records of Bucket::key. Members compare it to find differences between their stores
@@ -93,18 +103,22 @@ class RevisionHash {
       : compact_revision_(compact_revision), revision_(revision), crc_(crc32c(backend::name(backend::Bucket::key))) {}
 
   // `is_kept`: the record is among the KeptRevisions of a compaction at `revision`. `nothing_kept`: that list is empty.
-  void add(const RevisionKey& key, std::string_view value, bool is_kept, bool nothing_kept) {
+  bool includes(const RevisionKey& key, bool is_kept, bool nothing_kept) const {
     const int64_t main = key.revision.main;
-    if (main > revision_) return;
-    if (main <= compact_revision_ && !nothing_kept && !is_kept) return;
-    if (main == compact_revision_ && key.tombstone) return;
-    crc_ = crc32c_extend(crc32c_extend(crc_, backend::RevisionKeyBytes(key)), value);
+    return main <= revision_ && (main > compact_revision_ || nothing_kept || is_kept) &&
+           !(main == compact_revision_ && key.tombstone);
   }
+  void add(const RevisionKey& key, std::string_view value, bool is_kept, bool nothing_kept) {
+    if (includes(key, is_kept, nothing_kept))
+      crc_ = crc32c_extend(crc32c_extend(crc_, backend::RevisionKeyBytes(key)), value);
+  }
+  // Adds records for which includes() is true.
+  void add(const RecordsChecksum& records) { crc_ = crc32c_concat(crc_, records.crc, records.bytes); }
   uint32_t value() const { return crc_; }
 
  private:
-  const int64_t compact_revision_;
-  const int64_t revision_;
+  int64_t compact_revision_;
+  int64_t revision_;
   uint32_t crc_;
 };
 

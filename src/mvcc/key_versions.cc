@@ -5,6 +5,7 @@
 #include <new>
 
 #include "base/check.h"
+#include "base/mutant.h"
 
 namespace holdfast::mvcc {
 
@@ -111,22 +112,35 @@ std::optional<size_t> KeyVersions::newest_at(int64_t at) const {
   return static_cast<size_t>(after - 1 - revisions.begin());
 }
 
-KeyVersions::Left KeyVersions::compact(int64_t at, std::optional<RevisionPair>& kept) {
-  kept.reset();
+void KeyVersions::visit_changes(int64_t from, absl::FunctionRef<bool(const Change&)> visit) const {
+  if (mod_main_ < from) return;
+  const std::optional<size_t> before = newest_at(from - 1);
+  Past last = before ? at_position(*before) : Past{.tombstone = 1};
+  int64_t previous_bytes = 0;
+  for (size_t i = before ? *before + 1 : 0; i < revision_count(); ++i) {
+    const Past change = at_position(i);
+    if (change.main != last.main) previous_bytes = last.tombstone ? 0 : revision_bytes(key_bytes_, last.value_bytes);
+    if (!visit({{{change.main, change.sub}, change.tombstone != 0},
+                revision_bytes(key_bytes_, change.value_bytes),
+                previous_bytes}))
+      return;
+    last = change;
+  }
+}
+
+KeyVersions::Left KeyVersions::compact(int64_t at, std::vector<RevisionPair>& removed) {
   const std::optional<size_t> newest = newest_at(at);
   if (!newest) return Left::something;
   const Past old = at_position(*newest);
-  if (old.tombstone && old.main < at) {
-    const Left left = *newest + 1 == revision_count() ? Left::nothing : Left::something;
-    drop_before(*newest + 1);
-    return left;
-  }
-  kept = RevisionPair{old.main, old.sub};
-  // The backend keeps all records of `at`, so a restart would count them again.
-  size_t first = *newest;
-  while (first > 0 && at_position(first - 1).main == at) --first;
-  drop_before(first);
-  return Left::something;
+  size_t first_kept = *newest + (old.tombstone ? 1 : 0);
+  // Watchers may start at `at`, so even the changes stay that this revision has overwritten itself.
+  while (first_kept > 0 && at_position(first_kept - 1).main == at &&
+         (first_kept > *newest || !mutant("mvcc.compaction_drops_overwritten_change")))
+    --first_kept;
+  for (size_t i = 0; i < first_kept; ++i) removed.push_back({at_position(i).main, at_position(i).sub});
+  const Left left = first_kept == revision_count() ? Left::nothing : Left::something;
+  drop_before(first_kept);
+  return left;
 }
 
 std::optional<RevisionPair> KeyVersions::keep(int64_t at) const {

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "absl/container/inlined_vector.h"
+#include "absl/functional/function_ref.h"
 #include "backend/engine.h"
 #include "mvcc/usage.h"
 
@@ -60,13 +61,12 @@ class KeyVersions {
   void restore_tombstone(RevisionPair modified);
 
   enum class Left : uint8_t { something, nothing };
-  // Removes the revisions that aren't needed to read at `at` or later. `kept` returns the revision <= `at` that stays,
-  // if there is one; its record must stay too. A tombstone exactly at `at` stays (KV-30). If the result is `nothing`,
-  // the caller must remove the entry.
+  // Removes the revisions that aren't needed to read at `at` or later, and appends them to `removed`. All changes
+  // exactly at `at` stay, even a tombstone (KV-30). If the result is `nothing`, the caller must remove the entry.
   // If one transaction deleted the key and put it again, the put stays. etcd keeps the tombstone in this case, loses
   // the value, and crashes when the key is read.
-  Left compact(int64_t at, std::optional<RevisionPair>& kept);
-  // Returns what compact(at) would keep, but never a tombstone: hashes leave it out (BKT-13, VD-07).
+  Left compact(int64_t at, std::vector<RevisionPair>& removed);
+  // Returns the newest revision <= `at`, unless it is a tombstone: hashes leave it out (BKT-13, VD-07).
   std::optional<RevisionPair> keep(int64_t at) const;
 
   size_t revision_count() const { return (older_ ? older_->revisions.size() : 0) + 1; }
@@ -76,8 +76,15 @@ class KeyVersions {
     return {ended_ ? 0 : 1, static_cast<int64_t>(revision_count()), ended_ ? 0 : newest,
             newest + (older_ ? older_->bytes : 0)};
   }
-  // Loads what usage() needs besides the entry.
-  void prefetch_history() const { __builtin_prefetch(older_.get()); }
+
+  // A put or a delete. The sizes are those of revision_bytes().
+  struct Change {
+    backend::RevisionKey id;
+    int64_t bytes;
+    int64_t previous_bytes;  // of the pair at the main revision before; 0 if there is none
+  };
+  // Visits the changes from main revision `from` on, in order, until `visit` returns false.
+  void visit_changes(int64_t from, absl::FunctionRef<bool(const Change&)> visit) const;
 
  private:
   struct Past {

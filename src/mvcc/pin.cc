@@ -104,17 +104,17 @@ Pin::Reader::Reader(Pin& pin, For purpose) : lock_(pin.mutex_), core_(pin.core_)
 
 absl::Status Pin::Reader::status() const {
   if (core_ == nullptr) return revoked();
-  return has_seen_corruption_ ? backend::corrupt_read_error() : absl::OkStatus();
+  return failure_;
 }
 
 const Thresholds& Pin::Reader::thresholds() const { return core_->options.thresholds; }
 
 backend::ReadView& Pin::Reader::view() { return view_ ? *view_ : view_.emplace(core_->backend.view()); }
 
-KeyValueView Pin::Reader::get(RevisionPair record) {
+KeyValueView Pin::Reader::get(RevisionPair record, bool tombstone) {
   KeyValueView found;
-  if (StoreCore::read(view(), record, found)) return found;
-  has_seen_corruption_ = true;
+  if (StoreCore::read(view(), {record, tombstone}, found)) return found;
+  failure_.Update(view().status());
   return {};
 }
 
@@ -124,7 +124,8 @@ std::optional<RevisionPair> Pin::Reader::find(std::string_view key, Revision at)
   return state.modified;
 }
 
-bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit) {
+bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit,
+                            Revision modified_from) {
   if (end.empty()) {
     KeyVersions::State state;
     return core_->index.get(from, at.value, state) && !visit(indexed_pair(from, state), state.modified);
@@ -132,11 +133,12 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
   // The keys are copied, because `visit` must not run under the index's lock.
   std::vector<std::pair<KeyVersions::State, size_t>> found;
   std::string keys;
-  const auto step = core_->index.visit(from, end, at.value, [&](const KeyVersions& entry, const auto& state) {
+  const auto take = [&](const KeyVersions& entry, const auto& state) {
     found.emplace_back(state, entry.key().size());
     keys.append(entry.key());
     return keys.size() < thresholds().piece_bytes;
-  });
+  };
+  const auto step = core_->index.visit(from, end, at.value, take, modified_from.value);
   if (const int64_t count = std::min<int64_t>(expected_, std::ssize(found)); count > 0) {
     expected_ -= count;
     view().prefetch(static_cast<size_t>(count), [&](size_t i) { return found[i].first.modified; });
@@ -155,9 +157,15 @@ bool Pin::Reader::scan_keys(std::string& from, std::string_view end, Revision at
   return true;
 }
 
-absl::Status Pin::Reader::scan_changes(RevisionPair from, Revision to,
-                                       absl::FunctionRef<bool(const Change&)> visit) const {
-  return core_->visit_changes(from, to.value, visit);
+int64_t Pin::Reader::count_keys(std::string_view from, std::string_view end, Revision at,
+                                limits::StopToken* stop) const {
+  if (end.empty()) return find(from, at) ? 1 : 0;
+  return core_->counter.count(from, end, at.value, core_->current.load(), stop).value_or(0);
+}
+
+std::string Pin::Reader::start_of_last(std::string_view from, std::string_view end, Revision at, int64_t count,
+                                       limits::StopToken* stop) const {
+  return end.empty() ? std::string(from) : core_->start_of_last(from, std::string(end), at.value, count, stop);
 }
 
 std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
@@ -173,10 +181,12 @@ std::shared_ptr<Pin> Pins::add(StoreCore& core, Revision revision) {
 
 std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
   std::vector<std::shared_ptr<Pin>> found;  // shared with their responses
-  const MutexLock lock(mutex_);
-  for (const std::weak_ptr<Pin>& weak : pins_)
-    if (auto pin = weak.lock(); pin != nullptr && pin->revision() < revision && !pin->is_revoked())
-      found.push_back(std::move(pin));
+  {
+    const MutexLock lock(mutex_);
+    for (const std::weak_ptr<Pin>& weak : pins_)
+      if (auto pin = weak.lock(); pin != nullptr && pin->revision() < revision) found.push_back(std::move(pin));
+  }
+  std::erase_if(found, [](const auto& pin) { return pin->is_revoked(); });  // may wait for a read from the disk
   return found;
 }
 
@@ -213,6 +223,20 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
     }
   }
   return clearance;
+}
+
+void Pins::retain(std::weak_ptr<const std::atomic<Revision>> oldest) {
+  const MutexLock lock(mutex_);
+  std::erase_if(retained_, [](const auto& weak) { return weak.expired(); });
+  retained_.push_back(std::move(oldest));
+}
+
+bool Pins::retains_below(Revision revision) {
+  const MutexLock lock(mutex_);
+  return std::ranges::any_of(retained_, [&](const auto& weak) {
+    const auto oldest = weak.lock();
+    return oldest != nullptr && oldest->load() < revision;
+  });
 }
 
 bool Pins::any() {

@@ -52,14 +52,18 @@ class Pin {
     // and a compaction waits longer before it revokes an active pin.
     enum class For : uint8_t { client, saving };
     explicit Reader(Pin& pin, For purpose = For::client);
-    // UNAVAILABLE if the pin was revoked. No other method may be called then. backend::corrupt_read_error() after
-    // get() has failed.
+    // UNAVAILABLE if the pin was revoked. No other method may be called then. After get() has failed, the error
+    // of backend::ReadView.
     absl::Status status() const;
     const Thresholds& thresholds() const;
 
     // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(). If it is
     // corrupt, returns an empty pair; see status().
-    KeyValueView get(RevisionPair record);
+    KeyValueView get(RevisionPair record, bool tombstone = false);
+    // Makes get() fail instead of waiting for the disk, until release_records(). Call it before the first read.
+    void forbid_blocking() { view().forbid_blocking(); }
+    // See backend::ReadView.
+    void prefetch(size_t count, absl::FunctionRef<RevisionPair(size_t)> record) { view().prefetch(count, record); }
     // Makes scan_keys() load the records of its next `count` keys ahead of get().
     void expect_records(int64_t count) { expected_ = count; }
     // Lets the database reuse its pages. A long read should call it often.
@@ -71,9 +75,13 @@ class Pin {
     // those of RangeKind::keys_only. If `visit` returns false, its key is left for the next call. Returns false at the
     // end of the range; otherwise `from` is where to continue.
     using KeyVisitor = absl::FunctionRef<bool(const KeyValueView& indexed, RevisionPair record)>;
-    bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit);
-    // Visits the changes from `from` to the end of revision `to`, until `visit` returns false.
-    absl::Status scan_changes(RevisionPair from, Revision to, absl::FunctionRef<bool(const Change&)> visit) const;
+    // It may skip keys that were last modified before `modified_from`.
+    bool scan_keys(std::string& from, std::string_view end, Revision at, KeyVisitor visit, Revision modified_from = {});
+    // These return the number of keys in a range, and the beginning of its last `count` keys. The result is void if
+    // `stop`, which may be null, has ended the search.
+    int64_t count_keys(std::string_view from, std::string_view end, Revision at, limits::StopToken* stop) const;
+    std::string start_of_last(std::string_view from, std::string_view end, Revision at, int64_t count,
+                              limits::StopToken* stop) const;
 
    private:
     backend::ReadView& view();
@@ -82,7 +90,7 @@ class Pin {
     StoreCore* const core_;
     std::optional<backend::ReadView> view_;
     int64_t expected_ = 0;
-    bool has_seen_corruption_ = false;
+    absl::Status failure_;
   };
 
  private:
@@ -118,11 +126,16 @@ class Pins {
   bool any();  // true if any pin exists; doesn't wait for a Pin::Reader
   void revoke_all();
 
+  // See Store::retain(). These aren't pins: they give no access, and are neither saved nor revoked.
+  void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
+  bool retains_below(Revision revision);
+
  private:
   std::vector<std::shared_ptr<Pin>> below(Revision revision);  // shared with their responses
 
   Mutex mutex_;
   std::vector<std::weak_ptr<Pin>> pins_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::weak_ptr<const std::atomic<Revision>>> retained_ ABSL_GUARDED_BY(mutex_);
   size_t prune_at_ ABSL_GUARDED_BY(mutex_) = 0;  // size of pins_ at which the expired ones are removed
 };
 

@@ -25,11 +25,11 @@ std::optional<KeyValue> TxnRead::get(std::string_view key) {
   return found;
 }
 
-ReadTxn::ReadTxn(StoreCore& core)
+ReadTxn::ReadTxn(StoreCore& core, const std::atomic<int64_t>& oldest)
     : core_(core),
       ticket_(core.gate.enter()),
       revision_(core.current.load(std::memory_order_seq_cst)),
-      compacted_(core.compacted.load(std::memory_order_seq_cst)) {}
+      compacted_(oldest.load(std::memory_order_seq_cst)) {}
 
 ReadTxn::~ReadTxn() { core_.gate.leave(ticket_); }
 
@@ -162,7 +162,11 @@ bool Store::has_unread_responses() const { return core_->pins.any(); }
 void Store::retire() { core_->stop_compactions(); }
 
 const KeyIndex& Store::index() const { return core_->index; }
-ReadTxn Store::read() { return ReadTxn(*core_); }
+ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
+ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }
+void Store::retain(std::weak_ptr<const std::atomic<Revision>> oldest) { core_->pins.retain(std::move(oldest)); }
+void Store::hurry_compactions() { core_->hurried = core_->compacted.load(); }
+void Store::distrust_checksums() { core_->trusts_checksums = false; }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 
 void Store::expect(const std::string_view* keys, size_t count) {
@@ -185,7 +189,7 @@ std::optional<std::string> Store::find_key(RevisionPair record) const {
     return !found;
   };
   const int64_t at = std::max(record.main, compacted_revision().value);
-  for (std::string from; core_->index.visit(from, {"\0", 1}, at, compare) == KeyIndex::Step::more && !found;) {
+  for (std::string from; core_->index.visit(from, kNoEnd, at, compare) == KeyIndex::Step::more && !found;) {
   }
   return found;
 }

@@ -85,9 +85,14 @@ struct RangeOptions {
   RangeKind kind = RangeKind::pairs;
   Count count = Count::total;
   // Lets the caller cancel a long read; may be null. The read counts one StopToken::step() for each pair, for every
-  // kSkippedKeysPerStep keys that are counted but not returned, and for every kBytesPerStep bytes of a large value. If
+  // kSkippedKeysPerStep keys that it looks at without returning them, and for every kBytesPerStep bytes of a large value. If
   // the token says to stop, the read fails with the token's status (KV-15).
   limits::StopToken* stop = nullptr;
+  // If set, pairs are read and visited only if this accepts them. It sees them as with RangeKind::keys_only, under
+  // the index's lock. The others are counted, but not towards `limit`. Single keys aren't filtered.
+  const absl::FunctionRef<bool(const KeyValueView&)>* filter = nullptr;
+  Revision modified_from = {};  // `filter` rejects all older pairs, so they needn't be looked at
+  bool takes_last = false;      // `limit` selects the last pairs of the range; they still come in ascending order
 };
 
 inline constexpr size_t kSkippedKeysPerStep = 8;
@@ -159,8 +164,7 @@ class ReadTxn final : public TxnRead {
 
  private:
   friend class Store;
-  friend class StoreCore;
-  explicit ReadTxn(StoreCore& core);
+  ReadTxn(StoreCore& core, const std::atomic<int64_t>& oldest);
 
   bool is_counted_ = true;
   StoreCore& core_;
@@ -241,13 +245,13 @@ struct CompactionHash {
 };
 
 struct StoreOptions {
-  int compaction_batch_limit = 1000;  // --compaction-batch-limit: records scanned between two sleeps
+  int compaction_batch_limit = 1000;  // --compaction-batch-limit: records read between two sleeps
   env::Duration compaction_sleep_interval = std::chrono::milliseconds(10);  // --compaction-sleep-interval
   Thresholds thresholds = {};
   // The budget for copying unread parts of large responses to memory before a compaction deletes their records (see
   // Pin). If null, nothing is copied. It must outlive the responses.
   limits::MemoryBudget* response_memory = nullptr;
-  // The longest time that a compaction waits for clients to read such responses. It then aborts the responses.
+  // The longest time that a compaction waits for clients to read such responses, and for watchers. It then aborts them.
   limits::Limit compaction_delay_ms = limits::Limits().compaction_delay_ms;
   // How often new records are added to the index snapshot, from which startup builds the key index (index_snapshot.h).
   // Startup reads the records that it doesn't cover in full, and fails if one is corrupt. 0: add them only when
@@ -283,6 +287,16 @@ class Store {
   void retire();
 
   ReadTxn read();
+  // Like read(), but its compacted_revision() ignores compactions that haven't begun to delete. It is for watchers that
+  // were accepted before them.
+  ReadTxn read_retained();
+  // While `oldest` exists, compactions above it postpone their deletions, for up to StoreOptions::compaction_delay_ms.
+  void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
+  // Shortens that wait to a second for the compactions so far, because their space is needed.
+  void hurry_compactions();
+  // Makes the next compaction hash the records themselves, instead of their stored checksums. Call it after a repair,
+  // so that the members notice a wrong copy.
+  void distrust_checksums();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records
@@ -301,8 +315,8 @@ class Store {
   // The newest kCompactionHashesMax hashes, ordered by revision.
   std::vector<CompactionHash> compaction_hashes() const;
 
-  // Visits all changes with from <= main revision <= to, in order, until `visit` returns false. Watchers that start in
-  // the past use it. Returns `compacted` if from < compacted_revision(), because some of the changes may be deleted.
+  // Visits all changes with from <= main revision <= to, in order, until `visit` returns false.
+  // Returns `compacted` if from < compacted_revision(), because some of the changes may be deleted.
   // For a delete, pair.mod_revision is set.
   absl::Status visit_changes(Revision from, Revision to, absl::FunctionRef<bool(const Change&)> visit);
 
@@ -334,8 +348,8 @@ absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, con
 
 // Adds the records that the index snapshot doesn't cover yet (up to 64 MiB) to it. Pass it to Backend::close().
 void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side);
-// Visits the records that a value of Bucket::index lists, with the keys that they put or delete. Visits nothing if it
-// is corrupt.
+// Visits the records that a value of Bucket::index lists, with the keys that they put or delete, except for
+// long keys. Visits nothing if it is corrupt.
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit);
 

@@ -78,8 +78,7 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
   if (revision.value > current.load(std::memory_order_relaxed)) return error(EtcdError::future_rev);
   job->at = revision.value;
   job->previous = previous;
-  // Like etcd, check whether the previous compaction has finished its deletions.
-  if (finished.load(std::memory_order_acquire) != previous) job->hash = CompactionJob::Hash::partial;
+  if (revision.value <= retained.load()) job->hash = CompactionJob::Hash::partial;  // it is being resumed
   compacted.store(revision.value, std::memory_order_seq_cst);
   metrics.compact_revision.set(static_cast<double>(revision.value));
   post_call([job](Compactor& compactor) { compactor.add(job); });
@@ -108,8 +107,9 @@ void StoreCore::add_uncovered_bytes(uint64_t bytes) {
 
 // --- reading ---
 
-bool StoreCore::read(backend::ReadView& view, RevisionPair revision, KeyValueView& pair) {
-  const std::optional<std::string_view> bytes = view.get(revision);
+bool StoreCore::read(backend::ReadView& view, RevisionKey record, KeyValueView& pair) {
+  const RevisionPair revision = record.revision;
+  const std::optional<std::string_view> bytes = view.get(revision, record.tombstone);
   if (bytes && decode(*bytes, pair)) return true;
   if (view.status().ok())
     (void)view.report_corruption(fmt::format("the record of revision {}.{} is {}", revision.main, revision.sub,
@@ -143,7 +143,7 @@ absl::StatusOr<RangeSummary> StoreCore::visit_one(std::string_view key, const Ra
     if (range.stop != nullptr && range.stop->step()) return range.stop->status();
     backend::ReadView view = view_for(backend, range);
     KeyValueView pair;
-    if (!read(view, state.modified, pair)) return error_of(view, range);
+    if (!read(view, {state.modified}, pair)) return error_of(view, range);
     visit(pair);
   }
   return RangeSummary{1, Revision(now)};
@@ -158,36 +158,57 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
   if (at < oldest) return error(EtcdError::compacted);
   if (end.empty()) return visit_one(key, range, at, now, visit);
 
+  if (range.stop != nullptr && range.stop->step()) return range.stop->status();
+  if (range.kind != RangeKind::count_only) {
+    const absl::StatusOr<int64_t> taken = visit_pairs(
+        range.takes_last ? start_of_last(key, std::string(end), at, range.limit, range.stop) : std::string(key), end,
+        range, at, visit);
+    RETURN_IF_ERROR(taken.status());
+    const bool is_all = range.filter == nullptr && (range.limit <= 0 || *taken < range.limit);
+    if (is_all || range.count == Count::up_to_limit) return RangeSummary{*taken, Revision(now)};
+  }
+  const std::optional<int64_t> count = counter.count(key, end, at, current.load(), range.stop);
+  if (!count && range.stop != nullptr) return range.stop->status();
+  return RangeSummary{count.value_or(0), Revision(now)};
+}
+
+std::string StoreCore::start_of_last(std::string_view key, std::string end, int64_t at, int64_t count,
+                                     limits::StopToken* stop) const {
+  std::string start(key);
+  const auto pass = [&](const KeyVersions& entry, const KeyVersions::State&) {
+    if (--count == 0) start = entry.key();
+    return count > 0;
+  };
+  while (index.visit_back(key, end, at, pass) == KeyIndex::Step::more &&
+         (stop == nullptr || !stop->step(index_step_cost))) {
+  }
+  return start;
+}
+
+absl::StatusOr<int64_t> StoreCore::visit_pairs(std::string from, std::string_view end, const RangeOptions& range,
+                                               int64_t at, PairVisitor visit) {
   struct Found {
     KeyVersions::State state;
     uint32_t key_begin;
   };
   std::vector<Found> found;
   std::string keys;  // for keys_only: entries may be erased once the lock is released
-  int64_t count = 0;
   int64_t taken = 0;
-  std::string from(key);
   KeyIndex::Step step;
   // Takes steps in proportion to the work since the last ones.
   const auto given_up = [&](size_t steps = 1) { return range.stop != nullptr && range.stop->step(steps); };
-  size_t skipped = 0;  // keys that the last step in the index didn't return
+  const auto take = [&](const KeyVersions& entry, const KeyVersions::State& state) {
+    if (range.filter != nullptr && !(*range.filter)(indexed_pair(entry.key(), state))) return true;
+    found.push_back({state, static_cast<uint32_t>(keys.size())});
+    if (range.kind == RangeKind::keys_only) keys.append(entry.key());
+    return ++taken != range.limit;
+  };
   do {
-    if (given_up(1 + skipped / kSkippedKeysPerStep)) return range.stop->status();
-    const int64_t before = count;
     found.clear();
     keys.clear();
-    step = index.visit(from, end, at, [&](const KeyVersions& entry, const KeyVersions::State& state) {
-      const bool wanted = range.kind != RangeKind::count_only && (range.limit <= 0 || taken < range.limit);
-      const bool full = range.kind != RangeKind::count_only && !wanted;
-      if (full && range.count == Count::up_to_limit) return false;
-      ++count;
-      if (!wanted) return true;
-      ++taken;
-      found.push_back({state, static_cast<uint32_t>(keys.size())});
-      if (range.kind == RangeKind::keys_only) keys.append(entry.key());
-      return true;
-    });
-    skipped = static_cast<size_t>(count - before) - found.size();
+    step = index.visit(from, end, at, take, range.modified_from.value);
+    if (given_up(step == KeyIndex::Step::more ? index_step_cost - found.size() / kSkippedKeysPerStep : 0))
+      return range.stop->status();
     if (range.kind == RangeKind::keys_only) {
       for (size_t i = 0; i < found.size(); ++i) {
         if (given_up()) return range.stop->status();
@@ -202,13 +223,13 @@ absl::StatusOr<RangeSummary> StoreCore::visit(std::string_view key, std::string_
       for (const Found& one : found) {
         if (given_up(1 + bytes / kBytesPerStep)) return range.stop->status();
         KeyValueView pair;
-        if (!read(view, one.state.modified, pair)) return error_of(view, range);
+        if (!read(view, {one.state.modified}, pair)) return error_of(view, range);
         visit(pair);
         bytes = pair.encoded.size();
       }
     }
   } while (step == KeyIndex::Step::more);
-  return RangeSummary{count, Revision(now)};
+  return taken;
 }
 
 // Visits the records from `position` to the end of revision `last`. Since the last compaction, revisions have no gaps.
@@ -362,10 +383,15 @@ absl::StatusOr<uint64_t> StoreCore::restore_records(std::vector<std::pair<std::s
   const auto restore_waiting = [&] {
     index.restore(keys.data(), records.data(), waiting, [&](const KeyIndex::Record& record) {
       environment.log.warn("tombstone encountered error", {{"revision", record.revision.main}});
+      unindexed.push_back(record.revision);
     });
     waiting = 0;
   };
-  const auto uncovered = visit_summaries(view.reader(), [&](const RecordSummary& record) {
+  // An ordinary repair at startup leaves corrupt values for later.
+  const auto on_lost_key = [&](const absl::Status& status) {
+    backend.stop_for_repair(status, backend::Engine::NextOpen::refuses);
+  };
+  const auto uncovered = visit_summaries(view.reader(), on_lost_key, [&](const RecordSummary& record) {
     const RevisionPair at = record.id.revision;
     if (at != RevisionPair{last, last_sub + 1} && at != RevisionPair{last + 1, 0})
       complete_after_ = at.main - (at.sub == 0 ? 1 : 0);
@@ -400,6 +426,7 @@ absl::Status StoreCore::restore() {
     finished.store(*finished_found);
     compacted.store(*finished_found);
     scheduled = *scheduled_found;
+    retained.store(std::max(*finished_found, scheduled));
   }
   std::vector<std::pair<std::string, LeaseId>> leased;
   const absl::StatusOr<uint64_t> uncovered = restore_records(leased);
@@ -420,7 +447,6 @@ absl::Status StoreCore::restore() {
   if (scheduled > compacted.load()) {
     coverage_probe<"mvcc.compaction_resumed">();
     environment.log.info("resume scheduled compaction", {{"scheduled-compact-revision", scheduled}});
-    finished.store(-2);  // store no hash for the resumed compaction
     return compact(Revision(scheduled), {});
   }
   return absl::OkStatus();

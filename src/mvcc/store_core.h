@@ -16,6 +16,7 @@
 #include "env/metrics.h"
 #include "mvcc/compaction_pace.h"
 #include "mvcc/compactor.h"
+#include "mvcc/key_counter.h"
 #include "mvcc/key_index.h"
 #include "mvcc/pin.h"
 #include "mvcc/store.h"
@@ -112,7 +113,10 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   absl::StatusOr<RangeSummary> visit(std::string_view key, std::string_view end, const RangeOptions& range, int64_t now,
                                      int64_t oldest, PairVisitor visit);
   // Reads a record that the index names. If it returns false, the view's status says why.
-  static bool read(backend::ReadView& view, RevisionPair revision, KeyValueView& pair);
+  static bool read(backend::ReadView& view, RevisionKey record, KeyValueView& pair);
+  // Returns the beginning of the last `count` keys of a range. The result is void if `stop`, which may be null, says so.
+  std::string start_of_last(std::string_view key, std::string end, int64_t at, int64_t count,
+                            limits::StopToken* stop) const;
   // Visits the changes from `position` to the end of revision `last`, which must be safe from compaction.
   absl::Status visit_changes(RevisionPair position, int64_t last, absl::FunctionRef<bool(const Change&)> visit);
   absl::StatusOr<HashResult> hash_kv(Revision revision);
@@ -147,6 +151,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   const StoreEnvironment environment;
   StoreMetrics metrics;
   KeyIndex index;
+  const size_t index_step_cost = 1 + options.thresholds.index_step_keys / kSkippedKeysPerStep;  // for a StopToken
+  KeyCounter counter{index, index_step_cost};
   ReaderGate gate;
   Pins pins;
   CompactionPace pace;
@@ -156,6 +162,12 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::atomic<int64_t> compacted = -1;
   // Revision of the last compaction whose deletions are durable; -1 if there is none. Written by the compactor.
   std::atomic<int64_t> finished = -1;
+  // Revision of the last compaction that may have begun to delete. Written by the compactor; read inside the gate.
+  std::atomic<int64_t> retained = -1;
+  std::atomic<int64_t> hurried = -1;          // see Store::hurry_compactions()
+  std::atomic<bool> trusts_checksums = true;  // see Store::distrust_checksums()
+  // Tombstones of keys that weren't alive, which the index omits. Used by restore(), and then by the compactor.
+  std::vector<RevisionPair> unindexed;
 
   Compactor compactor;
 
@@ -167,6 +179,9 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::vector<RevisionPair> keep_list(int64_t at);
   absl::StatusOr<RangeSummary> visit_one(std::string_view key, const RangeOptions& range, int64_t at, int64_t now,
                                          PairVisitor visit);
+  // Returns the number of visited pairs.
+  absl::StatusOr<int64_t> visit_pairs(std::string from, std::string_view end, const RangeOptions& range, int64_t at,
+                                      PairVisitor visit);
 
   static constexpr int kManyReads = 100'000;
   env::Instant reads_since_ = environment.background.now();  // used by the compactor

@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -126,6 +127,19 @@ class PosixFile final : public env::File {
     return static_cast<uint64_t>(info.st_blocks) * kBlockBytes;
   }
 
+  void preload() override {
+    constexpr uint64_t kStepBytes = 4 << 20;
+    const uint64_t end = size().value_or(0);
+    ::posix_fadvise(fd_, 0, 0, POSIX_FADV_SEQUENTIAL);
+    std::string buffer;
+    for (uint64_t at = 0; at < end; at += kStepBytes) {
+      const uint64_t bytes = std::min(kStepBytes, end - at);
+      if (is_cached(at, bytes)) continue;
+      buffer.resize(bytes);
+      if (!read_at(at, buffer.data(), bytes).ok()) return;  // each bad sector may take seconds
+    }
+  }
+
   absl::Status sync() override {
     return done(repeat_interrupted([&] { return ::fsync(fd_); }), "fsync");
   }
@@ -164,6 +178,15 @@ class PosixFile final : public env::File {
   }
 
  private:
+  bool is_cached(uint64_t offset, size_t bytes) const {
+    void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, fd_, static_cast<off_t>(offset));
+    if (map == MAP_FAILED) return false;
+    std::vector<unsigned char> pages((bytes - 1) / static_cast<size_t>(::getpagesize()) + 1);
+    const bool is_known = ::mincore(map, bytes, pages.data()) == 0;
+    ::munmap(map, bytes);
+    return is_known && std::ranges::all_of(pages, [](unsigned char state) { return (state & 1) != 0; });
+  }
+
   absl::Status read_error(int error) const {
     const absl::Status status = errno_status(error, "read", path_);
     return error == EIO ? absl::DataLossError(status.message()) : status;

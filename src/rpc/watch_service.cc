@@ -162,7 +162,7 @@ WatchService::WatchService(const Rpc& rpc, std::shared_ptr<watch::WatchFeed> fee
       feed_(std::move(feed)),
       log_(log),
       options_{options.max_request_bytes, checked_interval(options.progress_interval, log), options.random_seed,
-               options.thresholds},
+               options.thresholds, std::move(options.post_to_reader)},
       metrics_(metrics),
       random_(options.random_seed) {}
 
@@ -216,6 +216,7 @@ std::shared_ptr<watch::WatchHub> WatchService::hub(env::Executor& executor) {
     };
     options.fragment_bytes_max = options_.max_request_bytes + kOverheadBytes;
     options.progress_interval = options_.progress_interval;
+    options.post_to_reader = options_.post_to_reader;
     options.thresholds = options_.thresholds;
     hub = std::make_shared<watch::WatchHub>(feed_, executor, metrics_, std::move(options));  // shared by its streams
   }

@@ -8,6 +8,7 @@
 // of a few thousand keys doesn't wait behind unbounded ones.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <utility>
 #include <vector>
@@ -61,6 +62,11 @@ class LongReads {
     post(client, [read = std::move(read), &reply_on, done = std::move(done)]() mutable {
       reply_on.post([result = read(), done = std::move(done)]() mutable { done(std::move(result)); });
     });
+  }
+  // Returns a function that calls post() for the member's own work, or an empty one without threads.
+  std::function<void(Task)> poster() {
+    if (!has_threads()) return {};
+    return [this](Task task) { post(limits::kOwnRequest, std::move(task)); };
   }
   bool has_threads() const { return shared_ != nullptr; }
 

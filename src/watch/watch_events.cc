@@ -47,7 +47,7 @@ void WatchEvents::clear() {
   revisions_.clear();
 }
 
-void WatchEvents::add(const mvcc::Change& change) {
+void WatchEvents::add(const mvcc::Change& change, std::string_view previous) {
   const Revision revision(change.revision.main);
   if (revisions_.empty() || revisions_.back().revision != revision) revisions_.push_back({revision, events_.size(), 0});
   ++revisions_.back().count;
@@ -62,13 +62,14 @@ void WatchEvents::add(const mvcc::Change& change) {
               .deleted = change.deleted,
               .created = !change.deleted && change.pair.create_revision == revision,
               .frame_size = 0};
-  char* const frame = space_for(kFramingBytesMax + (change.deleted ? key.size() : encoded.size()));
+  const size_t previous_size = previous.empty() ? 0 : bytes_field_size(previous.size());
+  char* const frame = space_for(kFramingBytesMax + previous_size + (change.deleted ? key.size() : encoded.size()));
   char* begin = frame;
   char* end = frame;
   // Writes the event's tag and length. Must be called first, with the size of the body.
   const auto begin_body = [&](size_t size) {
     *end++ = kEventTag;
-    begin = end = wire::write_varint(end, size);
+    begin = end = wire::write_varint(end, size + previous_size);
   };
   const auto append = [&end](std::string_view bytes) {
     std::memcpy(end, bytes.data(), bytes.size());
@@ -96,6 +97,11 @@ void WatchEvents::add(const mvcc::Change& change) {
     // The pair's views point into `encoded`.
     event.key_offset = static_cast<uint32_t>((end - begin) + (key.data() - encoded.data()));
     append(encoded);
+  }
+  if (!previous.empty()) {
+    *end++ = kPrevKvField << 3 | 2;
+    end = wire::write_varint(end, previous.size());
+    append(previous);
   }
   event.body = size_ + static_cast<size_t>(begin - frame);
   event.body_size = static_cast<uint32_t>(end - begin);
@@ -176,7 +182,7 @@ const std::string& WatchResponses::previous_of(uint32_t event) {
     // The previous pair is the one at the revision before.
     const Revision at = events_.revision_of(event) - 1;
     absl::StatusOr<std::string> found = find_pair_(events_.key(events_[event]), at);
-    status_.Update(found.status());
+    previous.has_failed = !found.ok();
     previous.encoded = std::move(found).value_or("");
   }
   return previous.encoded;
@@ -189,15 +195,15 @@ size_t WatchResponses::framed_size(uint32_t event, PreviousPairs previous) {
   return bytes_field_size(size);
 }
 
-bool WatchResponses::is_large(std::span<const uint32_t> list, PreviousPairs previous) {
+bool WatchResponses::can_build(std::span<const uint32_t> list, PreviousPairs previous) {
   const size_t bytes_max = thresholds_.watch_response_bytes * (previous == PreviousPairs::yes ? 1 : 3);
-  if (list.size() == 1 || (previous == PreviousPairs::no && events_.memory_bytes() <= bytes_max)) return false;
+  if (previous == PreviousPairs::no && events_.memory_bytes() <= bytes_max) return true;
   size_t bytes = 0;
-  for (const uint32_t event : list) {
+  return std::ranges::all_of(list, [&](uint32_t event) {
     bytes += framed_size(event, previous);
-    if (bytes > bytes_max) return true;
-  }
-  return false;
+    return (bytes <= bytes_max || list.size() == 1) &&
+           (previous == PreviousPairs::no || !previous_[event - first_].has_failed);
+  });
 }
 
 void WatchResponses::append_event(std::string& out, uint32_t event, PreviousPairs previous) {

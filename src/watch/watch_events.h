@@ -42,8 +42,9 @@ class WatchEvents {
     size_t count;
   };
 
-  // Changes of the same revision must follow each other, and revisions must ascend.
-  void add(const mvcc::Change& change);
+  // Changes of the same revision must follow each other, and revisions must ascend. `previous` (an encoded KeyValue) becomes
+  // the event's prev_kv unless it is empty.
+  void add(const mvcc::Change& change, std::string_view previous = {});
 
   bool empty() const { return events_.empty(); }
   size_t size() const { return events_.size(); }
@@ -137,10 +138,9 @@ class WatchResponses {
                  const Thresholds& thresholds);
 
   const WatchEvents& events() const { return events_; }
-  // Returns an error if a previous pair was corrupt. The bodies with previous pairs must then not be sent.
-  const absl::Status& status() const { return status_; }
-  // True if a response with these events would take too much memory, and should be streamed by a LargeWatchResponse.
-  bool is_large(std::span<const uint32_t> list, PreviousPairs previous);
+  // Reads the previous pairs. Returns false if one of them is corrupt or isn't in memory, or if a response with these events
+  // would take too much memory. With PreviousPairs::yes, only lists that have passed may be used below.
+  bool can_build(std::span<const uint32_t> list, PreviousPairs previous);
   // Returns a response with these events (ascending indices), without the watch id.
   SharedBytes body(std::span<const uint32_t> list, PreviousPairs previous);
   // Like body(), but passes the response to `send`, split into fragments as etcd's sendFragments does: a fragment with
@@ -167,10 +167,9 @@ class WatchResponses {
   Bodies bodies_[2];   // without and with previous pairs
   std::string built_;  // buffer for build(), kept to reuse its memory
   struct Previous {
-    bool known = false;
+    bool known = false, has_failed = false;
     std::string encoded;
   };
-  absl::Status status_;
   std::vector<Previous> previous_;  // by event index - first_
 };
 

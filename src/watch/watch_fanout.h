@@ -2,8 +2,9 @@
 // matches could have billions of entries, so it visits the watchers over several turns, and looks up each one's events
 // (docs/decisions/0082).
 //
-// It serves one WatcherTable group: the synced watchers, or those that catch up in one scan of the store. Until it has
-// finished, no watcher may join that group, unless the watcher starts after these events. Private to watch/.
+// It also handles revisions that the feed has dropped: the watchers whose keys may have changed in them fall behind.
+//
+// Until it has finished, a watcher may become synced only if it continues after these revisions. Private to watch/.
 #pragma once
 
 #include <cstdint>
@@ -23,24 +24,25 @@ class WatchFanout {
   // For `count` events from index `first` on. `events` is shared with other hubs.
   WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options,
               std::shared_ptr<const WatchEvents> events, size_t first, size_t count);
+  // For the dropped revisions [from, to].
+  WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options, Revision from, Revision to);
+  ~WatchFanout();
 
-  // Sends their events to as many watchers of `group` as fit into one turn. Returns true when all have been served.
-  bool serve_some(uint8_t group);
+  // Serves as many synced watchers as fit into one turn. Returns true when all have been served.
+  bool serve_some(mvcc::Store& store);
   // `watcher` is an index in the WatcherTable.
   bool has_served(uint32_t watcher) const { return watcher < next_watcher_; }
   Revision first_revision() const { return from_; }
 
  private:
-  size_t serve(uint32_t watcher);
+  struct Batch;
+  size_t serve(uint32_t watcher, Revision from);
 
   WatcherTable& table_;
   WatchSender& sender_;
   const WatchHubOptions& options_;
-  const std::shared_ptr<const WatchEvents> events_;
-  const Revision from_, to_;  // both included
-  const EventsByKey by_key_;
-  const std::function<void(std::string&, std::span<const uint32_t>)> header_;
-  WatchResponses responses_;
+  const Revision from_, to_;      // both included
+  std::unique_ptr<Batch> batch_;  // null for dropped revisions
   std::vector<uint32_t> list_;
   uint32_t next_watcher_ = 0;
 };

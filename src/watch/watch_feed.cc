@@ -7,6 +7,14 @@
 
 namespace holdfast::watch {
 
+namespace {
+
+void retain_for(mvcc::Store& store, const std::shared_ptr<WatchInbox>& inbox) {
+  store.retain(std::shared_ptr<const std::atomic<Revision>>(inbox, &inbox->oldest_needed));  // shared with the hub
+}
+
+}  // namespace
+
 // --- inbox ---
 
 WatchInbox::~WatchInbox() { drop_queue(); }
@@ -95,7 +103,10 @@ void WatchFeed::restore(std::shared_ptr<mvcc::Store> store) {
   MutexLock lock(mutex_);
   store_ = std::move(store);
   published_ = store_->current_revision();
-  for (const auto& inbox : inboxes_) inbox->skip_to(published_);
+  for (const auto& inbox : inboxes_) {
+    retain_for(*store_, inbox);
+    inbox->skip_to(published_);
+  }
 }
 
 void WatchFeed::close() {
@@ -110,6 +121,8 @@ std::shared_ptr<mvcc::Store> WatchFeed::store() const {
 
 Revision WatchFeed::subscribe(std::shared_ptr<WatchInbox> inbox) {
   MutexLock lock(mutex_);
+  inbox->oldest_needed = published_;
+  if (store_ != nullptr) retain_for(*store_, inbox);
   inboxes_.push_back(std::move(inbox));
   return published_;
 }

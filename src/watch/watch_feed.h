@@ -5,6 +5,7 @@
 // from the store.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <deque>
 #include <functional>
@@ -35,6 +36,9 @@ class WatchInbox {
   };
   // Takes the oldest entry. Returns false if there is none; the next push then calls `wake` again.
   bool take(Next& next);
+
+  // The oldest revision that the hub still has to read; see mvcc::Store::retain().
+  std::atomic<Revision> oldest_needed = Revision();
 
  private:
   friend class WatchFeed;

@@ -12,6 +12,10 @@ namespace holdfast::watch {
 namespace {
 
 constexpr int64_t kInvalidWatchId = -1;
+// While watchers are behind, the hub tells the store this often what they need.
+constexpr env::Duration kReviewInterval = std::chrono::milliseconds(100);
+// A compaction doesn't wait for a stream whose client has read nothing for this long.
+constexpr env::Duration kStallTime = std::chrono::seconds(3);
 
 constexpr std::string_view kEmptyRange = "mvcc: watcher range is empty";
 constexpr std::string_view kDuplicateId = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -23,16 +27,9 @@ WatchHub::WatchHub(std::shared_ptr<WatchFeed> feed, env::Executor& executor, Wat
       executor_(executor),
       metrics_(metrics),
       options_(std::move(options)),
-      table_(options_.thresholds, [this] { post_scans(); }),
-      sender_({.table = table_,
-               .feed = *feed_,
-               .executor = executor_,
-               .metrics = metrics_,
-               .options = options_,
-               .wake = [this] { post_scans(); }}),
-      scans_(table_, sender_, options_) {
-  CHECK(options_.scans_max >= 1 && options_.scans_max <= kWatchScansMax);
-}
+      table_(options_.thresholds, [this] { post_catch_up(); }),
+      sender_({.table = table_, .feed = *feed_, .executor = executor_, .metrics = metrics_, .options = options_}),
+      catch_up_({table_, sender_, executor_, options_, [this] { post_catch_up(); }}) {}
 
 WatchHub::~WatchHub() { unsubscribe(); }
 
@@ -52,7 +49,7 @@ void WatchHub::close(Stream* stream) {
   table_.remove_stream(*stream);
   metrics_.streams.add(-1);
   if (table_.size() == 0) unsubscribe();
-  report_metrics();
+  end_turn();
 }
 
 void WatchHub::refuse(Stream& stream, std::string_view reason) {
@@ -87,12 +84,19 @@ void WatchHub::create(Stream& stream, const WatchOptions& watch) {
   std::string fields;
   wire::Writer(fields).put_bool(watch_field::kCreated, true);
   sender_.send_control(stream, current, id, fields);
-  if (table_[watcher].group == kIdle) post_scans();
+  if (watch.start.value != 0) {
+    // First, so that a compaction that isn't seen here waits for the watcher.
+    inbox_->oldest_needed =
+        std::min(inbox_->oldest_needed.load(), std::max(watch.start - 1, store->compacted_revision()));
+    const Revision compacted = store->compacted_revision();
+    if (watch.start < compacted) sender_.cancel_compacted(watcher, compacted);
+    if (watch.start == compacted && watch.prev_kv) table_[watcher].flags |= kStartsAtCompaction;
+  }
   if (watch.progress_notify) {
     ++stream.progress_watchers;
     if (stream.progress_watchers == 1) arm_progress(stream);
   }
-  report_metrics();
+  end_turn();
 }
 
 void WatchHub::cancel(Stream& stream, int64_t id) {
@@ -104,7 +108,7 @@ void WatchHub::cancel(Stream& stream, int64_t id) {
   wire::Writer(fields).put_bool(watch_field::kCanceled, true);
   sender_.send_control(stream, store ? store->current_revision() : position(), id, fields);
   if (table_.size() == 0) unsubscribe();
-  report_metrics();
+  end_turn();
 }
 
 void WatchHub::forget(uint32_t watcher) {
@@ -113,13 +117,13 @@ void WatchHub::forget(uint32_t watcher) {
     --stream.progress_watchers;
     if (stream.progress_watchers == 0) executor_.cancel(std::exchange(stream.progress_timer, 0));
   }
-  sender_.drop_large_response(watcher);
+  catch_up_.forget(watcher);
   table_.remove(watcher);
 }
 
 void WatchHub::sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visit) const {
   table_.sample(limit, [&](const WatcherSlot& w, const Stream& stream, size_t weight) {
-    visit({table_.range_of(w).key, stream.sink.client(), w.group != table_.synced(), static_cast<uint32_t>(weight)});
+    visit({table_.range_of(w).key, stream.sink.client(), w.group != kSynced, static_cast<uint32_t>(weight)});
   });
 }
 
@@ -143,7 +147,6 @@ void WatchHub::unsubscribe() {
   inbox_ = nullptr;
   batch_ = nullptr;
   fanout_ = nullptr;
-  scans_.clear();
 }
 
 void WatchHub::post_live() {
@@ -158,25 +161,23 @@ void WatchHub::post_live() {
 
 void WatchHub::run_live() {
   if (fanout_ != nullptr) {
-    if (fanout_->serve_some(table_.synced())) fanout_ = nullptr;
+    const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
+    if (store == nullptr) return;
+    if (fanout_->serve_some(*store)) fanout_ = nullptr;
     respond_to_progress();
-    report_metrics();
-    return post_live();
-  }
-  if (scans_.is_finishing()) {
-    coverage_probe<"watch.live_events_wait_for_scan">();
+    end_turn();
     return post_live();
   }
   sender_.reset_turn_bytes();
   sender_.reset_matches();
   WatchInbox::Next next;
-  while (inbox_ != nullptr) {
+  while (inbox_ != nullptr && fanout_ == nullptr) {
     if (batch_ == nullptr) {
       if (!inbox_->take(next)) break;
       if (next.missed_to) fall_behind(*next.missed_to);
       batch_ = std::move(next.events);
       batch_at_ = 0;
-      if (batch_ == nullptr) continue;
+      continue;
     }
     if (batch_at_ == batch_->revisions().size()) {
       batch_ = nullptr;
@@ -189,7 +190,7 @@ void WatchHub::run_live() {
       break;
     }
   }
-  report_metrics();
+  end_turn();
 }
 
 // Sends the next revisions of batch_: as many as fit into this turn, but at least one. A response's header has the
@@ -211,14 +212,14 @@ void WatchHub::notify_next() {
       continue;
     }
     reached = of.revision;
-    if (table_.group(table_.synced()).size() == 0) continue;
+    if (synced_watchers() == 0) continue;
     for (size_t i = of.first; i < end; ++i) {
       const size_t before = sender_.hits();
-      sender_.collect(table_.group(table_.synced()), events.key(events[i]), events[i].deleted, of.revision,
-                      static_cast<uint32_t>(i));
+      sender_.collect(events, static_cast<uint32_t>(i));
       bytes += (sender_.has_too_many_matches() ? 1 : sender_.hits() - before) * events[i].body_size;
     }
   }
+  table_.set_position(reached);
   if (sender_.has_too_many_matches()) {
     coverage_probe<"watch.live_fanout">();
     fanout_ = std::make_unique<WatchFanout>(table_, sender_, options_, batch_, first, end - first);
@@ -227,7 +228,6 @@ void WatchHub::notify_next() {
       options_.append_header(out, events.revision_of(list.back()));
     });
   }
-  table_.set_position(reached);
   respond_to_progress();
 }
 
@@ -236,34 +236,52 @@ void WatchHub::notify_next() {
 // Handles the changes after position() up to `to`, which the feed has dropped.
 void WatchHub::fall_behind(Revision to) {
   if (to <= position()) return;
-  if (synced_watchers() > 0) {
-    scans_.take_over_synced(to);
-    post_scans();
-  }
+  coverage_probe<"watch.synced_watchers_fall_behind">();
+  fanout_ = std::make_unique<WatchFanout>(table_, sender_, options_, position() + 1, to);
   table_.set_position(to);
-  respond_to_progress();
+  post_live();
 }
 
-void WatchHub::post_scans() {
-  if (std::exchange(scans_posted_, true)) return;
+void WatchHub::on_drained(Stream& stream) {
+  stream.has_drained = true;
+  table_.schedule(stream);
+}
+
+void WatchHub::post_catch_up() {
+  if (std::exchange(catch_up_posted_, true)) return;
   executor_.post([weak = weak_from_this()] {
     auto hub = weak.lock();
     if (hub == nullptr) return;
-    hub->scans_posted_ = false;
-    hub->run_scans();
+    hub->catch_up_posted_ = false;
+    if (const auto store = hub->feed_->store()) hub->catch_up_.run(store);
+    hub->end_turn();
   });
 }
 
-// Runs one slice of each scan, then lets other tasks of the event loop run.
-void WatchHub::run_scans() {
-  const std::shared_ptr<mvcc::Store> store = feed_->store();  // shared with its other readers
-  if (store == nullptr) return;
-  if (sender_.has_large_responses()) sender_.continue_large_response();
-  table_.unpark_some();
-  const bool scanning =
-      scans_.run(*store, fanout_ == nullptr ? WatchScans::Joining::allowed : WatchScans::Joining::later);
-  if (scanning || sender_.has_large_responses() || table_.has_drained_streams()) post_scans();
-  report_metrics();
+// The event of a revision needs the revision before, for its prev_kv.
+void WatchHub::retain_revisions() {
+  if (inbox_ == nullptr) return;
+  if (table_.behind() == 0 && fanout_ == nullptr) return inbox_->oldest_needed.store(position());
+  if (std::exchange(review_posted_, true)) return;
+  executor_.post_after(kReviewInterval, [weak = weak_from_this()] {
+    if (auto hub = weak.lock()) hub->review_retention();
+  });
+}
+
+void WatchHub::review_retention() {
+  review_posted_ = false;
+  if (inbox_ == nullptr) return;
+  const env::Instant now = executor_.now();
+  Revision oldest = fanout_ != nullptr ? fanout_->first_revision() - 1 : position();
+  table_.for_each_stream([&](Stream& stream) {
+    if (stream.behind.empty()) return;
+    const size_t before = std::exchange(stream.waiting_bytes, stream.sink.waiting_bytes());
+    const bool has_drained = std::exchange(stream.has_drained, false);
+    if (has_drained || stream.waiting_bytes < before || !table_.is_full(stream)) stream.read_at = now;
+    if (now - stream.read_at < kStallTime) oldest = std::min(oldest, Revision(stream.behind.begin()->first - 1));
+  });
+  inbox_->oldest_needed = oldest;
+  retain_revisions();
 }
 
 // --- progress ---
@@ -283,7 +301,7 @@ void WatchHub::arm_progress(Stream& stream) {
 }
 
 bool WatchHub::may_report(const WatcherSlot& w, Revision revision) const {
-  if (w.group != table_.synced()) return false;
+  if (w.group != kSynced) return false;
   // Don't report a revision before the watcher's start (VD-09).
   return (w.flags & kStartsAt) == 0 || w.min_revision <= revision.value;
 }
@@ -344,15 +362,15 @@ void WatchHub::respond_to_progress() {
     Stream& stream = table_.stream(index);
     if (stream.progress_at > position().value && !mutant("mvcc.watch_progress_before_events")) return false;
     stream.progress_at = 0;
-    if (stream.by_id.size() != stream.in_group[table_.synced()] + stream.compacted || table_.is_full(stream))
-      return true;
-    if (stream.in_group[table_.synced()] != 0 && !starts_later(stream))
+    if (!stream.behind.empty() || table_.is_full(stream)) return true;
+    if (stream.by_id.size() != stream.compacted && !starts_later(stream))
       send_progress(stream, kInvalidWatchId, position());
     return true;
   });
 }
 
-void WatchHub::report_metrics() {
+void WatchHub::end_turn() {
+  retain_revisions();
   const auto watchers = static_cast<int64_t>(table_.size());
   const auto slow = static_cast<int64_t>(table_.behind());
   if (watchers != reported_watchers_)

@@ -5,8 +5,7 @@
 // A watcher is in one of two states:
 //   synced     It has received everything up to position() and gets new revisions from the feed.
 //   behind     It starts in the past, or its stream's outbox was full. The hub reads the missed changes from the store.
-//              The watcher waits for a scan, is parked until its stream has drained, or takes part in a scan. Up to
-//              kWatchScansMax scans run at the same time, in small slices. One scan serves many watchers.
+//              While its client reads, compactions postpone their deletions for it (mvcc::Store::retain()).
 // A stream's outbox (the responses that its connection hasn't accepted yet) is limited to
 // Thresholds::watch_outbox_bytes plus one response, except for new events while WatchSink::has_spare_space() is true.
 // Events that don't fit aren't stored: their watcher falls behind and reads them later. So a slow client doesn't delay
@@ -19,7 +18,7 @@
 // with revision R comes after all events <= R.
 //
 // The hub handles requests, live events and progress itself. Its WatcherTable stores the watchers, its WatchSender
-// sends their responses, and its WatchScans serve those that are behind.
+// sends their responses, and its WatchCatchUp serves those that are behind.
 #pragma once
 
 #include <cstdint>
@@ -28,9 +27,9 @@
 #include <vector>
 
 #include "env/executor.h"
+#include "watch/watch_catch_up.h"
 #include "watch/watch_fanout.h"
 #include "watch/watch_feed.h"
-#include "watch/watch_scans.h"
 #include "watch/watch_sender.h"
 #include "watch/watch_sink.h"
 #include "watch/watcher_table.h"
@@ -60,13 +59,13 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void refuse(Stream& stream, std::string_view reason);
   void cancel(Stream& stream, int64_t id);
   void request_progress(Stream& stream);
-  // Call this when WatchSink::waiting_bytes() has dropped. Resumes the watchers that were parked on the full outbox.
-  void on_drained(Stream& stream) { table_.on_drained(stream); }
+  // Call this when WatchSink::waiting_bytes() has dropped. Resumes the watchers that waited for the full outbox.
+  void on_drained(Stream& stream);
 
   // Synced watchers have received all events up to this revision, or are receiving them.
   Revision position() const { return table_.position(); }
   size_t watchers() const { return table_.size(); }
-  size_t synced_watchers() const { return table_.group(table_.synced()).size(); }
+  size_t synced_watchers() const { return table_.synced().size(); }
 
   // For statistics: visits all watchers, or a sample if there are more than `limit`.
   struct Sampled {
@@ -88,8 +87,9 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void notify_next();
 
   // --- watchers that are behind ---
-  void run_scans();
-  void post_scans();
+  void post_catch_up();
+  void retain_revisions();
+  void review_retention();
 
   // --- progress notifications ---
   void arm_progress(Stream& stream);
@@ -100,7 +100,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void send_progress(Stream& stream, int64_t id, Revision revision);
   Revision position_of(uint32_t watcher) const;
 
-  void report_metrics();
+  void end_turn();
 
   const std::shared_ptr<WatchFeed> feed_;  // shared with the publisher
   env::Executor& executor_;
@@ -108,14 +108,15 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   const Options options_;
   WatcherTable table_;
   WatchSender sender_;
-  WatchScans scans_;
+  WatchCatchUp catch_up_;
 
   std::shared_ptr<WatchInbox> inbox_;         // shared with the feed; null while there are no watchers
   std::shared_ptr<const WatchEvents> batch_;  // the batch being sent; shared with other hubs
   size_t batch_at_ = 0;                       // index of its next revision
   std::unique_ptr<WatchFanout> fanout_;       // to the synced watchers; usually null
   bool live_posted_ = false;
-  bool scans_posted_ = false;
+  bool catch_up_posted_ = false;
+  bool review_posted_ = false;
   std::vector<uint32_t> progress_wanted_;  // streams with a progress request that waits for position()
   int64_t reported_watchers_ = 0, reported_slow_ = 0;
 };

@@ -17,11 +17,11 @@
 
 #include "absl/container/flat_hash_set.h"
 #include "absl/functional/function_ref.h"
+#include "mvcc/key_index.h"
 
 namespace holdfast::watch {
 
-// The end of a range that contains all keys from its begin on.
-inline constexpr std::string_view kNoEnd("\0", 1);
+using mvcc::kNoEnd;
 
 // An array of watchers for one key or range. A single watcher is stored without an allocation.
 class WatchItems {

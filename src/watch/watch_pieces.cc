@@ -7,65 +7,53 @@
 
 #include "base/coverage_probe.h"
 #include "base/errors.h"
-#include "mvcc/key_index.h"
 
 namespace holdfast::watch {
 namespace {
 
-using Selection = LargeWatchResponse::Selection;
-
-bool selects(const Selection& selection, const mvcc::Change& change) {
-  if (change.deleted ? selection.no_delete : selection.no_put) return false;
-  const std::string_view key = change.pair.key;
-  return selection.end.empty() ? key == selection.key : key >= selection.key && mvcc::before_end(key, selection.end);
+// Adds the event at `position` to `events`, and advances `position`. After a failure, see the reader's status.
+void read_event(const EventSelection& selection, mvcc::Pin::Reader& reader, EventPosition& position,
+                WatchEvents& events) {
+  const mvcc::ChangeRun& run = selection.runs[position.run];
+  const auto [revision, deleted] = run.record(position.offset++);
+  if (position.offset == run.count) position = {position.run + 1};
+  const mvcc::Change change{reader.get(revision, deleted), revision, deleted};
+  if (!reader.status().ok()) return;
+  const bool has_previous =
+      revision.main >= selection.previous_from.value && change.pair.create_revision.value < revision.main;
+  const auto previous = has_previous ? reader.find(change.pair.key, Revision(revision.main - 1)) : std::nullopt;
+  events.add(change, previous ? reader.get(*previous).encoded : std::string_view());
 }
 
-// Returns an empty string if the previous pair isn't wanted, didn't exist or was compacted (WAT-13).
-std::string_view previous_pair(const Selection& selection, mvcc::Pin::Reader& reader, const mvcc::Change& change) {
-  const Revision before(change.revision.main - 1);
-  if (selection.previous == PreviousPairs::no || before < selection.pin->revision()) return {};
-  if (change.pair.create_revision > before) return {};
-  const auto record = reader.find(change.pair.key, before);
-  return record ? reader.get(*record).encoded : std::string_view();
-}
-
-// Appends one piece of events to `out` and advances `position`. Calls `appended` after each event, and stops if it
-// returns false. Returns true if it has found the end of the selection.
-absl::StatusOr<bool> read_events(const Selection& selection, mvcc::RevisionPair& position, std::string& out,
-                                 absl::FunctionRef<bool(mvcc::RevisionPair event, size_t bytes)> appended) {
+// Passes one piece of encoded events to `visit`, until that returns false, and advances `position`. Returns true at
+// the end of the selection.
+absl::StatusOr<bool> read_piece(const EventSelection& selection, EventPosition& position,
+                                absl::FunctionRef<bool(EventPosition, std::string_view event)> visit) {
   mvcc::Pin::Reader reader(*selection.pin);
   RETURN_IF_ERROR(reader.status());
   const Thresholds& thresholds = reader.thresholds();
-  const size_t full = out.size() + thresholds.piece_bytes;
   WatchEvents one;
-  size_t records = 0;
-  bool going = true;
-  const absl::Status status = reader.scan_changes(position, selection.to, [&](const mvcc::Change& change) {
-    position = {change.revision.main, change.revision.sub + 1};
-    if (selects(selection, change)) {
-      one.clear();
-      one.add(change);
-      const size_t before = out.size();
-      one.append_to(out, 0, previous_pair(selection, reader, change));
-      going = appended(change.revision, out.size() - before);
-    }
-    going = going && ++records < thresholds.piece_records && out.size() < full;
-    return going;
-  });
-  if (!status.ok()) return status;
-  if (!reader.status().ok()) return reader.status();
-  return going;
+  for (size_t records = 1, bytes = 0; position.run < selection.runs.size(); ++records) {
+    const EventPosition before = position;
+    one.clear();
+    read_event(selection, reader, position, one);
+    RETURN_IF_ERROR(reader.status());
+    bytes += one.framed(0, 0).size();
+    if (!visit(before, one.framed(0, 0)) || records == thresholds.piece_records || bytes >= thresholds.piece_bytes)
+      return false;
+  }
+  return true;
 }
 
 // Saves whole pieces, because the index of a compacted store can't tell which events there were.
 class EventPieces final : public mvcc::PinnedPieces {
  public:
-  EventPieces(std::shared_ptr<const Selection> selection, mvcc::RevisionPair first, size_t bytes)
+  EventPieces(std::shared_ptr<const EventSelection> selection, EventPosition first, size_t bytes)
       : selection_(std::move(selection)), position_(first), left_(bytes), in_store_(bytes) {}
 
   size_t size() const override { return left_; }
   size_t memory_bytes() const override {
-    return sizeof *this + (selection_ != nullptr ? selection_->key.size() + selection_->end.size() : 0);
+    return sizeof *this + (selection_ != nullptr ? selection_->runs.size() * sizeof(mvcc::ChangeRun) : 0);
   }
   bool save(Revision, limits::MemoryBudget& memory) override {
     if (selection_ == nullptr) return false;
@@ -95,15 +83,16 @@ class EventPieces final : public mvcc::PinnedPieces {
     return absl::OkStatus();
   }
   absl::Status read_from_store(std::string& out) {
-    const auto ended = read_events(*selection_, position_, out, [this](mvcc::RevisionPair, size_t bytes) {
-      in_store_ -= std::min(bytes, in_store_);
+    const auto ended = read_piece(*selection_, position_, [&](EventPosition, std::string_view event) {
+      out.append(event);
+      in_store_ -= std::min(event.size(), in_store_);
       return in_store_ != 0;
     });
     return ended.value_or(false) ? response_has_changed() : ended.status();
   }
 
-  std::shared_ptr<const Selection> selection_;  // shared with the other fragments; null once all is saved
-  mvcc::RevisionPair position_;
+  std::shared_ptr<const EventSelection> selection_;  // shared with the other fragments; null once all is saved
+  EventPosition position_;
   size_t left_;
   size_t in_store_;  // the part of left_ that isn't saved
   std::list<std::string> saved_;
@@ -113,22 +102,38 @@ class EventPieces final : public mvcc::PinnedPieces {
 
 }  // namespace
 
-LargeWatchResponse::LargeWatchResponse(Selection selection, std::string head, size_t fragment_bytes_max)
-    : selection_(std::make_shared<Selection>(std::move(selection))),
-      head_(std::move(head)),
-      fragment_bytes_max_(fragment_bytes_max),
-      position_{selection_->from.value, 0} {}
+absl::StatusOr<WatchEvents> read_events(const EventSelection& selection, Blocking blocking) {
+  mvcc::Pin::Reader reader(*selection.pin);
+  RETURN_IF_ERROR(reader.status());
+  if (blocking == Blocking::forbidden) reader.forbid_blocking();
+  reader.prefetch(selection.runs.size(), [&](size_t i) { return selection.runs[i].record(0).revision; });
+  WatchEvents events;
+  for (EventPosition position; position.run < selection.runs.size();) {
+    read_event(selection, reader, position, events);
+    RETURN_IF_ERROR(reader.status());
+  }
+  return events;
+}
 
-absl::StatusOr<bool> LargeWatchResponse::measure() {
-  std::string dropped;
-  return read_events(*selection_, position_, dropped, [this](mvcc::RevisionPair event, size_t bytes) {
-    const size_t overhead = head_.size() + kMoreFragments.size();
+LargeWatchResponse::LargeWatchResponse(EventSelection selection, std::string head, size_t fragment_bytes_max)
+    : selection_(std::make_shared<EventSelection>(std::move(selection))),
+      head_(std::move(head)),
+      fragment_bytes_max_(fragment_bytes_max) {}
+
+absl::Status LargeWatchResponse::measure() {
+  constexpr int kPieces = 8;
+  const auto count = [this](EventPosition event, std::string_view encoded) {
+    const size_t bytes = encoded.size(), overhead = head_.size() + kMoreFragments.size();
     if (fragments_.empty() || overhead + fragments_.back().bytes + bytes >= fragment_bytes_max_)
       fragments_.push_back({event, 0});
     fragments_.back().bytes += bytes;
     ++events_;
     return true;
-  });
+  };
+  for (int i = 0; i < kPieces && !is_measured(); ++i)
+    RETURN_IF_ERROR(read_piece(*selection_, position_, count).status());
+  if (!is_measured()) coverage_probe<"watch.large_response_measured_in_turns">();
+  return absl::OkStatus();
 }
 
 void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const {

@@ -10,6 +10,7 @@
 
 #include "base/pieces.h"
 #include "base/shared_bytes.h"
+#include "base/task.h"
 #include "base/thresholds.h"
 #include "base/types.h"
 #include "env/clock.h"
@@ -25,7 +26,7 @@ struct WatchMetrics {
   env::Gauge& watchers;
   env::Gauge& slow_watchers;
   env::Counter& events;
-  // Time to send one revision, or one slice of a scan, to all its watchers in a hub. etcd measures each response.
+  // Time to send a batch of new events to all its watchers in a hub. etcd measures each response.
   env::Histogram& events_seconds;
   env::Histogram& seconds_per_event;
   env::Histogram& control_seconds;
@@ -67,9 +68,6 @@ struct WatchOptions {
   bool no_delete = false;
 };
 
-// Maximum number of concurrent scans in a hub. A scan reads past changes from the store for watchers that are behind.
-inline constexpr int kWatchScansMax = 4;
-
 struct WatchHubOptions {
   // Appends the response header (field 1) with this revision.
   std::function<void(std::string&, Revision)> append_header;
@@ -77,7 +75,8 @@ struct WatchHubOptions {
   size_t fragment_bytes_max = 0;
   env::Duration progress_interval = std::chrono::minutes(10);
   Thresholds thresholds = {};
-  int scans_max = kWatchScansMax;  // from 1 to kWatchScansMax
+  // Runs a task that may take long or wait for the disk on another thread. If empty, the hub's executor runs it.
+  std::function<void(Task)> post_to_reader = {};
 };
 
 }  // namespace holdfast::watch

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "base/coverage_probe.h"
 #include "base/random.h"
 
 namespace holdfast::watch {
@@ -23,16 +22,21 @@ WatchStream& WatcherTable::add_stream(WatchSink& sink, env::Duration progress_in
 
 void WatcherTable::remove_stream(WatchStream& stream) {
   const uint32_t index = stream.index;
-  if (stream.in_drained) std::erase(drained_, index);
+  if (stream.is_queued) std::erase(queue_, index);
   free_streams_.push_back(index);
   streams_[index] = nullptr;
 }
 
-void WatcherTable::on_drained(WatchStream& stream) {
-  if (is_busy(stream) || stream.parked.empty() || stream.in_drained) return;
-  stream.in_drained = true;
-  drained_.push_back(stream.index);
+void WatcherTable::schedule(WatchStream& stream) {
+  if (stream.is_queued || !can_catch_up(stream)) return;
+  stream.is_queued = true;
+  queue_.push_back(stream.index);
   wake_();
+}
+
+void WatcherTable::for_each_stream(absl::FunctionRef<void(WatchStream&)> visit) {
+  for (const auto& stream : streams_)
+    if (stream != nullptr) visit(*stream);
 }
 
 uint32_t WatcherTable::add(WatchStream& stream, const WatchOptions& watch, int64_t id, int64_t min_revision) {
@@ -58,12 +62,9 @@ uint32_t WatcherTable::add(WatchStream& stream, const WatchOptions& watch, int64
   if (!from_now && w.min_revision > position_.value) stream.starting_later.insert(watcher);
   ++watcher_count_;
   stream.key_bytes += watch.key.size() + watch.end.size();
-  if (w.min_revision > position_.value) {
-    put_in(watcher, synced_, watch.key, watch.end);
-  } else {
-    put_in(watcher, kIdle, watch.key, watch.end);
-    wait_for_scan(watcher);
-  }
+  w.group = w.min_revision > position_.value ? kSynced : kBehind;
+  w.place = groups_[w.group].add(watch.key, watch.end, watcher);
+  if (w.group == kBehind) continue_at(watcher, Revision(min_revision));
   return watcher;
 }
 
@@ -71,14 +72,8 @@ void WatcherTable::remove(uint32_t watcher) {
   WatcherSlot& w = watchers_[watcher];
   WatchStream& stream = stream_of(w);
   if ((w.flags & kCompacted) != 0) {
-    --compacted_count_;
     --stream.compacted;
   } else {
-    if ((w.flags & kWaiting) != 0) {
-      waiting_.erase({w.min_revision, watcher});
-    } else if (w.group == kIdle) {
-      stream.parked.erase({w.min_revision, watcher});
-    }
     take_out(watcher);
   }
   stream.by_id.erase(watcher);
@@ -95,7 +90,6 @@ void WatcherTable::remove(uint32_t watcher) {
 void WatcherTable::mark_compacted(uint32_t watcher) {
   take_out(watcher);
   watchers_[watcher].flags |= kCompacted;
-  ++compacted_count_;
   ++stream_of(watchers_[watcher]).compacted;
 }
 
@@ -119,76 +113,46 @@ void WatcherTable::sample(size_t limit,
   }
 }
 
-void WatcherTable::put_in(uint32_t watcher, uint8_t group, std::string_view key, std::string_view end) {
-  WatcherSlot& w = watchers_[watcher];
-  w.place = groups_[group].add(key, end, watcher);
-  w.group = group;
-  ++stream_of(w).in_group[group];
+void WatcherTable::leave_group(uint8_t group, WatchMatcher::Place place) {
+  const WatchMatcher::Moved moved = groups_[group].remove(place);
+  if (moved.any) watchers_[moved.item].place = moved.place;
 }
 
 void WatcherTable::take_out(uint32_t watcher) {
   WatcherSlot& w = watchers_[watcher];
-  const WatchMatcher::Range range = groups_[w.group].range_at(w.place);
+  const WatchMatcher::Range range = range_of(w);
   stream_of(w).key_bytes -= range.key.size() + range.end.size();
-  const WatchMatcher::Moved moved = groups_[w.group].remove(w.place);
-  if (moved.any) watchers_[moved.item].place = moved.place;
-  --stream_of(w).in_group[w.group];
-  w.group = kNoGroup;
+  stream_of(w).behind.erase({w.min_revision, watcher});
+  leave_group(std::exchange(w.group, kNoGroup), w.place);
 }
 
-void WatcherTable::move(uint32_t watcher, uint8_t group) {
+void WatcherTable::continue_at(uint32_t watcher, Revision next) {
   WatcherSlot& w = watchers_[watcher];
-  if (w.group == group) return;
-  const uint8_t from = w.group;
-  const WatchMatcher::Place place = w.place;
-  const WatchMatcher::Range range = groups_[from].range_at(place);
-  put_in(watcher, group, range.key, range.end);
-  const WatchMatcher::Moved moved = groups_[from].remove(place);
-  if (moved.any) watchers_[moved.item].place = moved.place;
-  --stream_of(w).in_group[from];
-}
-
-void WatcherTable::wait_for_scan(uint32_t watcher) {
-  move(watcher, kIdle);
-  WatcherSlot& w = watchers_[watcher];
-  waiting_.insert({w.min_revision, watcher});
-  w.flags |= kWaiting;
-}
-
-void WatcherTable::park(uint32_t watcher, Revision resume) {
-  coverage_probe<"watch.watcher_parked">();
-  move(watcher, kIdle);
-  WatcherSlot& w = watchers_[watcher];
-  w.min_revision = resume.value;
-  stream_of(w).parked.insert({w.min_revision, watcher});
-}
-
-void WatcherTable::unpark_some() {
-  for (size_t moves = 0; moves < thresholds_.watch_turn_moves && !drained_.empty(); drained_.pop_front()) {
-    WatchStream& stream = *streams_[drained_.front()];
-    stream.in_drained = false;
-    if (is_busy(stream)) continue;
-    for (; moves < thresholds_.watch_turn_moves && !stream.parked.empty(); ++moves) {
-      wait_for_scan(stream.parked.begin()->second);
-      stream.parked.erase(stream.parked.begin());
-    }
-    on_drained(stream);
+  WatchStream& stream = stream_of(w);
+  if (stream.behind.empty()) stream.has_drained = true;  // its time begins now
+  stream.behind.erase({w.min_revision, watcher});
+  if (std::exchange(w.min_revision, next.value) != next.value) {
+    // Its start has passed, so min_revision must not hold back its progress notifications.
+    w.flags &= ~(kStartsAt | kStartsAtCompaction);
+    stream.starting_later.erase(watcher);
   }
+  if (const uint8_t group = next > position_ ? kSynced : kBehind; group != w.group) {
+    const WatchMatcher::Range range = range_of(w);
+    const WatchMatcher::Place before = std::exchange(w.place, groups_[group].add(range.key, range.end, watcher));
+    leave_group(std::exchange(w.group, group), before);
+  }
+  if (w.group == kBehind) stream.behind.insert({w.min_revision, watcher});
+  schedule(stream);
 }
 
-bool WatcherTable::admit(uint8_t group, int64_t first, int64_t last) {
-  auto at = waiting_.lower_bound({first, 0});
-  for (size_t moves = 0; at != waiting_.end() && at->first <= last; ++moves) {
-    if (moves == thresholds_.watch_turn_moves) {
-      coverage_probe<"watch.scan_admits_in_turns">();
-      return false;
-    }
-    const uint32_t watcher = at->second;
-    at = waiting_.erase(at);
-    watchers_[watcher].flags &= ~kWaiting;
-    move(watcher, group);
+std::optional<uint32_t> WatcherTable::next_to_catch_up() {
+  while (!queue_.empty()) {
+    WatchStream& stream = *streams_[queue_.front()];
+    queue_.pop_front();
+    stream.is_queued = false;
+    if (can_catch_up(stream)) return stream.behind.begin()->second;
   }
-  return true;
+  return std::nullopt;
 }
 
 }  // namespace holdfast::watch

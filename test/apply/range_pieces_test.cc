@@ -202,11 +202,17 @@ TEST(ResponsesInPieces, StayTheSameThroughChangesAndCompactions) {
 }
 
 TEST_F(UnreadResponseWithMemory, IsNotSavedWithoutALostRecord) {
+  const backend::StoredRecord lost{backend::Bucket::key,
+                                   std::string(backend::RevisionKeyBytes(mvcc::RevisionPair{10, 0})),
+                                   std::string(backend->view().get({10, 0}).value())};
   lose_record({10, 0});
   delete_and_compact();
   EXPECT_EQ(read_whole(*pairs).status(), backend::corrupt_read_error());
   pairs.reset();
   wait(std::chrono::seconds(5));
+  EXPECT_FALSE(compacted) << "without its tombstone, a repair of the record would revive the key";
+  backend->commit_side({.puts = {lost}}, [] {});
+  wait(std::chrono::seconds(10));
   EXPECT_TRUE(compacted);
 }
 

@@ -51,6 +51,24 @@ class Corruption(unittest.TestCase):
         self.assertIn("etcdserver: corrupt cluster", refused.stderr)
         self.assertEqual(leader.get("key-1"), "1", "reads go on")
 
+    def test_members_that_have_each_lost_a_long_key_repair_each_other(self):
+        """The index snapshot doesn't have these keys, so startup needs their records (docs/decisions/0122)."""
+        cluster, leader, _ = self.start()
+        for member in cluster.members:
+            leader.put(member.name * 400, f"value-of-{member.name}")
+        for member in cluster.members:
+            member.get("altered")  # applied there
+        for member in cluster.members:
+            member.stop()
+            with open(f"{member.data_dir}/member/snap/db", "r+b") as database:
+                data = database.read()
+                database.seek(0)
+                database.write(data.replace(f"value-of-{member.name}".encode(), f"VALUE-of-{member.name}".encode()))
+        cluster.start()
+        for member in cluster.members:
+            self.assertTrue(member.has_said("starting again to repair"))
+            self.assertEqual(member.get(member.name * 400), f"value-of-{member.name}")
+
     def test_everything_that_is_replicated_can_be_compared(self):
         _, leader, victim = self.start()
         leader.etcdctl("user", "add", "user-one:pw")

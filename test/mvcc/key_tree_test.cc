@@ -60,7 +60,7 @@ class Checked {
       ASSERT_EQ(tree_.find(from) != nullptr, keys_.contains(from));
       auto expected = keys_.lower_bound(from);
       int left = 100;
-      tree_.visit(from, [&](const KeyVersions& entry) {
+      tree_.visit(from, {}, KeyTree::everything, [&](const KeyVersions& entry) {
         EXPECT_NE(expected, keys_.end());
         EXPECT_EQ(entry.key(), expected->first);
         ++expected;
@@ -134,7 +134,7 @@ TEST(KeyTree, ManyKeysInAnyOrder) {
     tree.check();
     EXPECT_EQ(tree.size(), keys.size());
     auto expected = keys.begin();
-    tree.visit({}, [&](const KeyVersions& entry) {
+    tree.visit({}, {}, KeyTree::everything, [&](const KeyVersions& entry) {
       EXPECT_EQ(entry.key(), *expected++);
       return true;
     });

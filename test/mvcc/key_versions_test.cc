@@ -102,21 +102,21 @@ TEST(KeyVersions, CompactionStepByStep) {  // KV-30, VD-07
   EXPECT_TRUE(entry->tombstone({5, 0}));
   EXPECT_FALSE(entry->alive());
   EXPECT_EQ(entry->key(), "foo");
-  std::optional<RevisionPair> kept;
+  std::vector<RevisionPair> removed;
   KeyVersions::State state;
 
-  EXPECT_EQ(entry->compact(2, kept), KeyVersions::Left::something);
-  EXPECT_EQ(kept, (RevisionPair{2, 0}));
+  EXPECT_EQ(entry->compact(2, removed), KeyVersions::Left::something);
+  EXPECT_EQ(removed.back(), (RevisionPair{1, 0}));
   ASSERT_TRUE(entry->get(2, state));
   EXPECT_EQ(state.version, 2);
   EXPECT_EQ(state.created, 1);
-  EXPECT_EQ(entry->compact(4, kept), KeyVersions::Left::something);
-  EXPECT_EQ(kept, (RevisionPair{4, 0}));
+  EXPECT_EQ(entry->compact(4, removed), KeyVersions::Left::something);
+  EXPECT_EQ(removed.back(), (RevisionPair{3, 0}));
   EXPECT_EQ(entry->keep(5), std::nullopt);
-  EXPECT_EQ(entry->compact(5, kept), KeyVersions::Left::something);
-  EXPECT_EQ(kept, (RevisionPair{5, 0}));  // the tombstone at the compaction's revision stays
-  EXPECT_EQ(entry->compact(6, kept), KeyVersions::Left::nothing);
-  EXPECT_EQ(kept, std::nullopt);
+  EXPECT_EQ(entry->compact(5, removed), KeyVersions::Left::something);
+  EXPECT_EQ(removed.back(), (RevisionPair{4, 0}));  // the tombstone at the compaction's revision stays
+  EXPECT_EQ(entry->compact(6, removed), KeyVersions::Left::nothing);
+  EXPECT_EQ(removed.size(), 5);
 }
 
 TEST(KeyVersions, RestoredFromTheMiddle) {
@@ -161,9 +161,12 @@ TEST(KeyVersions, AgreesWithTheOracle) {
       main += random.between(1, 3);
       if (random.chance(1, 6)) {
         compacted = random.between(compacted, main);
-        std::optional<RevisionPair> kept;
-        const auto left = entry->compact(compacted, kept);
-        EXPECT_EQ(kept, oracle.compact(compacted)) << "seed " << seed;
+        std::vector<RevisionPair> removed;
+        const size_t before = entry->revision_count();
+        const auto left = entry->compact(compacted, removed);
+        const std::optional<RevisionPair> kept = oracle.compact(compacted);
+        for (const RevisionPair each : removed) EXPECT_TRUE(each.main < compacted && each != kept) << "seed " << seed;
+        EXPECT_EQ(removed.size() + (oracle.empty() ? 0 : entry->revision_count()), before);
         ASSERT_EQ(left == KeyVersions::Left::nothing, oracle.empty()) << "seed " << seed;
         if (oracle.empty()) {
           entry = KeyVersions::create("key");

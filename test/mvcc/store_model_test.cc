@@ -191,6 +191,8 @@ class Model : public StoreWorld {
       EXPECT_EQ(result->pairs, expected);
       EXPECT_EQ(result->count, static_cast<int64_t>(expected.size()));
       const int64_t limit = random_.between(1, 6);
+      const auto last = txn.range(key, end, {.revision = Revision(at), .limit = limit, .takes_last = true});
+      EXPECT_EQ(last->pairs, std::vector(expected.end() - std::min(limit, result->count), expected.end()));
       auto keys = txn.range(key, end, {.revision = Revision(at), .limit = limit, .kind = RangeKind::keys_only});
       ASSERT_TRUE(keys.ok());
       EXPECT_EQ(keys->count, static_cast<int64_t>(expected.size()));

@@ -97,7 +97,7 @@ TEST(Usage, AnIndexSnapshotWithoutSizesIsReadAndRewritten) {
     world.close();
     world.open();
     EXPECT_EQ(report_of(world, {}).total, (Usage{1, 1, 70, 70}));
-    EXPECT_EQ(world.backend->view().get(backend::Bucket::index, name).value_or("").size(), chunk.size() + start);
+    EXPECT_EQ(world.backend->view().get(backend::Bucket::index, name).value_or("") == chunk, start == 0);
   }
   world.close();
 }

@@ -40,6 +40,22 @@ class WatchTest : public testing::Test {
   }
 };
 
+TEST_F(WatchTest, LongPlansGoToAReader) {
+  std::atomic<int> reads = 0;
+  RpcWorld::Options options{};
+  options.watch = {.thresholds = {.short_read_steps = 1}, .post_to_reader = [&](Task task) { ++reads, task(); }};
+  GrpcWorld world(options);
+  for (int i = 0; i < 5; ++i) put(world, "a", "v");
+  ::grpc::ClientContext context;
+  const auto stream = open(world, &context);
+  pb::WatchRequest request = create("a");
+  request.mutable_create_request()->set_start_revision(1);
+  ASSERT_TRUE(stream->Write(request) && read(*stream).created());
+  EXPECT_EQ(read(*stream).events(0).kv().version(), 1);
+  EXPECT_EQ(reads, 1);
+  context.TryCancel();
+}
+
 // WAT-01 WAT-08 WAT-13 WAT-20 TRP-20
 TEST_F(WatchTest, CreateEventsCancel) {
   GrpcWorld world;

@@ -186,6 +186,62 @@ TEST_F(WatchHubTest, SlowStreamOvertakenByCompaction) {
   EXPECT_EQ(slow.watches[0].compacted, 11);
 }
 
+TEST_F(WatchHubTest, CompactionWaitsForAClientThatKeepsReadingUnlessSpaceIsNeeded) {
+  for (const bool needs_space : {false, true}) {
+    WatchClient slow(*this, Thresholds().watch_outbox_bytes), late(*this);
+    put("a", "before");
+    for (int i = 0; i < 10; ++i) slow.watch({.prev_kv = true}, "a");
+    erase("a"), put("b", "1"), put("b", "2");
+    const Revision at = store->current_revision();
+    ASSERT_TRUE(store->compact(at, {}).ok());
+    if (needs_space) store->hurry_compactions();
+    pass(std::chrono::milliseconds(500));  // the hub hasn't even seen the events
+
+    late.watch({.start = at - 1}, "b");
+    late.watch({.start = at, .prev_kv = true}, "b");
+    for (int i = 0; i < 12; ++i) pass_both(std::chrono::seconds(2)), slow.drain();
+    EXPECT_EQ(late.watches[0].compacted, at.value);               // WAT-11
+    EXPECT_FALSE(late.responses.back().events(0).has_prev_kv());  // WAT-13
+    EXPECT_FALSE(store->is_compacting());
+    for (const auto& [id, watch] : slow.watches) EXPECT_EQ(watch.events, needs_space ? 0 : 1);
+    EXPECT_TRUE(needs_space ? slow.responses.back().canceled() : slow.responses.back().events(0).has_prev_kv());
+  }
+}
+
+TEST_F(WatchHubTest, CatchingUpReadsOnlyWhatItDelivers) {
+  for (int i = 0; i < 3000; ++i) put("k" + std::to_string(i % 1000), "v");
+  erase("k", "l");
+  pass_both(std::chrono::seconds(1));
+  image->records_read = 0;
+  WatchClient client(*this);
+  for (int i = 0; i < 100; ++i) client.watch(at(1), "quiet" + std::to_string(i)), settle();
+  for (int i = 10; i < 20; ++i) client.watch(at(1), "k" + std::to_string(i)), settle();
+  for (int i = 0; i < 10; ++i) client.watch(at(1), "k0");  // these share their events
+  settle();
+  client.expect_complete();
+  EXPECT_EQ(image->records_read, 11 * 4);
+}
+
+TEST_F(WatchHubTest, OnlyReaderThreadsWaitForTheDisk) {
+  std::vector<Task> reads;
+  hub = make_hub({.post_to_reader = [&](Task task) { reads.push_back(std::move(task)); }});
+  put("a", "cold");
+  pass_both(std::chrono::seconds(1));
+  image->is_cold = true;
+  image->records_read = 0;
+  WatchClient past(*this), live(*this), gone(*this);
+  past.watch(at(1), "a"), gone.watch(at(1), "a"), live.watch({.prev_kv = true}, "a");
+  put("a", "new");
+  settle();
+  EXPECT_EQ(image->records_read, 0);
+  ASSERT_EQ(reads.size(), 3);
+  for (Task& read : reads) read();
+  hub->cancel(*gone.stream, 0);
+  gone.watch({}, "other");  // takes the slot
+  settle();
+  for (WatchClient* client : {&past, &live, &gone}) client->expect_complete();
+}
+
 // WAT-15
 TEST_F(WatchHubTest, Fragments) {
   WatchClient client(*this);
@@ -392,7 +448,7 @@ TEST_F(LargeWatchResponses, SurviveTheCompactionOfTheirRevision) {
   early.watch({.start = store->current_revision()}, "k", "l");
   settle();
   ASSERT_EQ(early.unread.size(), 1u);
-  for (int i = 0; i < 1000 && !compacted; ++i) pass(std::chrono::milliseconds(10));
+  for (int i = 0; i < 1000 && !compacted; ++i) pass_both(std::chrono::milliseconds(10));
   ASSERT_TRUE(compacted);
   const absl::StatusOr<std::string> response = read_whole(*early.unread[0]);
   ASSERT_TRUE(response.ok()) << response.status();

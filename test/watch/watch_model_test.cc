@@ -13,6 +13,8 @@ class WatchModelRun {
   explicit WatchModelRun(uint64_t seed) : random_(seed) {
     // Most events need several turns.
     if (seed % 2 == 1) world_.hub = world_.make_hub({.thresholds = {.watch_turn_matches = seed % 20}});
+    if (seed % 3 == 2) world_.hub = world_.make_hub({.thresholds = Thresholds::draw(random_)});
+    world_.image->is_cold = seed % 4 == 3;
   }
 
   void run(int steps) {
@@ -111,6 +113,9 @@ class WatchModelRun {
     const int64_t now = world_.store->current_revision().value;
     if (what == 0) {
       (void)world_.compact(std::max<int64_t>(1, now - random_.between(0, 30)));
+    } else if (what == 3) {
+      (void)world_.store->compact(Revision(now - random_.between(0, 30)), {});
+      world_.pass(std::chrono::milliseconds(random_.below(200)));
     } else if (what == 1) {
       // As after a snapshot: what wasn't flushed comes from the store.
       world_.feed->restore(world_.share_store());

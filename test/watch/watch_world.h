@@ -92,6 +92,15 @@ struct WatchWorld : mvcc::StoreWorld {
     feed->flush();
     run_io();
   }
+  // Runs the hub and the store for this long.
+  void pass_both(env::Duration time) {
+    for (; time > env::Duration(); time -= std::chrono::milliseconds(50)) settle(), pass(std::chrono::milliseconds(50));
+  }
+  absl::Status compact(int64_t revision) {
+    absl::Status status = store->compact(Revision(revision), {});
+    while (store->is_compacting()) pass_both(std::chrono::milliseconds(50));
+    return status;
+  }
   void pass_io(env::Duration time) {
     clock.advance(time);
     run_io();
