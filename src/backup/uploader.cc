@@ -151,21 +151,28 @@ void Uploader::wake() {
 void Uploader::begin_round() {
   env::Executor& lane = parts_.log.executor;
   timer_ = 0;
+  const auto members = parts_.source.member.cluster();
+  std::vector<membership::MemberRecord> others;
+  for (const auto& [id, member] : members->members())
+    if (id != parts_.source.member.member_id()) others.push_back(member);
+  cluster::StatusSurvey survey{lane, parts_.remote, parts_.config.election_timeout()};
   // The first snapshot should have a time.
   if (round_began_ == env::Instant() && !finished_ && parts_.time.confirmed_time() == 0 &&
-      lane.now() - writer_seen_ < kStartupWaitMax)
-    return void(timer_ = lane.post_after(kStartupPause, [this] { begin_round(); }));
+      lane.now() - writer_seen_ < kStartupWaitMax) {
+    // The peers that know the repository may be replaced or moved next.
+    if (inputs_.record.repository != 0 && !inputs_.record.may_be_copy) others.clear();
+    return survey.query_members(std::move(others), [this, &lane](const cluster::MemberStatuses& statuses) {
+      read_peers(statuses);
+      publish(false);
+      timer_ = lane.post_after(kStartupPause, [this] { begin_round(); });
+    });
+  }
   if (round_began_ == env::Instant()) writer_seen_ = lane.now() - kStartupPause;
   round_began_ = lane.now();
   is_woken_ = false;
   is_last_round_ = static_cast<bool>(finished_);
   reload_keys();
-  const auto members = parts_.source.member.cluster();
-  std::vector<membership::MemberRecord> others;
-  for (const auto& [id, member] : members->members())
-    if (id != parts_.source.member.member_id()) others.push_back(member);
-  cluster::StatusSurvey{lane, parts_.remote, parts_.config.election_timeout()}.query_members(
-      std::move(others), [this](const cluster::MemberStatuses& statuses) { choose_role(statuses); });
+  survey.query_members(std::move(others), [this](const cluster::MemberStatuses& statuses) { choose_role(statuses); });
 }
 
 // New keys take effect once they have been read twice, because another process may be writing the file.
