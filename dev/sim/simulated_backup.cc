@@ -105,6 +105,10 @@ Verdict SimulatedBackup::check_members(const std::vector<std::unique_ptr<Machine
   return {};
 }
 
+bool SimulatedBackup::has_log_objects() const {
+  return std::ranges::any_of(objects_, [](const auto& each) { return each.first.find("/log/") != std::string::npos; });
+}
+
 bool SimulatedBackup::can_restore(Revision revision, bool reads) {
   const auto repository = backup::open_repository(reliable_, options_.keys);
   if (!repository.ok()) return false;

@@ -40,6 +40,7 @@ class SimulatedBackup {
   void heal() { is_healed_ = true; }
   // True if the latest restore point is at least `revision`. With `reads`, its objects must also be readable.
   bool can_restore(Revision revision, bool reads);
+  bool has_log_objects() const;
   Verdict check();
 
  private:

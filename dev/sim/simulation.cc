@@ -344,10 +344,12 @@ void Simulation::judge_backup() {
   while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_), true)) {
     if (scheduler_.now() > deadline) return violate(fmt::format("backup: it doesn't reach revision {}", last_change_));
     scheduler_.run_until(scheduler_.now() + seconds(1));
-    // After a gap, only member/backup shows whose repository it is.
+    // After a gap, only member/backup shows whose repository it is. Before the first log object, only its creator may have
+    // that record, and it may have been removed.
     Machine& machine = *machines_[part_of_cluster().front()];
-    if (nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) && machine.serving() &&
-        machine.uploader().state().error.ends_with("backup adopt`"))
+    const bool may_have_forgotten =
+        nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) || !backup_->has_log_objects();
+    if (may_have_forgotten && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
       machine.uploader().request(backup::BackupAction::adopt).IgnoreError();
   }
   require(backup_->check(), "backup");
