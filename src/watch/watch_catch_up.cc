@@ -187,7 +187,7 @@ void WatchCatchUp::send_slice(uint32_t watcher, std::shared_ptr<Slice> slice) {
 }
 
 // This also loads the records, which the I/O thread then encodes while the client reads.
-void WatchCatchUp::measure(uint32_t watcher, std::shared_ptr<LargeWatchResponse> response, Revision to) {
+void WatchCatchUp::measure(uint32_t watcher, const std::shared_ptr<LargeWatchResponse>& response, Revision to) {
   run_on_reader(
       watcher, [response](limits::StopToken&) { return response->measure(); },
       [this, watcher, response, to] {

@@ -40,7 +40,7 @@ class WatchCatchUp {
   Plan find_plan(uint32_t watcher, const std::shared_ptr<mvcc::Store>& store, limits::StopToken& budget);
   void read_slice(uint32_t watcher, const Plan& plan, mvcc::ReadTxn& txn, limits::StopToken& budget);
   void send_slice(uint32_t watcher, std::shared_ptr<Slice> slice);
-  void measure(uint32_t watcher, std::shared_ptr<LargeWatchResponse> response, Revision to);
+  void measure(uint32_t watcher, const std::shared_ptr<LargeWatchResponse>& response, Revision to);
   void advance(uint32_t watcher, Revision to);
   // Runs `work` on a reader thread. If that succeeds and the watcher still exists, runs `done` on the hub's executor.
   void run_on_reader(uint32_t watcher, UniqueFunction<absl::Status(limits::StopToken&)> work, Task done);

@@ -7,8 +7,8 @@
 
 namespace holdfast::watch {
 
-struct WatchFanout::Batch {
-  Batch(const WatchFanout& fanout, std::shared_ptr<const WatchEvents> all, size_t first, size_t count)
+struct WatchFanout::IndexedEvents {
+  IndexedEvents(const WatchFanout& fanout, std::shared_ptr<const WatchEvents> all, size_t first, size_t count)
       : events(std::move(all)),
         by_key(*events, first, count),
         header(
@@ -28,7 +28,7 @@ WatchFanout::WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHu
 WatchFanout::WatchFanout(WatcherTable& table, WatchSender& sender, const WatchHubOptions& options,
                          std::shared_ptr<const WatchEvents> events, size_t first, size_t count)
     : WatchFanout(table, sender, options, events->revision_of(first), events->revision_of(first + count - 1)) {
-  batch_ = std::make_unique<Batch>(*this, std::move(events), first, count);
+  batch_ = std::make_unique<IndexedEvents>(*this, std::move(events), first, count);
 }
 
 WatchFanout::~WatchFanout() = default;

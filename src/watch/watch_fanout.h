@@ -35,14 +35,14 @@ class WatchFanout {
   Revision first_revision() const { return from_; }
 
  private:
-  struct Batch;
+  struct IndexedEvents;
   size_t serve(uint32_t watcher, Revision from);
 
   WatcherTable& table_;
   WatchSender& sender_;
   const WatchHubOptions& options_;
-  const Revision from_, to_;      // both included
-  std::unique_ptr<Batch> batch_;  // null for dropped revisions
+  const Revision from_, to_;              // both included
+  std::unique_ptr<IndexedEvents> batch_;  // null for dropped revisions
   std::vector<uint32_t> list_;
   uint32_t next_watcher_ = 0;
 };
