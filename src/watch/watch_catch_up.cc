@@ -73,7 +73,7 @@ struct WatchCatchUp::Slice {
 void WatchCatchUp::run(const std::shared_ptr<mvcc::Store>& store) {
   // A snapshot from etcd may lack records at its compact revision.
   if (std::exchange(store_, store).lock() != store) {
-    for (const auto& [watcher, state] : absl::flat_hash_map<uint32_t, State>(states_)) forget(watcher);
+    while (!states_.empty()) forget(states_.begin()->first);
     last_plan_ = nullptr;
   }
   const Thresholds& thresholds = parts_.options.thresholds;

@@ -1,11 +1,11 @@
-// WatchCatchUp sends past events to the watchers of a WatchHub that are behind (docs/decisions/0122). It plans a watcher's
+// WatchCatchUp sends lagging watchers the events that they have missed (docs/decisions/0122). It plans a watcher's
 // events from the key index, and reads them in slices of one response each. What takes long or needs the disk runs on a
 // reader thread, while the watcher's stream waits. Use it on the hub's executor. Private to watch/.
 #pragma once
 
 #include <memory>
 
-#include "absl/container/flat_hash_map.h"
+#include "absl/container/btree_map.h"
 #include "watch/watch_pieces.h"
 #include "watch/watch_sender.h"
 
@@ -47,8 +47,8 @@ class WatchCatchUp {
   void end_reading(uint32_t watcher, const absl::Status& status, Task done);
 
   const Parts parts_;
-  std::weak_ptr<mvcc::Store> store_;  // to which the plans belong
-  absl::flat_hash_map<uint32_t, State> states_;
+  std::weak_ptr<mvcc::Store> store_;         // to which the plans belong
+  absl::btree_map<uint32_t, State> states_;  // ordered, so that simulations repeat
   // Watchers of one range often fall behind together. These are kept for them until nobody can catch up.
   Plan last_plan_;
   std::shared_ptr<Slice> last_slice_;
