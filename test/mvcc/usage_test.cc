@@ -97,7 +97,8 @@ TEST(Usage, AnIndexSnapshotWithoutSizesIsReadAndRewritten) {
     world.close();
     world.open();
     EXPECT_EQ(report_of(world, {}).total, (Usage{1, 1, 70, 70}));
-    EXPECT_EQ(world.backend->view().get(backend::Bucket::index, name).value_or("") == chunk, start == 0);
+    EXPECT_EQ(world.backend->view().get(backend::Bucket::index, name).value_or("").size(),
+              start == 0 ? chunk.size() : 38u);
   }
   world.close();
 }
