@@ -12,7 +12,7 @@ namespace holdfast {
 uint32_t crc32c_extend(uint32_t crc, std::string_view data);
 inline uint32_t crc32c(std::string_view data) { return crc32c_extend(0, data); }
 
-// Returns crc32c(a + b), given crc32c(a), crc32c(b) and the size of b. Takes some 10 ns for each byte of the size.
+// Returns crc32c(a + b), given crc32c(a), crc32c(b) and the size of b. Takes time logarithmic in that size.
 uint32_t crc32c_concat(uint32_t first, uint32_t second, uint64_t second_bytes);
 
 // Returns the same as crc32c_extend() without CRC instructions, about ten times as slowly.

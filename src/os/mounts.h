@@ -1,4 +1,5 @@
-// Reads the mount table of this process (proc_pid_mountinfo(5)). Blocks.
+// These functions read the process's mount table (proc_pid_mountinfo(5)), and identify where a file is stored.
+// They block.
 #pragma once
 
 #include <string>

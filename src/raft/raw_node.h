@@ -81,7 +81,7 @@ class RawNode {
   Index applied() const { return raft_.log().applied(); }
   const Raft& raft() const { return raft_; }
 
-  // Becomes a follower without a leader, in the same term.
+  // Becomes a follower without a leader, in the same term unless `at_least` is higher.
   void step_down(Term at_least = {}) { raft_.become_follower(std::max(term(), at_least), kNone); }
   // Raises the commit index. The caller must know that this log's entry at `index` is committed.
   void commit_to(Index index) { raft_.log().commit_to(index); }

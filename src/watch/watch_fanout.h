@@ -1,4 +1,4 @@
-// A WatchFanout delivers a batch of events that matches too many watchers for one turn of the event loop. A list of all
+// A WatchFanout delivers a batch of events that matches too many watchers for one event loop iteration. A list of all
 // matches could have billions of entries, so it visits the watchers over several turns, and looks up each one's events
 // (docs/decisions/0082).
 //

@@ -1,5 +1,5 @@
-// Finds the watchers of a key: those of single keys in a hash table, those of ranges in an interval tree (etcd
-// mvcc/watcher_group.go). Pure.
+// WatchMatcher finds the watchers whose key or range matches a changed key. It keeps single keys in a hash table, and
+// ranges in an interval tree (etcd mvcc/watcher_group.go). Pure.
 // Memory: a million watchers of the same key cost four bytes each; watchers of a million different keys cost about 70
 // bytes each, plus the key.
 //
