@@ -304,8 +304,8 @@ std::unique_ptr<Machine> Machine::make_clone(Address address, bool is_staging) c
   auto clone = std::make_unique<Machine>(std::move(world), address, Role::clone, std::move(config), wiring_,
                                          snapshot_piece_bytes_, process_options_);
   clone->database_options = database_options;
-  // The twin of a single member is a cluster with an equal claim to the backup; test/backup covers that.
-  if (member_->info().cluster()->voters().size() > 1) clone->backup_store = backup_store;
+  // While the repository is empty, it belongs to whichever cluster writes first.
+  if (backup_store != nullptr && backup_store->has_log_objects()) clone->backup_store = backup_store;
   clone->mount(copy_volume());
   clone->must_stay_silent_ = is_staging && !expects_corruption &&
                              disk_.peek(config_.member_dir() + "/last-start", 0, SIZE_MAX).ends_with('\n');
@@ -367,7 +367,7 @@ void Machine::start() {
   if (backup_store != nullptr)
     parts.backup.emplace(member::BackupParts{.log = {executor("backup-log", false), backup_store->store()},
                                              .bulk = {executor("backup-bulk", false), backup_store->store()},
-                                             .options = backup_store->options()});
+                                             .options = backup_store->options_for_start(*this)});
   if (!config_.restore_from_backup.empty())
     parts.restore.emplace(
         member::RestoreSource{backup_store->store(), backup_store->options().keys, config_.restore_from_backup});

@@ -36,6 +36,14 @@ SimulatedBackup::SimulatedBackup(SimScheduler& scheduler, uint64_t seed)
   faulty_.change = std::bind_front(&SimulatedBackup::change, this);
 }
 
+backup::BackupOptions SimulatedBackup::options_for_start(const Machine& machine) {
+  if (moves_members_ && !is_healed_ && machine.has_had_data() && random_.chance(1, 2)) moves_.insert(&machine);
+  backup::BackupOptions options = options_;
+  options.locate = [location = fmt::format("{} {}", machine.address().value, moves_.count(&machine))](
+                       const std::string&) { return location; };
+  return options;
+}
+
 absl::Status SimulatedBackup::connect() {
   if (is_healed_) return absl::OkStatus();
   if (scheduler_.now() >= down_until_ && !strikes()) return absl::OkStatus();

@@ -31,6 +31,10 @@ class SimulatedBackup {
   }
   const backup::BackupOptions& options() const { return options_; }
 
+  // Returns the options for a process that starts. In some runs its data directory may have moved since the last start.
+  backup::BackupOptions options_for_start(const Machine& machine);
+  bool has_moved_members() const { return !moves_.empty(); }
+
   backup::ObjectStore& store() { return faulty_; }
 
   // Call it when a member is the first to apply a revision. Records the time, and occasionally a digest of the keys.
@@ -61,6 +65,8 @@ class SimulatedBackup {
   MemoryStore::Objects objects_;
   MemoryStore faulty_{objects_}, reliable_{objects_};
   const bool damages_objects_ = random_.chance(1, 3);
+  const bool moves_members_ = random_.chance(1, 4);
+  std::multiset<const Machine*> moves_;
   std::set<std::string> unreadable_;  // archived or corrupt
   env::Instant restorable_at_;
   std::set<std::string> wrong_clocks_;  // by machine

@@ -349,7 +349,8 @@ void Simulation::judge_backup() {
     Machine& machine = *machines_[part_of_cluster().front()];
     const bool may_have_forgotten =
         nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) || !backup_->has_log_objects();
-    if (may_have_forgotten && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
+    if ((may_have_forgotten || backup_->has_moved_members()) && machine.serving() &&
+        machine.uploader().state().error.ends_with("backup adopt`"))
       machine.uploader().request(backup::BackupAction::adopt).IgnoreError();
   }
   require(backup_->check(), "backup");

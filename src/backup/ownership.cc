@@ -71,7 +71,7 @@ absl::Status write_backup_record(env::FileSystem& files, const std::string& memb
 absl::Status note_forced_cluster(env::FileSystem& files, const std::string& member_directory) {
   BackupRecord record = read_backup_record(files, member_directory);
   if (record == BackupRecord()) return absl::OkStatus();
-  record.may_be_copy = true;
+  record.suspect_copy();
   return write_backup_record(files, member_directory, record);
 }
 
@@ -89,15 +89,13 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
     return found == evidence.matches.end() || (found->second == Match::ahead && evidence.is_current) ? Match::other
                                                                                                      : found->second;
   };
-  if (evidence.has_moved && !evidence.adopts)
-    return not_the_owner(Action::wait,
-                         "this member may be a copy, because its peer URL has changed without `member update`");
   // While its original is down, nothing tells a copy from a move.
   if (may_be_copy(manifest, record) && !evidence.adopts &&
       std::ranges::any_of(manifest.timelines,
                           [&](const Timeline& each) { return match_of(each.name) != Match::other; }))
-    return not_the_owner(Action::wait,
-                         "this cluster may be a copy, because its disks, machines, members or repository have changed");
+    return not_the_owner(
+        Action::wait,
+        "this cluster may be a copy, because its disks, machines, peer URLs, members or repository have changed");
   for (auto each = manifest.timelines.rbegin();
        each != manifest.timelines.rend() && match_of(each->name) != Match::ahead; ++each) {
     if (each->has_ended || match_of(each->name) != Match::same) continue;

@@ -40,6 +40,11 @@ struct BackupRecord {
   // The data has been moved, copied or forced into a new cluster, and no unmoved peer has been seen since.
   bool may_be_copy = false;
 
+  // Notes that this may be a copy of the member that wrote the record. Its attempt may then be the original's.
+  void suspect_copy() {
+    may_be_copy = true;
+    attempt.clear();
+  }
   // Notes that the member's cluster writes this timeline, which ends all doubts.
   void confirm(uint64_t own_repository, const std::string& own_timeline, const std::vector<std::string>& urls) {
     *this = {.store = store,
@@ -82,7 +87,6 @@ struct OwnershipEvidence {
   Owner self;
   std::map<std::string, Match> matches = {};  // for this cluster ID's timelines that haven't ended or are remembered
   bool is_current = false;                    // a linearizable read has succeeded since the listing
-  bool has_moved = false;                     // the member's peer URL is neither the recorded nor the stored one
   bool has_seen_own_writes = false;           // this process has seen its cluster write the remembered timeline
   bool adopts = false;                        // on an operator's command
   env::Duration silence{};                    // for how long the member has watched without seeing a new object

@@ -129,9 +129,9 @@ absl::Status RepositoryWriter::attach(const Capture& captured, bool is_current) 
                              .silence = listed_at_ - watched_.since,
                              .changes = watched_.changes};
   const std::vector<std::string>& advertised = parts_.config.advertise_peer_urls;
-  evidence.has_moved = inputs.record.repository == repository_.manifest.id && !inputs.record.peer_urls.empty() &&
-                       !cluster::overlap(advertised, inputs.record.peer_urls) &&
-                       !cluster::overlap(advertised, evidence.self.peer_urls);
+  if (!inputs.record.peer_urls.empty() && !cluster::overlap(advertised, inputs.record.peer_urls) &&
+      !cluster::overlap(advertised, evidence.self.peer_urls))
+    evidence.record.suspect_copy();  // until `member update` stores the new URL
   for (const StoredTimeline& each : timelines_)
     if (each.info.cluster == parts_.source.member.cluster_id())
       evidence.matches[each.info.name] = compare(each, captured);

@@ -54,8 +54,8 @@ Uploader::Uploader(Parts parts, BackupOptions options)
     inputs_.record.repository = 0;
   }
   inputs_.record.location = options_.locate(parts_.config.member_dir());
-  if (inputs_.record.location != stored_record_.location && stored_record_.origin.repository == 0)
-    inputs_.record.may_be_copy = true;
+  const bool is_newly_restored = stored_record_.location.empty() && stored_record_.origin.repository != 0;
+  if (inputs_.record.location != stored_record_.location && !is_newly_restored) inputs_.record.suspect_copy();
   publish(false);
   parts_.source.status = [this] { return json::write_record(peer_state()); };
   // Until the store has responded, any segment may be needed.
@@ -199,7 +199,8 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
         status.ok() && status->is_running() && status->id == id && status->cluster == parts_.source.member.cluster_id();
     if (!runs && !cluster::runs_etcd(status)) silent += std::ranges::count(voters, id);
     auto peer = runs ? json::read_record<PeerState>(status->backup) : std::nullopt;
-    if (peer && peer->record.is_confirmed()) record.may_be_copy = false;
+    // A clone can read the status of its original's peers, but their leader doesn't accept it.
+    if (peer && peer->record.is_confirmed() && parts_.source.member.leader()) record.may_be_copy = false;
     if (!peer || (peer->record.store != record.store &&
                   (record.repository == 0 || peer->record.repository != record.repository)))
       continue;
