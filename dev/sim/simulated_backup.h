@@ -33,7 +33,7 @@ class SimulatedBackup {
 
   // Returns the options for a process that starts. In some runs its data directory may have moved since the last start.
   backup::BackupOptions options_for_start(const Machine& machine);
-  bool has_moved_members() const { return !moves_.empty(); }
+  bool has_moved(const Machine& machine) const { return moves_.contains(&machine); }
 
   backup::ObjectStore& store() { return faulty_; }
 

@@ -344,13 +344,15 @@ void Simulation::judge_backup() {
   while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_), true)) {
     if (scheduler_.now() > deadline) return violate(fmt::format("backup: it doesn't reach revision {}", last_change_));
     scheduler_.run_until(scheduler_.now() + seconds(1));
-    // After a gap, only member/backup shows whose repository it is. Before the first log object, only its creator may have
-    // that record, and it may have been removed.
-    Machine& machine = *machines_[part_of_cluster().front()];
-    const bool may_have_forgotten =
-        nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) || !backup_->has_log_objects();
-    if ((may_have_forgotten || backup_->has_moved_members()) && machine.serving() &&
-        machine.uploader().state().error.ends_with("backup adopt`"))
+    // Only member/backup shows whose repository it is. Before the first log object, only its creator may have that
+    // record. A new or moved member needs a few seconds together with one that has it.
+    const auto members = part_of_cluster();
+    Machine& machine = *machines_[members.front()];
+    const bool may_be_in_doubt = nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) ||
+                                 !backup_->has_log_objects() || std::ranges::all_of(members, [&](size_t i) {
+                                   return machines_[i]->lives() != 0 || backup_->has_moved(*machines_[i]);
+                                 });
+    if (may_be_in_doubt && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
       machine.uploader().request(backup::BackupAction::adopt).IgnoreError();
   }
   require(backup_->check(), "backup");

@@ -48,8 +48,8 @@ struct ReplayOptions {
   std::function<void(mvcc::Store&, const RestorePoint&)> on_revision = {};
 };
 
-// Builds the database as of `target` in place.database(). For a target revision, the replay stops right after the entry
-// that created that revision. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
+// Builds the database as of `target` in place.database(). For a target revision, the replay stops before the entry
+// that creates the next one. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
 // names it, and the latest restore point before it. A time that no confirmed clock covers is refused with
 // FailedPrecondition and the candidate revisions.
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,

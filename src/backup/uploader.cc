@@ -191,7 +191,11 @@ void Uploader::reload_keys() {
 // that may have a backup, and none of them differs.
 PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
   BackupRecord& record = inputs_.record;
-  const std::vector<MemberId> voters = parts_.source.member.cluster()->voters();
+  // A clone can read the status of its original's peers, but gets a leader only by dropping them. So the members must be
+  // read after the leader.
+  const bool has_leader = static_cast<bool>(parts_.source.member.leader());
+  const auto members = parts_.source.member.cluster();
+  const std::vector<MemberId> voters = members->voters();
   PeerStates peers;
   int64_t present = std::ranges::count(voters, parts_.source.member.member_id()), silent = 0;
   for (const auto& [id, status] : statuses) {
@@ -199,8 +203,8 @@ PeerStates Uploader::read_peers(const cluster::MemberStatuses& statuses) {
         status.ok() && status->is_running() && status->id == id && status->cluster == parts_.source.member.cluster_id();
     if (!runs && !cluster::runs_etcd(status)) silent += std::ranges::count(voters, id);
     auto peer = runs ? json::read_record<PeerState>(status->backup) : std::nullopt;
-    // A clone can read the status of its original's peers, but their leader doesn't accept it.
-    if (peer && peer->record.is_confirmed() && parts_.source.member.leader()) record.may_be_copy = false;
+    if (peer && peer->record.is_confirmed() && has_leader && members->members().contains(id))
+      record.may_be_copy = false;
     if (!peer || (peer->record.store != record.store &&
                   (record.repository == 0 || peer->record.repository != record.repository)))
       continue;
