@@ -42,7 +42,6 @@ class SlowWatchStream final : public watch::WatchSink, public std::enable_shared
 
  private:
   void send(std::string head, SharedBytes tail) override;
-  bool takes_pieces() const override { return true; }
   void send_pieces(std::unique_ptr<Pieces> response) override;
   size_t waiting_bytes() const override;
   void read_first();

@@ -121,9 +121,10 @@ inline constexpr LimitRow kLimitTable[] = {
      "less than 192 MiB and less than 15 % of the disk are free (16 MiB and 1.25 % at a follower, which may need the "
      "snapshot)."},
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
-     "Time for which a compaction waits for an unread answer, if the part that it would delete doesn't fit into a "
-     "quarter of the clients' memory (0: 180,000).",
-     "The call fails. It also does if its client reads nothing for a third of this time. A database that a snapshot "
+     "Time for which a compaction waits for a watcher that is behind, or for an unread response whose obsolete part "
+     "doesn't fit into a quarter of the clients' memory (0: 180,000).",
+     "The watcher is cancelled, or the call fails. A call also fails if its client reads nothing for a third of this "
+     "time. A database that a snapshot "
      "has replaced is kept as long for its unread answers."},
     {&Limits::proposed_bytes, "limit-proposed-bytes", "bytes",
      "Size of the writes that a member has proposed and not yet applied (0: 1 MiB). Without prefix rules, a writer "

@@ -19,6 +19,9 @@ enum class StopReason : uint8_t {
   enough,        // the visitor needs no more pairs
 };
 
+// Reader threads keep the reads that have a budget apart from those that have none.
+enum class ReadLength : uint8_t { medium, longest };
+
 // Thread-safe. Must exist until its request has completed.
 class Requester {
  public:

@@ -128,14 +128,13 @@ class WatchSession : public grpc::StreamSession, public watch::WatchSink {
   void send(std::string head, SharedBytes tail) override {
     call_->write(grpc::OutMessage{std::move(head), std::move(tail)});
   }
-  bool takes_pieces() const override { return true; }
   void send_pieces(std::unique_ptr<Pieces> response) override {
     call_->write(grpc::OutMessage{.pieces = std::move(response)});
   }
   size_t waiting_bytes() const override { return call_->outbox_bytes(); }
   bool is_short_of_memory() const override { return call_->outbox_capacity() == grpc::OutboxCapacity::none; }
   bool has_spare_space() const override { return call_->outbox_capacity() == grpc::OutboxCapacity::spare; }
-  std::string_view client() const override { return call_->peer().address; }
+  const limits::Requester& client() const override { return *call_; }
 
  private:
   void count_failure(const absl::Status& reason) const { rpc_.stream_failures.on_receive("watch", "watch", reason); }

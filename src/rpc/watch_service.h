@@ -69,7 +69,7 @@ class WatchService {
     // thresholds.watch_outbox_bytes, the unsent bytes at which a stream pauses, must be above the low water marks of
     // the gRPC and HTTP transports. A stream that paused below them would get no on_drained() call to resume it.
     Thresholds thresholds = {};
-    std::function<void(Task)> post_to_reader = {};  // see watch::WatchHubOptions
+    watch::PostToReader post_to_reader = {};  // see watch::WatchHubOptions
   };
   // `feed` supplies the store's changes to the hubs. `rpc`, `metrics` and `log` must outlive the service and its
   // streams.

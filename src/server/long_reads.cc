@@ -97,13 +97,13 @@ bool LongReads::has_many_waiting(const limits::Requester& client) const {
   return shared_->queue(Length::medium).count(id) + shared_->queue(Length::longest).count(id) >= many_waiting_;
 }
 
-void LongReads::post(Length length, const limits::Requester& client, Task task) {
+void LongReads::post(Length length, limits::ClientId client, Task task) {
   if (length == Length::longest) coverage_probe<"server.longest_read">();
   env::Executor* idle = nullptr;
   size_t index = 0;
   {
     MutexLock lock(shared_->mutex);
-    shared_->queue(length).push(client.client_id(), std::move(task));
+    shared_->queue(length).push(client, std::move(task));
     shared_->waiting.fetch_add(1, std::memory_order_relaxed);
     for (; index < shared_->workers.size(); ++index) {
       Shared::Worker& worker = shared_->workers[index];

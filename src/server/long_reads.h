@@ -54,7 +54,7 @@ class LongReads {
     retry_on_reader(Length::medium, std::move(waiting), read, finish);
   }
   // Runs `task` on a reader thread when it is the client's turn. Only if has_threads().
-  void post(const limits::Requester& client, Task task) { post(Length::medium, client, std::move(task)); }
+  void post(const limits::Requester& client, Task task) { post(Length::medium, client.client_id(), std::move(task)); }
   // Runs `read()` on a reader thread when it is the client's turn, and then `done(result)` on `reply_on`. Without
   // reader threads, both run inside the call.
   void run(const limits::Requester& client, auto read, env::Executor& reply_on, auto done) {
@@ -63,21 +63,21 @@ class LongReads {
       reply_on.post([result = read(), done = std::move(done)]() mutable { done(std::move(result)); });
     });
   }
-  // Returns a function that calls post() for the member's own work, or an empty one without threads.
-  std::function<void(Task)> poster() {
+  // Returns a function that queues a task for the reader threads, or an empty one if there are none.
+  std::function<void(limits::ReadLength, limits::ClientId, Task)> poster() {
     if (!has_threads()) return {};
-    return [this](Task task) { post(limits::kOwnRequest, std::move(task)); };
+    return [this](Length length, limits::ClientId client, Task task) { post(length, client, std::move(task)); };
   }
   bool has_threads() const { return shared_ != nullptr; }
 
  private:
-  enum class Length : uint8_t { medium, longest };
+  using Length = limits::ReadLength;
   struct Shared;
   class Turn;
 
   template <class Waiting, class Read, class Finish>
   void retry_on_reader(Length length, std::unique_ptr<Waiting> waiting, Read read, Finish finish) {
-    const limits::Requester& client = waiting->client;
+    const limits::ClientId client = waiting->client.client_id();
     post(length, client, [this, length, read, finish, waiting = std::move(waiting)]() mutable {
       limits::StopToken stop(waiting->client, length == Length::medium ? medium_steps_ : limits::StopToken::kNoBudget);
       auto response = read(*waiting, stop);
@@ -89,7 +89,7 @@ class LongReads {
       });
     });
   }
-  void post(Length length, const limits::Requester& client, Task task);
+  void post(Length length, limits::ClientId client, Task task);
   bool has_many_waiting(const limits::Requester& client) const;
 
   const size_t short_steps_, medium_steps_, many_waiting_;

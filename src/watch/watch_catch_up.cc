@@ -100,6 +100,11 @@ void WatchCatchUp::forget(uint32_t watcher) {
   parts_.table.schedule(stream);
 }
 
+void WatchCatchUp::drop_plans(const WatchStream& stream) {
+  if (stream.awaits_reader) return;
+  for (const auto& [revision, watcher] : stream.behind) forget(watcher);
+}
+
 void WatchCatchUp::serve(uint32_t watcher, const std::shared_ptr<mvcc::Store>& store, limits::StopToken& budget) {
   // This also proves that no compaction has interfered with an earlier plan.
   mvcc::ReadTxn txn = store->read_retained();
@@ -152,7 +157,7 @@ void WatchCatchUp::read_slice(uint32_t watcher, const Plan& plan, mvcc::ReadTxn&
   const SliceBounds bounds = choose_slice(*plan, from, parts_.options.thresholds);
   if (bounds.runs.empty()) return advance(watcher, bounds.to);
   EventSelection selection{txn.pin(oldest), {bounds.runs.begin(), bounds.runs.end()}, previous_from};
-  if (bounds.is_large && parts_.table.stream_of(w).sink.takes_pieces()) {
+  if (bounds.is_large) {
     coverage_probe<"watch.large_response_of_events">();
     std::string head;
     parts_.options.append_header(head, parts_.table.position());
@@ -202,19 +207,28 @@ void WatchCatchUp::advance(uint32_t watcher, Revision to) {
   parts_.table.continue_at(watcher, to + 1);
 }
 
-void WatchCatchUp::run_on_reader(uint32_t watcher, UniqueFunction<absl::Status(limits::StopToken&)> work, Task done) {
-  parts_.table.stream_of(parts_.table[watcher]).awaits_reader = true;
+void WatchCatchUp::run_on_reader(uint32_t watcher, Work work, Task done, limits::ReadLength length) {
+  WatchStream& stream = parts_.table.stream_of(parts_.table[watcher]);
+  stream.awaits_reader = true;
   const std::weak_ptr<const uint32_t> ticket = states_.at(watcher).ticket = std::make_shared<uint32_t>(watcher);
-  Task task = [this, &executor = parts_.executor, ticket, work = std::move(work), done = std::move(done)]() mutable {
+  const size_t budget =
+      length == limits::ReadLength::medium ? parts_.options.thresholds.medium_read_steps : limits::StopToken::kNoBudget;
+  Task task = [this, &executor = parts_.executor, ticket, budget, work = std::move(work),
+               done = std::move(done)]() mutable {
+    if (ticket.expired()) return;
     const TicketHolder holder(ticket);
-    limits::StopToken stop(holder);
-    if (stop.step()) return;
-    executor.post([this, ticket, status = work(stop), done = std::move(done)]() mutable {
-      if (const auto waiting = ticket.lock()) end_reading(*waiting, status, std::move(done));
+    limits::StopToken stop(holder, budget);
+    const absl::Status status = work(stop);
+    if (stop.reason() != limits::StopReason::budget_spent) work = {};  // which releases its pin
+    executor.post([this, ticket, status, work = std::move(work), done = std::move(done)]() mutable {
+      const auto waiting = ticket.lock();
+      if (waiting == nullptr) return;
+      if (work) return run_on_reader(*waiting, std::move(work), std::move(done), limits::ReadLength::longest);
+      end_reading(*waiting, status, std::move(done));
     });
   };
-  parts_.options.post_to_reader ? parts_.options.post_to_reader(std::move(task))
-                                : parts_.executor.post(std::move(task));
+  if (!parts_.options.post_to_reader) return parts_.executor.post(std::move(task));
+  parts_.options.post_to_reader(length, stream.sink.client().client_id(), std::move(task));
 }
 
 // If the pin was revoked, the watcher's next turn finds out whether its events still exist.

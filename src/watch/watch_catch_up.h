@@ -26,9 +26,12 @@ class WatchCatchUp {
   void run(const std::shared_ptr<mvcc::Store>& store);
   // Drops the watcher's plan, and the result of a read for it. Must be called before a watcher is removed.
   void forget(uint32_t watcher);
+  // Call it when a client has stopped reading, so that the others can have longer plans.
+  void drop_plans(const WatchStream& stream);
 
  private:
-  using Plan = std::shared_ptr<const mvcc::ChangePlan>;  // shared by watchers of the same range
+  using Plan = std::shared_ptr<const mvcc::ChangePlan>;           // shared by watchers of the same range
+  using Work = UniqueFunction<absl::Status(limits::StopToken&)>;  // is repeated if it exceeds its budget
   struct Slice;
   struct State {
     Plan plan;
@@ -43,7 +46,7 @@ class WatchCatchUp {
   void measure(uint32_t watcher, const std::shared_ptr<LargeWatchResponse>& response, Revision to);
   void advance(uint32_t watcher, Revision to);
   // Runs `work` on a reader thread. If that succeeds and the watcher still exists, runs `done` on the hub's executor.
-  void run_on_reader(uint32_t watcher, UniqueFunction<absl::Status(limits::StopToken&)> work, Task done);
+  void run_on_reader(uint32_t watcher, Work work, Task done, limits::ReadLength length = limits::ReadLength::medium);
   void end_reading(uint32_t watcher, const absl::Status& status, Task done);
 
   const Parts parts_;

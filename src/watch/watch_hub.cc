@@ -123,7 +123,7 @@ void WatchHub::forget(uint32_t watcher) {
 
 void WatchHub::sample(size_t limit, absl::FunctionRef<void(const Sampled&)> visit) const {
   table_.sample(limit, [&](const WatcherSlot& w, const Stream& stream, size_t weight) {
-    visit({table_.range_of(w).key, stream.sink.client(), w.group != kSynced, static_cast<uint32_t>(weight)});
+    visit({table_.range_of(w).key, stream.sink.client().address(), w.group != kSynced, static_cast<uint32_t>(weight)});
   });
 }
 
@@ -254,6 +254,7 @@ void WatchHub::post_catch_up() {
     if (hub == nullptr) return;
     hub->catch_up_posted_ = false;
     if (const auto store = hub->feed_->store()) hub->catch_up_.run(store);
+    hub->respond_to_progress();
     hub->end_turn();
   });
 }
@@ -278,7 +279,9 @@ void WatchHub::review_retention() {
     const size_t before = std::exchange(stream.waiting_bytes, stream.sink.waiting_bytes());
     const bool has_drained = std::exchange(stream.has_drained, false);
     if (has_drained || stream.waiting_bytes < before || !table_.is_full(stream)) stream.read_at = now;
-    if (now - stream.read_at < kStallTime) oldest = std::min(oldest, Revision(stream.behind.begin()->first - 1));
+    const bool was_stalled = std::exchange(stream.is_stalled, now - stream.read_at >= kStallTime);
+    if (!stream.is_stalled) oldest = std::min(oldest, Revision(stream.behind.begin()->first - 1));
+    if (stream.is_stalled && !was_stalled) catch_up_.drop_plans(stream);
   });
   inbox_->oldest_needed = oldest;
   retain_revisions();
@@ -306,12 +309,12 @@ bool WatchHub::may_report(const WatcherSlot& w, Revision revision) const {
   return (w.flags & kStartsAt) == 0 || w.min_revision <= revision.value;
 }
 
-// True if one of the stream's watchers starts after position(). Doesn't visit all watchers, because a client may
+// True if one of the stream's watchers starts after `revision`. Doesn't visit all watchers, because a client may
 // request the progress of a large stream thousands of times a second.
-bool WatchHub::starts_later(Stream& stream) const {
+bool WatchHub::starts_later(Stream& stream, Revision revision) const {
   while (!stream.starting_later.empty()) {
     const auto first = stream.starting_later.begin();
-    if (table_[*first].min_revision > position().value) return true;
+    if (table_[*first].min_revision > revision.value) return true;
     stream.starting_later.erase(first);
   }
   return false;
@@ -360,11 +363,16 @@ void WatchHub::respond_to_progress() {
   if (progress_wanted_.empty() || fanout_ != nullptr) return;
   std::erase_if(progress_wanted_, [&](uint32_t index) {
     Stream& stream = table_.stream(index);
-    if (stream.progress_at > position().value && !mutant("mvcc.watch_progress_before_events")) return false;
+    // A watcher whose previous values are on the disk is behind after each event, where etcd's would count as up to
+    // date. With several watchers, an earlier revision would make the others resume before their last events.
+    const bool lags = stream.by_id.size() == 1 && !stream.behind.empty() && !table_.is_full(stream) &&
+                      (table_[*stream.by_id.begin()].flags & kPrevKv) != 0;
+    const Revision reached = lags ? Revision(stream.behind.begin()->first - 1) : position();
+    if (stream.progress_at > reached.value && !mutant("mvcc.watch_progress_before_events")) return false;
     stream.progress_at = 0;
-    if (!stream.behind.empty() || table_.is_full(stream)) return true;
-    if (stream.by_id.size() != stream.compacted && !starts_later(stream))
-      send_progress(stream, kInvalidWatchId, position());
+    if (!lags && (!stream.behind.empty() || table_.is_full(stream))) return true;
+    if (stream.by_id.size() != stream.compacted && !starts_later(stream, reached))
+      send_progress(stream, kInvalidWatchId, reached);
     return true;
   });
 }

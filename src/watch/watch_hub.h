@@ -96,7 +96,7 @@ class WatchHub : public std::enable_shared_from_this<WatchHub> {
   void tick(Stream& stream);
   void respond_to_progress();
   bool may_report(const WatcherSlot& w, Revision revision) const;
-  bool starts_later(Stream& stream) const;
+  bool starts_later(Stream& stream, Revision revision) const;
   void send_progress(Stream& stream, int64_t id, Revision revision);
   Revision position_of(uint32_t watcher) const;
 

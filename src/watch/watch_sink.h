@@ -15,6 +15,7 @@
 #include "base/types.h"
 #include "env/clock.h"
 #include "env/metrics.h"
+#include "limits/requester.h"
 
 namespace holdfast::watch {
 
@@ -40,10 +41,9 @@ class WatchSink {
   virtual ~WatchSink() = default;
   // Must not call the hub.
   virtual void send(std::string head, SharedBytes tail) = 0;
-  // A sink that returns true gets large responses through send_pieces(). Such a response is encoded piece by piece as
-  // the sink reads it. If reading a piece fails, the sink must end the stream.
-  virtual bool takes_pieces() const { return false; }
-  virtual void send_pieces(std::unique_ptr<Pieces> response) {}
+  // Takes a large response, which is encoded piece by piece as the sink reads it. If reading a piece fails, the sink must
+  // end the stream.
+  virtual void send_pieces(std::unique_ptr<Pieces> response) = 0;
   // Bytes that were sent but not yet accepted by the client's connection. When this has dropped enough, the owner must
   // call WatchHub::on_drained.
   virtual size_t waiting_bytes() const = 0;
@@ -52,8 +52,8 @@ class WatchSink {
   virtual bool is_short_of_memory() const { return false; }
   // True if the sink accepts new events even when full, so that a paused client doesn't lose them to a compaction.
   virtual bool has_spare_space() const { return false; }
-  // The client's address, for statistics.
-  virtual std::string_view client() const { return {}; }
+  // For statistics, and for sharing the reader threads fairly.
+  virtual const limits::Requester& client() const { return limits::kOwnRequest; }
 };
 
 struct WatchOptions {
@@ -68,6 +68,8 @@ struct WatchOptions {
   bool no_delete = false;
 };
 
+using PostToReader = std::function<void(limits::ReadLength, limits::ClientId, Task)>;
+
 struct WatchHubOptions {
   // Appends the response header (field 1) with this revision.
   std::function<void(std::string&, Revision)> append_header;
@@ -76,7 +78,7 @@ struct WatchHubOptions {
   env::Duration progress_interval = std::chrono::minutes(10);
   Thresholds thresholds = {};
   // Runs a task that may take long or wait for the disk on another thread. If empty, the hub's executor runs it.
-  std::function<void(Task)> post_to_reader = {};
+  PostToReader post_to_reader = {};
 };
 
 }  // namespace holdfast::watch

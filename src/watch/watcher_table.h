@@ -84,6 +84,7 @@ struct WatchStream {
   env::Instant read_at{};
   size_t waiting_bytes = 0;
   bool has_drained = true;  // since that look
+  bool is_stalled = false;  // at that look
 
   // Time of the next progress notification. The timer runs only while a watcher wants notifications.
   env::Instant next_tick{};

@@ -43,7 +43,8 @@ class WatchTest : public testing::Test {
 TEST_F(WatchTest, LongPlansGoToAReader) {
   std::atomic<int> reads = 0;
   RpcWorld::Options options{};
-  options.watch = {.thresholds = {.short_read_steps = 1}, .post_to_reader = [&](Task task) { ++reads, task(); }};
+  options.watch = {.thresholds = {.short_read_steps = 1},
+                   .post_to_reader = [&](auto, auto, Task task) { ++reads, task(); }};
   GrpcWorld world(options);
   for (int i = 0; i < 5; ++i) put(world, "a", "v");
   ::grpc::ClientContext context;
@@ -140,6 +141,7 @@ TEST_F(WatchTest, PermissionFailureIsWrapped) {
   server::V3World w;
   NobodyMay access;
   struct Sink : watch::WatchSink {
+    void send_pieces(std::unique_ptr<Pieces> response) override { send({}, SharedBytes(*read_whole(*response))); }
     void send(std::string head, SharedBytes tail) override {
       EXPECT_TRUE(last.ParseFromString(head + std::string(tail.view())));
     }

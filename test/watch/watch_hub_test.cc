@@ -224,7 +224,7 @@ TEST_F(WatchHubTest, CatchingUpReadsOnlyWhatItDelivers) {
 
 TEST_F(WatchHubTest, OnlyReaderThreadsWaitForTheDisk) {
   std::vector<Task> reads;
-  hub = make_hub({.post_to_reader = [&](Task task) { reads.push_back(std::move(task)); }});
+  hub = make_hub({.post_to_reader = [&](auto, auto, Task task) { reads.push_back(std::move(task)); }});
   put("a", "cold");
   pass_both(std::chrono::seconds(1));
   image->is_cold = true;
@@ -240,6 +240,25 @@ TEST_F(WatchHubTest, OnlyReaderThreadsWaitForTheDisk) {
   gone.watch({}, "other");  // takes the slot
   settle();
   for (WatchClient* client : {&past, &live, &gone}) client->expect_complete();
+}
+
+TEST_F(WatchHubTest, AWatcherThatAlwaysWaitsForTheDiskGetsProgress) {
+  Task read;
+  hub = make_hub({.post_to_reader = [&](auto, auto, Task task) { read = std::move(task); }});
+  put("a", "cold"), put("b", "cold");
+  pass_both(std::chrono::seconds(1));
+  image->is_cold = true;
+  WatchClient client(*this);
+  client.watch({.start = Revision(4), .prev_kv = true}, "a", "c");
+  put("a", "new");
+  settle();
+  hub->request_progress(*client.stream);
+  put("b", "new");
+  std::exchange(read, {})();
+  settle();
+  EXPECT_TRUE(read);
+  EXPECT_EQ(client.manual_progress, 1);
+  EXPECT_EQ(client.responses.back().header().revision(), 4);
 }
 
 // WAT-15
@@ -485,6 +504,7 @@ TEST_F(LargeWatchResponses, EndWithTheirWatcher) {
 
 // Counts the bytes of its responses, and always has room for more.
 struct CountingSink : WatchSink {
+  void send_pieces(std::unique_ptr<Pieces> response) override { send({}, SharedBytes(*read_whole(*response))); }
   void send(std::string, SharedBytes tail) override {
     bytes += tail.size();
     responses += !tail.empty();

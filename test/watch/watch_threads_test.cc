@@ -16,6 +16,7 @@ namespace {
 
 // Counts the revisions it is told, which must come one after the other; full now and then.
 struct Counting : WatchSink {
+  void send_pieces(std::unique_ptr<Pieces> response) override { send({}, SharedBytes(*read_whole(*response))); }
   void send(std::string head, SharedBytes tail) override {
     etcdserverpb::WatchResponse r;
     ASSERT_TRUE(r.ParseFromString(head + std::string(tail.view())));

@@ -154,7 +154,6 @@ struct WatchClient : WatchSink {
     responses.push_back(r);
     check(r);
   }
-  bool takes_pieces() const override { return true; }
   void send_pieces(std::unique_ptr<Pieces> response) override {
     ++in_pieces;
     if (reads_later) return unread.push_back(std::move(response));
