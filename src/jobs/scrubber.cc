@@ -19,6 +19,8 @@ constexpr env::Duration kScrubStepInterval = std::chrono::milliseconds(16);
 constexpr env::Duration kScrubSaveInterval = std::chrono::seconds(5);
 // The pause after a step is at least this multiple of its duration, so that a slow disk is left to the clients.
 constexpr int kScrubPauseFactor = 9;
+// After so many steps, a scheduled pass slows down so that it takes about this part of the interval.
+constexpr uint64_t kScrubFastSteps = 96, kScrubIntervalPart = 24;
 
 uint64_t tail_sequence(const wal::Wal& log) {
   return wal::parse_segment_name(log.tail_name()).value_or(wal::SegmentName()).sequence;
@@ -92,7 +94,7 @@ void Scrubber::save() {
 bool Scrubber::is_pass_due() {
   if (const MutexLock lock(mutex_); std::exchange(is_requested_, false)) {
     next_step_ = {};
-    return true;
+    return is_urgent_ = true;
   }
   const bool is_corrupt = corrupt_segment_ || !parts_.member.backend()->corruption().empty();
   if (is_corrupt) suspect_corruption();
@@ -110,7 +112,8 @@ void Scrubber::run() {
     progress_ = {.completed_at = progress_.completed_at, .phase = Phase::wal, .position = {}};
     segment_.reset();
     wal_end_.reset();
-    suspects_corruption_ = false;
+    is_urgent_ |= suspects_corruption_.exchange(false);
+    steps_ = 0;
   }
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
   if ((corrupt_segment_ || progress_.phase == Phase::wal) && parts_.is_detached())
@@ -185,6 +188,7 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
   if (!position.ok() || !position->empty())
     return end_step(backend::is_corruption(position.status()) ? absl::OkStatus() : position.status());
   coverage_probe<"backend.scrubbed">();
+  is_urgent_ = false;
   progress_ = {.completed_at = unix_seconds(), .position = {}};
   completed_at_.set(static_cast<double>(progress_.completed_at));
   next_step_ =
@@ -204,10 +208,19 @@ void Scrubber::on_database_step(const absl::StatusOr<std::string>& position) {
   passes_.increment();
 }
 
+// A full disk needs the space of a purged segment that is still open here.
+env::Duration Scrubber::spreading_pause() const {
+  const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
+  if (is_urgent_ || suspects_corruption_ || steps_ < kScrubFastSteps || backend->disk_full()) return {};
+  const uint64_t bytes = static_cast<uint64_t>(backend->size_in_use()) + Thresholds().snapshot_log_bytes;
+  return config_.scrub_interval / kScrubIntervalPart / (1 + bytes / config_.thresholds.scrub_step_bytes);
+}
+
 void Scrubber::end_step(const absl::Status& status) {
   const env::Instant now = parts_.executor.now();
-  next_step_ =
-      now + std::clamp<env::Duration>(kScrubPauseFactor * (now - step_began_), kScrubStepInterval, kScrubSaveInterval);
+  ++steps_;
+  next_step_ = now + std::clamp(std::max(kScrubPauseFactor * (now - step_began_), spreading_pause()),
+                                kScrubStepInterval, kScrubSaveInterval);
   if (!status.ok()) {
     parts_.environment.log.warn("failed to scrub; trying again", {{"error", message(status)}});
     next_step_ = now + kScrubSaveInterval;

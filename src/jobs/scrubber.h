@@ -64,6 +64,7 @@ class Scrubber : public PeriodicJob {
   void scrub_wal(wal::Position end);
   void on_corrupt_segment(uint64_t sequence, std::string_view error);
   void on_database_step(const absl::StatusOr<std::string>& position);
+  env::Duration spreading_pause() const;
   void end_step(const absl::Status& status);
   void repair_wal(uint64_t sequence);
   void save();
@@ -82,6 +83,8 @@ class Scrubber : public PeriodicJob {
   std::optional<uint64_t> corrupt_segment_;         // the highest sequence number
   std::optional<wal::Position> wal_end_;            // up to which this pass verifies
   std::atomic<uint64_t> first_needed_segment_ = 0;  // a lower bound
+  bool is_urgent_ = false;                          // this pass was requested, or follows corruption
+  uint64_t steps_ = 0;                              // of this pass
   bool is_stepping_ = false, is_proposing_ = false;
   std::atomic<bool> suspects_corruption_ = false;  // since the last pass began
   env::Instant step_began_, next_step_, next_save_;
