@@ -35,6 +35,8 @@ constexpr env::Duration kClosedConnectionsInterval = std::chrono::seconds(5);
 constexpr env::Duration kFreedMemoryInterval = std::chrono::milliseconds(400);
 // More than a few of the largest requests. Returning pages takes about 0.1 ms a megabyte.
 constexpr int64_t kFreedMemoryMin = 4 * 1024 * 1024;
+// Up to this much is kept while large requests continue, because they would fault it in again.
+constexpr int64_t kReusedMemoryMax = 32 * 1024 * 1024;
 constexpr std::string_view kQuotaName = "v3-applier";
 
 // Returns the number of descriptors that connections can't have. etcd's reserve suffices for the default I/O threads.
@@ -96,10 +98,13 @@ void watch_descriptors(env::Executor& executor, Logger& log) {
   executor.post_after(kDescriptorsInterval, [&executor, &log] { watch_descriptors(executor, log); });
 }
 
-void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers) {
-  if (clients.take_released() + peers.take_released() > kFreedMemoryMin) os::release_free_pages();
+void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers,
+                         bool has_kept) {
+  const int64_t released = clients.take_released() + peers.take_released();
+  const bool keeps = released > kFreedMemoryMin && released <= kReusedMemoryMax;
+  if (!keeps && (has_kept || released > kReusedMemoryMax)) os::release_free_pages();
   os::release_old_free_pages();
-  executor.post_periodic(kFreedMemoryInterval, [&] { return_freed_memory(executor, clients, peers); });
+  executor.post_periodic(kFreedMemoryInterval, [&, keeps] { return_freed_memory(executor, clients, peers, keeps); });
 }
 
 void report_closed_connections(env::Executor& executor, limits::MemoryBudget& budget, std::string_view flag,

@@ -43,10 +43,11 @@ absl::Status lock_memory();
 void watch_descriptors(env::Executor& executor, Logger& log);
 
 // Starts a task that returns free heap pages to the operating system every 400 ms. `clients` and `peers` track the
-// memory that client and peer connections use. If these have released more than 4 MiB since the last run, all free
+// memory that client and peer connections use. When a burst of their requests ends, or releases more than 32 MiB, all free
 // pages are returned; otherwise only pages that have been free for a while. Must be called on `executor`, which also
-// runs the task. Both budgets must outlive the task.
-void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers);
+// runs the task. Both budgets must outlive the task. `has_kept` is for its later runs.
+void return_freed_memory(env::Executor& executor, limits::MemoryBudget& clients, limits::MemoryBudget& peers,
+                         bool has_kept = false);
 
 // Starts a task that checks every 5 s whether connections were closed because `budget` ran out of memory, and logs a
 // warning if so. The warning names `flag`, the flag that sets the budget, such as "--limit-client-memory". Must be

@@ -21,6 +21,9 @@ namespace holdfast::apply {
 
 void append_pair(std::string& out, uint32_t field, const mvcc::KeyValueView& pair) {
   wire::Writer writer(out);
+  // Otherwise the few bytes that follow a large pair would copy it again.
+  constexpr size_t kOtherFieldsBytes = 32;
+  if (pair.encoded.size() > out.capacity()) out.reserve(out.size() + pair.encoded.size() + kOtherFieldsBytes);
   if (!pair.encoded.empty()) return writer.put_bytes(field, pair.encoded);
   const size_t size = mvcc::encoded_size(pair);
   writer.begin_bytes(field, size);

@@ -412,6 +412,11 @@ absl::Status Wal::save(const raft::HardState& state, std::span<const raft::Entry
   const bool must_sync = sync == Sync::always || !entries.empty() ||
                          (!state.empty() && (state.term != state_.term || state.vote != state_.vote));
   RETURN_IF_ERROR(make_space_for(entries));
+  // A large batch is written in parts, so that its buffer is reused while it is in the processor's cache.
+  for (constexpr size_t kPartBytes = 512 << 10; entries.size() > 1; entries = entries.subspan(1)) {
+    buffer({}, entries.first(1));
+    if (writer_.buffered().size() >= kPartBytes) RETURN_IF_ERROR(flush());
+  }
   buffer(state, entries);
   if (tail_offset() >= options_.segment_bytes) return cut();
   if (must_sync) return end_batch();
@@ -472,13 +477,15 @@ absl::Status Wal::flush() {
 // Writes zeros ahead of the records, which makes later syncs cheaper. It doesn't change the contents of the file, not
 // even after a crash.
 absl::Status Wal::zero_ahead(size_t last_write_bytes) {
-  if (written_ <= zeroed_ || options_.zero_ahead_bytes == 0 || options_.fsync == Fsync::unsafe_no)
+  constexpr size_t kLargeWriteBytes = 64 << 10;  // writing so much twice costs more than it saves
+  if (written_ <= zeroed_ || last_write_bytes >= kLargeWriteBytes || options_.zero_ahead_bytes == 0 ||
+      options_.fsync == Fsync::unsafe_no)
     return absl::OkStatus();
   const uint64_t end = std::min(written_ + options_.zero_ahead_bytes, options_.segment_bytes);
   zeroed_ = std::max(written_, end);
   if (written_ >= end) return absl::OkStatus();
   // Linux caches a large write in large folios, and each later sync of a few bytes would handle a whole one.
-  const std::string zeros(std::clamp<size_t>(std::bit_floor(last_write_bytes), 4 << 10, 256 << 10), '\0');
+  const std::string zeros(std::max<size_t>(std::bit_floor(last_write_bytes), 4 << 10), '\0');
   absl::Status status;
   for (uint64_t at = written_, next = 0; at < end && status.ok(); at = next) {
     next = std::min((at / zeros.size() + 1) * zeros.size(), end);
