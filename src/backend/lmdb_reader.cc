@@ -13,6 +13,10 @@ void BucketCursor::ReadAhead::on_value(std::string_view value) {
   constexpr ptrdiff_t kWindowBytes = 4 << 20;
   constexpr ptrdiff_t kStepBytes = 128 << 10;  // the kernel may shorten larger requests
   if (value.empty()) return;
+  // The processor's own prefetching stops at the end of each page.
+  constexpr size_t kCacheLineBytes = 64, kPrefetchBytesMax = 8 << 10;
+  for (size_t at = 0; at < std::min(value.size(), kPrefetchBytesMax); at += kCacheLineBytes)
+    __builtin_prefetch(&value[at], 0, 2);
   // Small values are stored in the leaf, which lies before the pages of the large ones.
   if (read_to_ == nullptr || std::abs(value.data() - read_to_) > kWindowBytes) {
     read_to_ = loaded_to_ = value.data();

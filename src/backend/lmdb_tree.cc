@@ -60,10 +60,12 @@ bool has_data_inside(std::string_view page, const Node& node) {
   return node.data().size() <= static_cast<size_t>(page.data() + page.size() - node.data().data());
 }
 
-// Most keys are revisions, which their first eight bytes tell apart.
+// Most keys are revisions, for which three words are compared faster than memcmp() is called.
 bool is_before(std::string_view a, std::string_view b) {
-  if (a.size() >= 8 && b.size() >= 8) {
-    const uint64_t x = load<uint64_t>(a), y = load<uint64_t>(b);
+  const size_t common = std::min(a.size(), b.size());
+  for (size_t at = 0; common >= 8 && at < common; at += 8) {
+    const size_t word = std::min(at, common - 8);
+    const uint64_t x = load<uint64_t>(&a[word]), y = load<uint64_t>(&b[word]);
     if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y);
   }
   return a < b;
@@ -253,7 +255,10 @@ absl::Status TreeCursor::descend_to(std::string_view key) {
   visited_ = 0;
   if (tree_.root == kNoPage) return absl::OkStatus();
   if (frames_.empty()) RETURN_IF_ERROR(enter({.page = tree_.root}));
-  for (size_t level = 0;; ++level) {
+  // Consecutive keys are mostly in the same leaf.
+  const Frame& last = frames_.back();
+  const bool is_inside = !is_before(key, last.low) && (last.high.empty() || is_before(key, last.high));
+  for (size_t level = is_inside ? frames_.size() - 1 : 0;; ++level) {
     Frame& frame = frames_[level];
     frame.at = search(frame.bytes, frame.count, is_leaf(level), key);
     if (is_leaf(level)) return absl::OkStatus();
