@@ -129,8 +129,10 @@ struct StoredRecord {
 
 // What a rebuild of a corrupt file must know about the values that mvcc stores.
 struct RecordFormat {
-  // Visits the records that a value of Bucket::index lists, with the sizes of their values. Returns false if it can't.
-  bool (*list_records)(std::string_view chunk, absl::FunctionRef<void(const RevisionKey&, size_t bytes)> visit);
+  // Visits the records that a value of Bucket::index lists, each with the size of its value, and the CRC-32C of its key
+  // and value. Returns false if it can't.
+  bool (*list_records)(std::string_view chunk,
+                       absl::FunctionRef<void(const RevisionKey&, size_t bytes, uint32_t crc)> visit);
   // Returns the main revision of the value of Bucket::key that begins with `prefix`, or 0.
   int64_t (*revision_of)(std::string_view prefix);
 };

@@ -6,6 +6,7 @@
 #include "backend/lmdb_writer.h"
 #include "base/check.h"
 #include "base/coverage_probe.h"
+#include "base/crc32c.h"
 #include "base/errors.h"
 
 namespace holdfast::backend {
@@ -85,10 +86,11 @@ absl::StatusOr<bool> Rebuild::copy_keys(const lmdb::FileState& state, size_t& by
   absl::StatusOr<bool> more = chunks.seek(position_.key + '\0');
   for (; more.value_or(false); more = chunks.next()) {
     absl::Status status;
-    const auto copy = [&](const RevisionKey& id, size_t value_bytes) {
+    const auto copy = [&](const RevisionKey& id, size_t value_bytes, uint32_t crc) {
       const RevisionKeyBytes key(id);
       if (bytes == 0 || key.view() <= position_.key) return;
       status.Update(copy_listed(records, key, value_bytes, writer));
+      if (corrupt_values_.contains(key.view())) listed_crcs_.emplace(key.view(), crc);
       position_.pass(key, value_bytes, bytes);
     };
     if (!format_.list_records(verified_value(lmdb::kIndexTree, chunks).value_or(""), copy))
@@ -146,6 +148,7 @@ absl::StatusOr<bool> Rebuild::copy_readable(const lmdb::FileState& state, std::s
 bool Rebuild::fill_placeholder(const std::string& key, std::string_view value, LmdbWriter& writer) {
   const auto placeholder = corrupt_values_.find(key);
   if (placeholder == corrupt_values_.end() || placeholder->second != value.size()) return false;
+  if (listed_crcs_.contains(key) && listed_crcs_.at(key) != crc32c_extend(crc32c(key), value)) return false;
   writer.repair(Bucket::key, key, value);
   corrupt_values_.erase(placeholder);
   return true;

@@ -54,7 +54,8 @@ class Rebuild final : public PackedCopy {
   const bool drops_index_;
   const Mode mode_;
   bool has_lost_records_ = false, accepts_gaps_ = false, knows_free_pages_ = true;
-  std::string indexed_to_;  // the key of the last chunk
+  std::map<std::string, uint32_t> listed_crcs_;  // of the placeholders, from the index snapshot
+  std::string indexed_to_;                       // the key of the last chunk
   std::array<std::vector<Gap>, lmdb::kTreeCount> gaps_;
   std::array<Records, lmdb::kTreeCount> offered_;
   std::vector<Gap> open_gaps_;

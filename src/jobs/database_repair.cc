@@ -153,16 +153,27 @@ void DatabaseRepair::fetch_records() {
 }
 
 void DatabaseRepair::repair(const std::vector<std::string>& keys, cluster::RepairResponse response) {
-  backend::SideBatch side;
-  for (backend::StoredRecord& record : response.records)
-    if (record.bucket == backend::Bucket::key && std::ranges::count(keys, record.key) != 0)
-      side.repairs.push_back(std::move(record));
-  last_requested_ = side.repairs.empty() ? keys.back() : side.repairs.back().key;
-  if (side.repairs.empty()) return fetch_records();
-  parts_.member.store()->distrust_checksums();
-  const size_t count = side.repairs.size();
+  std::erase_if(response.records, [&](const backend::StoredRecord& record) {
+    return record.bucket != backend::Bucket::key || std::ranges::count(keys, record.key) == 0;
+  });
+  last_requested_ = response.records.empty() ? keys.back() : response.records.back().key;
+  if (response.records.empty()) return fetch_records();
+  parts_.bulk.post([this, records = std::move(response.records)]() mutable { store_copies(std::move(records)); });
+}
+
+// Runs on the bulk executor.
+void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records) {
   const std::shared_ptr<backend::Backend> backend = parts_.member.backend();  // shared with the member
-  backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key = last_requested_] {
+  backend::SideBatch side;
+  for (backend::StoredRecord& record : records)
+    if (!mvcc::contradicts_index_snapshot(backend->committed_view().reader(), record.key, record.value))
+      side.repairs.push_back(std::move(record));
+  if (side.repairs.size() != records.size())
+    parts_.log.error("another member's copy of a corrupt record differs from what this member had stored");
+  if (side.repairs.empty()) return parts_.executor.post([this] { fetch_records(); });
+  const size_t count = side.repairs.size();
+  const std::string key = side.repairs.back().key;
+  backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key] {
     if (!corruption.has_record(key)) {
       repaired_records_.add(static_cast<double>(count));
       parts_.log.warn("repaired damaged records from another member", {{"records", static_cast<uint64_t>(count)}});
@@ -196,7 +207,6 @@ void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> pr
     coverage_probe<"jobs.database_rebuilt">();
     parts_.log.warn("rebuilt the corrupt database");
     rebuilds_.increment();
-    parts_.member.store()->distrust_checksums();
     ++repetitions_;
     rebuilt_at_ = now;
     stuck_since_.reset();

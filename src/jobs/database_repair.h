@@ -48,6 +48,7 @@ class DatabaseRepair : public PeriodicJob {
   void step_down();
   void fetch_records();
   void repair(const std::vector<std::string>& keys, cluster::RepairResponse response);
+  void store_copies(std::vector<backend::StoredRecord> records);
   void rebuild(std::vector<backend::StoredRecord> offered);
   void on_rebuild_step(absl::StatusOr<backend::RebuildProgress> progress, bool has_offered);
   bool quorum_needs_this_member() const;

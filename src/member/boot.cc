@@ -289,7 +289,6 @@ void Boot::verify() {
   if (config_.force_new_cluster && member_->info().cluster()->members().size() > 1)
     if (const absl::Status noted = backup::note_forced_cluster(member_files_, config_.member_dir()); !noted.ok())
       parts_.environment.log.warn("can't record --force-new-cluster for the backup", {{"error", message(noted)}});
-  if (repair_ != nullptr) member_->info().store()->distrust_checksums();
   const auto request_scrub = [this] {
     if (jobs::Scrubber* const scrubber = member_->scrubber()) scrubber->suspect_corruption();
   };

@@ -184,6 +184,8 @@ void Compactor::request_index_snapshot() {
   start_next();
 }
 
+void Compactor::release_pages() { core_.release_unused_pages(); }
+
 void Compactor::request_index_upgrade() {
   upgrade_from_.emplace();
   request_index_snapshot();
@@ -269,7 +271,6 @@ void Compactor::begin_walk() {
   std::ranges::sort(removed_);
   const RevisionHash hash(jobs_.front()->previous, jobs_.front()->at);
   progress_ = {hash, hash};
-  trusts_checksums_ = core_.trusts_checksums.exchange(true);
   step_began_ = core_.environment.background.now();
   core_.post_step(&Compactor::walk);
 }
@@ -284,7 +285,7 @@ void Compactor::walk() {
   backend::CommittedView view = core_.backend.committed_view();
   Step step(*this, view.reader(), least, limit);
   backend::SideBatch& side = step.side;
-  absl::Status status = visit_checksums(view.reader(), progress_.position, trusts_checksums_, step);
+  absl::Status status = visit_checksums(view.reader(), progress_.position, step);
   const bool last = !step.is_full;
   // If it were skipped, a repair would bring it back, and nothing would delete it.
   if (status.ok() && last && step.progress.next_removed != removed_.size())
@@ -341,7 +342,6 @@ void Compactor::finish() {
   if (job->hash == CompactionJob::Hash::whole) {
     core_.add_hash({hash, Revision(job->previous), Revision(job->at)});
   } else {
-    if (!trusts_checksums_) core_.trusts_checksums = false;
     core_.environment.log.info("previous compaction was interrupted, skip storing compaction hash value");
   }
   core_.pace.on_finished();

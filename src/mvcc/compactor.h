@@ -61,6 +61,8 @@ class Compactor {
   void request_index_upgrade();
   // Requests an extension of the index snapshot now, and again every StoreOptions::index_snapshot_interval.
   void request_index_snapshot_regularly();
+  // Unmaps the database's pages, unless clients read much.
+  void release_pages();
   // Destroys the jobs' `done` tasks. No step may run afterwards. Any thread.
   void abandon_jobs() {
     for (const auto& job : jobs_) job->done = {};
@@ -107,7 +109,6 @@ class Compactor {
   env::Duration longest_pause_{};
   std::string index_position_;
   std::vector<RevisionPair> removed_;
-  bool trusts_checksums_ = true;
   Progress progress_;
   int64_t deleted_ = 0;
 };

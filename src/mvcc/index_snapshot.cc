@@ -26,10 +26,9 @@ using backend::Bucket;
 //   (RecordsChecksum::bytes - size of the value) * 2 + lacks_key, where 0 stands for an unknown checksum.
 // The trailer is three numbers of 8 bytes, big-endian: the bytes of all records' RecordsChecksum, or 0 if it is unknown;
 // their number and its CRC; "HASH" and the CRC of the chunk before that.
-// Holdfast 0.1 wrote only seven varints and the key, and only the last number, with zeros for "HASH". Later development
-// versions added the eighth varint, and wrote "SIZE".
-constexpr uint64_t kHashFormat = 0x48415348, kSizeFormat = 0x53495a45;
-constexpr size_t kRecordNumbers = 9;
+// Holdfast 0.1 wrote only seven varints and the key, and only the last number, with zeros for "HASH".
+constexpr uint64_t kHashFormat = 0x48415348;
+constexpr size_t kRecordNumbers = 9, kOldRecordNumbers = 7;
 constexpr size_t kNumberBytes = 8, kTrailerBytes = 3 * kNumberBytes;
 constexpr size_t kChunkBytes = 4076;  // an LMDB page without its header and the engine's checksum
 
@@ -64,6 +63,11 @@ class ChunkWriter {
     checksum_.append(record.checksum);
     is_known_ = is_known_ && is_known;
     ++count_;
+  }
+
+  // True if the current chunk has records, and ample space for those of `other`.
+  bool can_merge(std::string_view other) const {
+    return !chunk_.empty() && chunk_.size() + other.size() < kChunkBytes * 3 / 4;
   }
 
   void flush() {
@@ -106,7 +110,7 @@ struct Chunk {
     if (bytes.size() <= kNumberBytes) return std::nullopt;
     const uint64_t last = take_number(), format = last >> 32;
     if (static_cast<uint32_t>(last) != crc32c(bytes)) return std::nullopt;
-    if (format == 0 || format == kSizeFormat) return Chunk{bytes, format == 0 ? size_t{7} : 8};
+    if (format == 0) return Chunk{bytes, kOldRecordNumbers};
     if (format != kHashFormat || bytes.size() < kTrailerBytes) return std::nullopt;
     const uint64_t count_and_crc = take_number(), record_bytes = take_number();
     return Chunk{bytes,
@@ -186,11 +190,11 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
   return bytes;
 }
 
-bool list_records(std::string_view bytes, absl::FunctionRef<void(const RevisionKey&, size_t)> visit) {
+bool list_records(std::string_view bytes, absl::FunctionRef<void(const RevisionKey&, size_t, uint32_t)> visit) {
   const std::optional<Chunk> chunk = Chunk::parse(bytes);
   if (!chunk || chunk->checksum.bytes == 0) return false;
   chunk->visit(nullptr, [&](const RecordSummary& record) {
-    visit(record.id, record.checksum.bytes - backend::RevisionKeyBytes(record.id).view().size());
+    visit(record.id, record.checksum.bytes - backend::RevisionKeyBytes(record.id).view().size(), record.checksum.crc);
   });
   return true;
 }
@@ -212,6 +216,18 @@ void visit_indexed_records(std::string_view chunk,
   visit_chunk(nullptr, chunk, [&](const RecordSummary& record) {
     if (!record.lacks_key) visit(record.id, record.key);
   });
+}
+
+bool contradicts_index_snapshot(backend::Engine::Reader& state, std::string_view key, std::string_view value) {
+  bool contradicts = false;
+  state.scan(Bucket::index, key, {}, [&](std::string_view, std::string_view chunk) {
+    list_records(chunk, [&](const RevisionKey& id, size_t, uint32_t crc) {
+      if (backend::RevisionKeyBytes(id).view() == key) contradicts = crc != RecordsChecksum::of(id, value).crc;
+    });
+    return false;
+  });
+  state.take_error().IgnoreError();  // a corrupt snapshot will be dropped
+  return contradicts;
 }
 
 absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
@@ -247,8 +263,7 @@ absl::StatusOr<uint64_t> visit_summaries(backend::Engine::Reader& state,
       fmt::format("mvcc: {} records were found instead of {}", records, state.count(Bucket::key)));
 }
 
-absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, bool uses_snapshot,
-                             ChecksumVisitor& visitor) {
+absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, ChecksumVisitor& visitor) {
   const backend::RevisionKeyBytes first(from);
   std::string next(first);
   bool continues = true;
@@ -274,7 +289,7 @@ absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, 
     next = key_after(key);
     return continues && !state.has_error();
   };
-  if (uses_snapshot) state.scan(Bucket::index, first, {}, visit_one_chunk);
+  state.scan(Bucket::index, first, {}, visit_one_chunk);
   if (continues && !state.has_error()) read_records({});
   return state.take_error();
 }
@@ -322,7 +337,7 @@ absl::Status compact_index_snapshot(backend::Engine::Reader& state, backend::Sid
   };
   state.scan(Bucket::index, first_erased, {}, [&](std::string_view last, std::string_view chunk) {
     const bool is_affected = backend::RevisionKeyBytes(*erased).view() <= last;
-    if (!is_affected) {
+    if (!is_affected && !writer.can_merge(chunk)) {
       writer.flush();
     } else if (visit_chunk(&state, chunk, keep_others)) {
       coverage_probe<"mvcc.index_snapshot_compacted">();

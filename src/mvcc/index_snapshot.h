@@ -55,10 +55,9 @@ class ChecksumVisitor {
  protected:
   ~ChecksumVisitor() = default;
 };
-// Visits the records from `from` on, in order. With `uses_snapshot`, it reads only those whose checksums the snapshot
+// Visits the records from `from` on, in order. It reads only those whose checksums the snapshot
 // lacks. Errors: corrupt pages.
-absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, bool uses_snapshot,
-                             ChecksumVisitor& visitor);
+absl::Status visit_checksums(backend::Engine::Reader& state, RevisionPair from, ChecksumVisitor& visitor);
 
 // Adds chunks to `side` for the records that the snapshot doesn't cover yet. Stops after reading about `bytes_max`
 // bytes of records, or before a corrupt one. Returns true if it stopped at the limit, so more records may be left.

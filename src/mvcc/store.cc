@@ -166,7 +166,6 @@ ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
 ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }
 void Store::retain(std::weak_ptr<const std::atomic<Revision>> oldest) { core_->pins.retain(std::move(oldest)); }
 void Store::hurry_compactions() { core_->hurried = core_->compacted.load(); }
-void Store::distrust_checksums() { core_->trusts_checksums = false; }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 
 void Store::expect(const std::string_view* keys, size_t count) {

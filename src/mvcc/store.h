@@ -294,9 +294,6 @@ class Store {
   void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
   // Shortens that wait to a second for the compactions so far, because their space is needed.
   void hurry_compactions();
-  // Makes the next compaction hash the records themselves, instead of their stored checksums. Call it after a repair,
-  // so that the members notice a wrong copy.
-  void distrust_checksums();
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records
@@ -352,6 +349,9 @@ void index_last_records(backend::Engine::Reader& state, backend::SideBatch& side
 // long keys. Visits nothing if it is corrupt.
 void visit_indexed_records(std::string_view chunk,
                            absl::FunctionRef<void(const RevisionKey&, std::string_view key)> visit);
+// True if the index snapshot has another checksum for this record of Bucket::key. Such a value must not replace a corrupt
+// one, because the compaction hash wouldn't show the difference. May wait for the disk.
+bool contradicts_index_snapshot(backend::Engine::Reader& state, std::string_view key, std::string_view value);
 
 // Describes the stored records and the index snapshot to the backend, so that it can rebuild a corrupt file.
 extern const backend::RecordFormat kRecordFormat;

@@ -332,7 +332,8 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });
-  backend.release_pages();
+  // Hashes come in series, and mapping the file again costs a third of one.
+  post_step_after(std::chrono::seconds(2), &Compactor::release_pages);
   RETURN_IF_ERROR(scanned);
   if (!kept.has_found_all()) return backend.view().report_corruption("the record of a key is missing");
   metrics.hash_revision_seconds.observe(

@@ -71,9 +71,16 @@ TEST_F(StoreCost, ACompactionReadsOnlyWhatItRemoves) {
     EXPECT_EQ(records(), kKeys + 1 - 20 * (round + 1));
     close(), open();
   }
-  store->distrust_checksums();
-  put("last", "");
-  EXPECT_GE(compact_and_check_hash(), kKeys - 80);
+}
+
+TEST_F(StoreCost, TheIndexSnapshotTellsAWrongCopyOfARecord) {
+  cover_by_index_snapshot();
+  const RevisionPair record{100, 0};
+  std::string value(backend->view().get(record, false).value_or(""));
+  backend::CommittedView view = backend->committed_view();
+  EXPECT_FALSE(contradicts_index_snapshot(view.reader(), backend::RevisionKeyBytes(record), value));
+  ++value.back();
+  EXPECT_TRUE(contradicts_index_snapshot(view.reader(), backend::RevisionKeyBytes(record), value));
 }
 
 TEST_F(StoreCost, LongKeysAreStoredOnce) {
