@@ -162,6 +162,8 @@ void restore_backup(BackupFlags& options) {
   const auto restore_into = [&](const backup::RestoreWorkspace& place) {
     restored = expect_value(backup::restore(access.reader(), place, timeline, target));
     last_index = restored.machine->state().consistent_index();
+    if (!target.is_latest() && !restored.machine->has_auth())
+      fmt::print(stderr, "Warning: {}.\n", backup::kRestoredWithoutAuth);
     restored.machine.reset();
   };
 

@@ -537,6 +537,8 @@ void Machine::crash_at_disk_operation(uint64_t nth) {
 }
 
 void Machine::crash(Loss loss) {
+  if (is_clone_ && serving() && backup_store != nullptr && uploader().state().is_restorable)
+    world_.violation("a clone takes its original's backup for its own");
   if (process_ != nullptr) end(loss);
 }
 

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "api/command.h"
 #include "apply/database_check.h"
 #include "base/errors.h"
 #include "base/text.h"
@@ -18,13 +17,6 @@ constexpr int64_t kIdleDoubtMax = env::Duration(std::chrono::minutes(2)).count()
 absl::Status missing_log(const std::string& timeline, Index after) {
   return absl::NotFoundError(fmt::format("the log object after entry {} is missing in {}", after.value,
                                          object_directory(timeline, ObjectKind::log)));
-}
-
-bool may_change_keys(const raft::Entry& entry) {
-  etcdserverpb::InternalRaftRequest request;
-  return is_request(entry) &&
-         (!request.ParseFromArray(entry.data.view().data(), static_cast<int>(entry.data.size())) || request.has_put() ||
-          request.has_delete_range() || request.has_txn() || request.has_lease_revoke());
 }
 
 void prefetch_objects(ObjectStore& store, const Objects& objects) {
@@ -88,11 +80,10 @@ class Replayer {
     prefetch_objects(reader_.store, chain_);
     RETURN_IF_ERROR(import_snapshot());
     has_snapshot_ = true;
-    for (size_t i = 0; i < chain_.size() && !has_passed_; ++i) {
+    for (size_t i = 0; i < chain_.size() && !has_arrived(); ++i) {
       RETURN_IF_ERROR(reader_.progress(
           fmt::format("replaying object {} of {}: {}", i + 1, chain_.size(), result_.restore_point.text())));
       const absl::StatusOr<LogBatch> batch = read_link(reader_, last_, chain_[i], logs_);
-      if (is_unusable(batch.status()) && has_arrived()) break;
       if (!batch.ok()) return is_unusable(batch.status()) ? stop_at(batch.status()) : batch.status();
       RETURN_IF_ERROR(replay(chain_[i], *batch));
     }
@@ -193,14 +184,10 @@ class Replayer {
     recovery::OfflineMachine& machine = *result_.machine;
     auto mark = batch.time_index.begin();
     const size_t first = last_.end.index - object.after;
-    for (size_t i = first; i < batch.entries.size(); ++i) {
+    for (size_t i = first; i < batch.entries.size() && !has_arrived(); ++i) {
       const raft::Entry& entry = batch.entries[i];
       while (mark->index < entry.index) ++mark;
-      // Users, roles and leases change without a new revision, so a target revision means its last state.
-      if (has_arrived())
-        has_passed_ = target_.is_before(mark->restore_point) && may_change_keys(entry);
-      else if (is_request(entry))
-        RETURN_IF_ERROR(pass_time(mark->restore_point.time));
+      if (is_request(entry)) RETURN_IF_ERROR(pass_time(mark->restore_point.time));
       if (has_passed_) break;
       constexpr size_t kAhead = apply::StateMachine::kExpectedMax;
       if ((i - first) % kAhead == 0) machine.state().expect(&entry, std::min(kAhead, batch.entries.size() - i));
@@ -240,7 +227,7 @@ class Replayer {
   RestorePoint last_timed_;   // the last state whose time is known
   bool is_in_doubt_ = false;  // entries without a time were applied since then
   bool has_snapshot_ = false;
-  bool has_passed_ = false;  // the next entry is after the target
+  bool has_passed_ = false;  // the next entry is after the target time
   Restored result_;
 };
 

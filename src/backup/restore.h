@@ -33,6 +33,10 @@ struct RestoreWorkspace {
   std::string database() const { return directory + "/db"; }
 };
 
+// For a restore of an earlier state in which auth is off.
+inline constexpr std::string_view kRestoredWithoutAuth =
+    "auth is disabled in the restored state. If it was enabled later, enable it again, or restore a later time";
+
 struct Restored {
   // The state machine that replayed the log. Its close() has been called, but it still holds
   // RestoreWorkspace::database() open.
@@ -48,8 +52,8 @@ struct ReplayOptions {
   std::function<void(mvcc::Store&, const RestorePoint&)> on_revision = {};
 };
 
-// Builds the database as of `target` in place.database(). For a target revision, the replay stops before the entry
-// that creates the next one. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
+// Builds the database as of `target` in place.database(). For a target revision, the replay stops right after the entry
+// that created that revision. If a snapshot is corrupt, an older one is used. The error for a missing or corrupt object
 // names it, and the latest restore point before it. A time that no confirmed clock covers is refused with
 // FailedPrecondition and the candidate revisions.
 absl::StatusOr<Restored> restore(const BackupReader& reader, const RestoreWorkspace& place,

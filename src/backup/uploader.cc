@@ -254,6 +254,7 @@ void Uploader::choose_role(const cluster::MemberStatuses& statuses) {
 
 void Uploader::follow(const PeerState& writer) {
   for (const Work work : {Work::log, Work::snapshot, Work::audit}) health_.report(work, absl::OkStatus());
+  if (inputs_.record.may_be_copy) return;  // the writer may belong to the original
   health_.set_restorable_until(writer.is_restorable ? round_began_ + kReportValidity * options_.interval
                                                     : env::Instant());
   if (writer.is_restorable) health_.set_complete_at(round_began_ - writer.age);

@@ -77,6 +77,7 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   auto restored =
       backup::restore({source_.store, repository->keys, std::move(progress)}, place_, **timeline, choice->target);
   RETURN_IF_ERROR(restored.status());
+  if (!choice->target.is_latest() && !restored->machine->has_auth()) log.warn(backup::kRestoredWithoutAuth);
   restored->machine.reset();
   restored_ = restored->restore_point;
   first_revision_ = backup::revision_for_restore(catalog, repository->manifest,

@@ -230,22 +230,6 @@ TEST_F(Uploading, AVanishedRepositoryIsReplacedOnlyOnCommand) {
   EXPECT_EQ(restored({}), "1");
 }
 
-TEST_F(Uploading, ARevisionIncludesTheAuthChangesBeforeTheNextOne) {
-  const auto add_role = [&](const std::string& name) {
-    etcdserverpb::AuthRoleAddRequest request;
-    request.set_name(name);
-    w.member->proposer().propose(w.context(), api::Command::auth_role_add, request.SerializeAsString(), [](auto) {});
-  };
-  w.restart(), w.put(), w.run_for(3s);
-  add_role("early"), w.run_for(3s);
-  add_role("just before"), w.put(), add_role("after"), w.run_for(3s);
-  sim::RestoringMachine machine;
-  const auto result = restore({store, repository().keys}, machine.place(), latest(), {.revision = Revision(2)});
-  ASSERT_TRUE(result.ok());
-  EXPECT_EQ(result->restore_point.revision, Revision(2));
-  EXPECT_EQ(result->machine->state().backend().committed_view().reader().count(backend::Bucket::auth_roles), 2);
-}
-
 TEST_F(Uploading, TheKeyRotatesWithoutARestart) {
   w.restart();
   w.put();
