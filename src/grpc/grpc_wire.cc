@@ -139,8 +139,8 @@ MessageReader::Event MessageReader::consume(std::string_view& input) {
     return end_message();
   }
   size_t part = std::min(input.size(), length_ - buffer_.size());
-  // This saves most of the copies of a growing buffer, but a length alone must not allocate memory.
-  if (buffer_.size() + part >= length_ / 4) buffer_.reserve(length_);
+  // This saves the largest copy of a growing buffer. The memory budget allows for twice what has arrived.
+  if (buffer_.size() + part >= length_ / 2) buffer_.reserve(length_);
   buffer_.append(input.substr(0, part));
   input.remove_prefix(part);
   if (buffer_.size() < length_) return Event::need_more;

@@ -184,7 +184,9 @@ void Compactor::request_index_snapshot() {
   start_next();
 }
 
-void Compactor::release_pages() { core_.release_unused_pages(); }
+void Compactor::release_hashed_pages() {
+  if (--core_.recent_hashes == 0) core_.release_unused_pages();
+}
 
 void Compactor::request_index_upgrade() {
   upgrade_from_.emplace();

@@ -61,8 +61,8 @@ class Compactor {
   void request_index_upgrade();
   // Requests an extension of the index snapshot now, and again every StoreOptions::index_snapshot_interval.
   void request_index_snapshot_regularly();
-  // Unmaps the database's pages, unless clients read much.
-  void release_pages();
+  // Unmaps the database's pages after the last of a series of hashes, unless clients read much.
+  void release_hashed_pages();
   // Destroys the jobs' `done` tasks. No step may run afterwards. Any thread.
   void abandon_jobs() {
     for (const auto& job : jobs_) job->done = {};

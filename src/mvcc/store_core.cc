@@ -333,7 +333,8 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
     return true;
   });
   // Hashes come in series, and mapping the file again costs a third of one.
-  post_step_after(std::chrono::seconds(2), &Compactor::release_pages);
+  ++recent_hashes;
+  post_step_after(std::chrono::seconds(2), &Compactor::release_hashed_pages);
   RETURN_IF_ERROR(scanned);
   if (!kept.has_found_all()) return backend.view().report_corruption("the record of a key is missing");
   metrics.hash_revision_seconds.observe(

@@ -354,7 +354,8 @@ void WatchHub::request_progress(Stream& stream) {
   if (store == nullptr) return;
   // The client may know this revision from another request and wait until the watch reaches it.
   if (stream.progress_at == 0) progress_wanted_.push_back(stream.index);
-  stream.progress_at = store->current_revision().value;
+  // A watcher that lags would never reach a target that each request moves.
+  if (stream.progress_at == 0 || stream.behind.empty()) stream.progress_at = store->current_revision().value;
   respond_to_progress();
 }
 

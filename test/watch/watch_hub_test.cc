@@ -254,6 +254,7 @@ TEST_F(WatchHubTest, AWatcherThatAlwaysWaitsForTheDiskGetsProgress) {
   settle();
   hub->request_progress(*client.stream);
   put("b", "new");
+  hub->request_progress(*client.stream);
   std::exchange(read, {})();
   settle();
   EXPECT_TRUE(read);
