@@ -47,6 +47,7 @@ find_package(ZLIB REQUIRED)
 pkg_check_modules(CARES REQUIRED IMPORTED_TARGET libcares)
 pkg_check_modules(CRYPTO REQUIRED libcrypto)  # for the libraries that its static version needs
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat)
+pkg_check_modules(LZ4 REQUIRED IMPORTED_TARGET liblz4>=1.9.3)
 pkg_check_modules(ZSTD REQUIRED IMPORTED_TARGET libzstd)
 pkg_check_modules(NETTLE REQUIRED IMPORTED_TARGET nettle)
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)

@@ -264,7 +264,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   if (absl::IsResourceExhausted(written))
     return absl::ResourceExhaustedError(
         fmt::format("{}. The copy of the database needs about {}; the directory is still Holdfast's", message(written),
-                    human_bytes(database.engine->sizes().in_use_bytes)));
+                    human_bytes(database.engine->used_bytes())));
   RETURN_IF_ERROR(written);
   const absl::Cleanup remove_copy = [&] { warn_if_not_removed(console.files.remove_all(temporary_database(dir))); };
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));

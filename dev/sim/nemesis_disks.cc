@@ -4,6 +4,7 @@
 #include <vector>
 
 #include "backend/bbolt_writer.h"
+#include "backend/compression.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -279,7 +280,10 @@ void Nemesis::corrupt_value(Machine& machine) {
   if (!file.ok()) return;
   std::vector<std::string> values;
   for (const auto cursor = (*file)->cursor(backend::Bucket::key); cursor->next().value_or(false);)
-    if (cursor->key().size() == backend::kRevisionKeyBytes) values.emplace_back(cursor->value());
+    if (backend::CompressedRecord record; backend::compress_record(cursor->key(), cursor->value(), 0, record))
+      values.push_back(record.stored.substr(sizeof(uint32_t)));  // without the checksum
+    else if (cursor->key().size() == backend::kRevisionKeyBytes)
+      values.emplace_back(cursor->value());
   if (values.empty()) return;
   const std::string bytes = copy->peek(machine.database_path(), 0, SIZE_MAX),
                     &value = values[disk_random_.below(values.size())];

@@ -272,6 +272,7 @@ KvOp Workload::draw_put() {
   op.value = fmt::format("v{}", next_value_++);
   const size_t size =
       strikes(knobs_.big_value_ppm) ? knobs_.big_value_bytes : random_.below(knobs_.value_bytes_max + 1);
+  if (size > 100 && next_value_ % 2 == 0) op.value += R"({"apiVersion":)";  // so that it may be compressed
   if (op.value.size() < size) op.value.resize(size, '.');
   op.prev_kv = random_.chance(1, 4);
   return op;

@@ -5,11 +5,13 @@
 #include <limits>
 #include <map>
 #include <optional>
+#include <queue>
 #include <utility>
 
 #include "absl/container/flat_hash_map.h"
 #include "apply/range.h"
 #include "apply/serialize.h"
+#include "backend/compression.h"
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
@@ -60,14 +62,18 @@ RevisionPair consume_record(std::string_view& list) {
 // Sorts records as a request says, and keeps the first `limit`. Equal ones stay in the order of add().
 class RecordSorter {
  public:
-  RecordSorter(const api::RangeView& request, size_t surplus)
-      : request_(request), surplus_(static_cast<int64_t>(surplus)) {}
+  RecordSorter(const api::RangeView& request, Pin::Reader& reader, limits::StopToken* stop)
+      : request_(request),
+        reader_(reader),
+        stop_(stop),
+        surplus_(static_cast<int64_t>(reader.thresholds().sort_surplus_pairs)) {}
 
-  // If the target is the value, its bytes must stay valid.
+  // If the target is the value, the reader must not release its records.
   void add(const KeyValueView& pair, RevisionPair record) {
     Entry entry{
         {.number = number_of(pair)}, static_cast<uint32_t>(pair.value.size()), static_cast<uint32_t>(list_.size())};
     if (request_.sort_target == pb::RangeRequest::VALUE) entry.value = pair.value.data();
+    has_compressed_ |= request_.sort_target == pb::RangeRequest::VALUE && backend::is_compressible(pair.encoded);
     entries_.push_back(entry);
     append_record(list_, record);
     ++added_;
@@ -95,14 +101,54 @@ class RecordSorter {
     if (request_.sort_target == pb::RangeRequest::MOD) return pair.mod_revision.value;
     return added_;  // keys are added in order
   }
+  bool is_before(const Entry& a, const Entry& b) const {
+    const auto order = request_.sort_target == pb::RangeRequest::VALUE
+                           ? std::string_view(a.value, a.value_size) <=> std::string_view(b.value, b.value_size)
+                           : a.number <=> b.number;
+    if (std::is_eq(order)) return a.offset < b.offset;
+    return std::is_gt(order) == (request_.sort_order == pb::RangeRequest::DESCEND);
+  }
+  // Reads the entry's value again, into `copy` if the reader won't keep it. After a failure, the value is empty.
+  void load(Entry& entry, std::string& copy) {
+    std::string_view record = std::string_view(list_).substr(entry.offset);
+    const bool has_stopped = stop_.step(1 + entry.value_size / mvcc::kBytesPerStep);
+    const KeyValueView pair = has_stopped ? KeyValueView() : reader_.get(consume_record(record));
+    entry.value = backend::is_compressible(pair.encoded) ? copy.assign(pair.value).data() : pair.value.data();
+    entry.value_size = static_cast<uint32_t>(pair.value.size());
+  }
+  // Copies of all compressed values could fill the memory. So it sorts runs of them, and merges those.
+  void merge_sort() {
+    struct Run {
+      std::deque<Entry>::iterator next, end;
+      std::string copy = {};  // of the next value
+    };
+    const size_t run_bytes = 16 * reader_.thresholds().response_copied_bytes;
+    std::deque<Run> runs;
+    const auto is_later = [this](const Run* a, const Run* b) { return is_before(*b->next, *a->next); };
+    std::priority_queue<Run*, std::vector<Run*>, decltype(is_later)> heads(is_later);
+    const auto add_head = [&](Run& run) { load(*run.next, run.copy), heads.push(&run); };
+    for (auto begin = entries_.begin(), end = begin; begin != entries_.end(); begin = end) {
+      std::deque<std::string> copies;
+      for (size_t bytes = 0; end != entries_.end() && bytes <= run_bytes;
+           bytes += sizeof(std::string) + copies.back().size())
+        load(*end++, copies.emplace_back());
+      std::sort(begin, end, [this](const Entry& a, const Entry& b) { return is_before(a, b); });
+      add_head(runs.emplace_back(Run{begin, end}));
+    }
+    std::deque<Entry> merged;
+    while (!heads.empty()) {
+      Run& run = *heads.top();
+      heads.pop();
+      merged.push_back(*run.next++);
+      if (run.next != run.end) add_head(run);
+    }
+    entries_ = std::move(merged);
+  }
   void sort_and_limit() {
-    std::sort(entries_.begin(), entries_.end(), [this](const Entry& a, const Entry& b) {
-      const auto order = request_.sort_target == pb::RangeRequest::VALUE
-                             ? std::string_view(a.value, a.value_size) <=> std::string_view(b.value, b.value_size)
-                             : a.number <=> b.number;
-      if (std::is_eq(order)) return a.offset < b.offset;
-      return std::is_gt(order) == (request_.sort_order == pb::RangeRequest::DESCEND);
-    });
+    if (has_compressed_)
+      merge_sort();
+    else
+      std::sort(entries_.begin(), entries_.end(), [this](const Entry& a, const Entry& b) { return is_before(a, b); });
     if (request_.limit > 0 && std::ssize(entries_) > request_.limit)
       entries_.resize(static_cast<size_t>(request_.limit));
     std::string sorted;
@@ -116,6 +162,9 @@ class RecordSorter {
   }
 
   const api::RangeView& request_;
+  Pin::Reader& reader_;
+  limits::StopToken stop_;
+  bool has_compressed_ = false;  // then Entry::value is valid only after load()
   const int64_t surplus_;
   std::deque<Entry> entries_;  // a vector would need twice the memory to grow
   std::string list_;
@@ -202,7 +251,7 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   };
   Pin::Reader reader(*pin_);
   if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
-  RecordSorter sorter(request_, reader.thresholds().sort_surplus_pairs);
+  RecordSorter sorter(request_, reader, stop);
   int64_t passed = 0, skipped = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
     if (!passes_filters(request_, indexed)) return ++skipped % mvcc::kSkippedKeysPerStep != 0 || step(1);

@@ -83,7 +83,8 @@ struct ReaderSlot;
 // A consistent read of all buckets that includes the writes not yet committed. It contains every write made before it
 // was opened; later writes may or may not appear.
 // Opening costs tens of nanoseconds: the engine's snapshot is taken only when the batches in memory can't serve a
-// read. Not thread-safe, but may move between threads. Returned bytes are valid until the view is destroyed.
+// read. Not thread-safe, but may move between threads. Returned bytes are valid until the view is destroyed,
+// except for compressible values (see Engine::Reader).
 // Keep views short: an open view holds committed batches in memory and keeps old pages in the file. Only snapshot
 // streams may hold one for long; their number is limited.
 class ReadView {

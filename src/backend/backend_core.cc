@@ -395,8 +395,10 @@ void BackendCore::close_replaced_files() {
 
 void BackendCore::publish_sizes() {
   const EngineSizes sizes = engine_->sizes();
-  size.store(sizes.file_bytes, std::memory_order_relaxed);
-  size_in_use.store(sizes.in_use_bytes, std::memory_order_relaxed);
+  // Clients compare these sizes with the quota, and estimate snapshots from them. Neither is compressed.
+  const int64_t hidden_bytes = std::max<int64_t>(0, -sizes.padding_bytes);
+  size.store(sizes.file_bytes + hidden_bytes, std::memory_order_relaxed);
+  size_in_use.store(sizes.in_use_bytes + hidden_bytes, std::memory_order_relaxed);
   quota_size.store((counted_ == QuotaSize::in_use ? sizes.in_use_bytes : sizes.file_bytes) - sizes.padding_bytes,
                    std::memory_order_relaxed);
   disk_full.store(sizes.disk_full, std::memory_order_relaxed);

@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <cstring>
+#include <deque>
 #include <vector>
 
+#include "backend/compression.h"
 #include "backend/database_file.h"
 #include "base/check.h"
 
@@ -121,6 +123,7 @@ class BboltWriter::Walk {
   // Collects the elements of the next leaf. An empty bucket has one leaf without elements. Returns false if there are
   // no more leaves.
   bool gather() {
+    copies_.clear();
     elements_.clear();
     bytes_ = bbolt::kPageHeaderBytes;
     if (levels_.empty()) {
@@ -131,13 +134,14 @@ class BboltWriter::Walk {
       return false;
     }
     for (size_t free_bytes = kPageBytes; has_record_; advance()) {
-      const Element e{cursor_->key(), cursor_->value()};
+      Element e{cursor_->key(), cursor_->value()};
       if (elements_.empty()) {
         free_bytes = e.bytes() > kLargeElementBytes ? kLargeRunBytes : kPageBytes;
       } else if (bytes_ + e.bytes() > free_bytes || elements_.size() == kRunElementsMax) {
         break;
       }
       if (purpose_ == Purpose::write) digest_.add(kBucketsByName[bucket_], e.key, e.value);
+      if (purpose_ == Purpose::write && is_compressible(e.value)) e.value = copies_.emplace_back(e.value);
       elements_.push_back(e);
       bytes_ += e.bytes();
     }
@@ -212,8 +216,9 @@ class BboltWriter::Walk {
   absl::Status status_;
   std::vector<Element> elements_;  // of the current leaf; bytes_ is its size
   size_t bytes_ = 0;
-  std::vector<Level> levels_;    // of this bucket, the lowest first
-  std::vector<uint64_t> roots_;  // of the finished buckets
+  std::deque<std::string> copies_;  // of the values that the cursor overwrites
+  std::vector<Level> levels_;       // of this bucket, the lowest first
+  std::vector<uint64_t> roots_;     // of the finished buckets
   RecordsDigest digest_;
   bool done_ = false;
 };

@@ -117,7 +117,7 @@ struct EngineSizes {
   int64_t in_use_bytes = 0;  // the same without free pages (dbSizeInUse)
   bool disk_full = false;    // only a small reserve is left, for deletes and compactions
   // Storage overhead: in_use_bytes minus the size of the same records in a perfectly packed etcd (bbolt) file. It
-  // doesn't count towards the quota.
+  // doesn't count towards the quota. Compression can make it negative.
   int64_t padding_bytes = 0;
 };
 
@@ -185,7 +185,8 @@ class Engine {
 
   // Reads one committed state between begin() and end(): at least as new as the last commit() that returned before
   // begin(). Only one thread at a time may use a reader, but it may move between threads. Returned views are valid
-  // until end().
+  // until end(). The exception are values for which is_compressible() is true (compression.h): only those of the last two
+  // calls of get() are valid, and the current one of a scan or cursor.
   //
   // A reader never returns corrupt bytes, and records corruption in the engine's CorruptionReport. In Bucket::key and
   // Bucket::index, get() then returns false, a scan stops, and take_error() says why. A member can't continue without
@@ -200,8 +201,7 @@ class Engine {
     virtual void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) = 0;
     // Visits the keys below `before`, descending. An empty `before` means: start at the last key.
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
-    // Returns a cursor over a whole bucket, which also notices missing records. Its keys and values are valid until
-    // end(), and it reports all corruption by its result. With Values::sizes_only, the bytes of values must not be
+    // Returns a cursor over a whole bucket, which also notices missing records. It reports all corruption by its result. With Values::sizes_only, the bytes of values must not be
     // used.
     enum class Values : uint8_t { verified, sizes_only };
     virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
@@ -247,7 +247,7 @@ class Engine {
   // Returns the sizes as of the last commit. Also tops up the disk space that is preallocated so that deletes and
   // compactions work on a full disk. Committer only.
   virtual EngineSizes sizes() = 0;
-  // Returns sizes().in_use_bytes, without reserving disk space. Committer only.
+  // Returns sizes().in_use_bytes, or the uncompressed size if that is larger, without reserving disk space. Committer only.
   virtual int64_t used_bytes() { return sizes().in_use_bytes; }
   // After a commit has failed for lack of space: frees what the engine can spare. Returns false if that is nothing.
   // Committer only.

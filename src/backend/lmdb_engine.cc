@@ -57,6 +57,11 @@ absl::Status move_env(LmdbEnv& env, const std::string& from, const LmdbOptions& 
   return absl::OkStatus();
 }
 
+// Returns the bytes in use, or those of the uncompressed records if they are more.
+uint64_t expanded_bytes(const lmdb::FileState& state) {
+  return std::max(state.used_pages() * state.meta.page_bytes, state.digests[lmdb::kKeyTree].bytes);
+}
+
 // The copy must not trigger the NOSPACE alarm.
 absl::Status check_space_for_copy(env::FileSystem& files, const std::string& path, uint64_t bytes) {
   const absl::StatusOr<env::DiskSpace> space = files.disk_space(env::parent_of(path));
@@ -108,7 +113,7 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
     if (corrupted.size() > CorruptionReport::kRecordsMax) return lmdb::corrupt_record(lmdb::kKeyTree, key, page);
     return absl::OkStatus();
   };
-  if (*is_suspect || state.used_pages() * state.meta.page_bytes <= options.verified_bytes)
+  if (*is_suspect || expanded_bytes(state) <= options.verified_bytes)
     RETURN_IF_ERROR(lmdb::in_file(lmdb::check_everything(state, note_value), options.path));
   if (!found->other_meta.ok()) {
     coverage_probe<"backend.meta_page_repaired">();
@@ -144,9 +149,7 @@ class LmdbEngine final : public Engine, private LmdbReader::Source {
   }
   absl::Status commit(absl::FunctionRef<void(Writer&)> fill) override;
   EngineSizes sizes() override { return own_env().sizes(); }
-  int64_t used_bytes() override {
-    return static_cast<int64_t>(own_env().state().used_pages() * own_env().state().meta.page_bytes);
-  }
+  int64_t used_bytes() override { return static_cast<int64_t>(expanded_bytes(own_env().state())); }
   bool make_space() override { return abandon_copy() || own_env().make_space(); }
   absl::Status settle() override { return own_env().settle(); }
   absl::StatusOr<bool> defragment_step(size_t bytes) override;
@@ -336,8 +339,10 @@ absl::StatusOr<std::string> LmdbEngine::scrub_step(std::string_view position, si
   for (const std::string& key : findings.records) {
     const lmdb::FileState& cached = own_env().state();
     std::string_view stored;
+    std::string buffer;
     // A repair in place would take the cached value for proof that nothing is wrong. A rebuild writes it again.
-    if (lmdb::find_record(cached.pages, cached.trees[lmdb::kKeyTree], key, nullptr, stored) == lmdb::Found::yes &&
+    if (lmdb::find_record(cached.pages, cached.trees[lmdb::kKeyTree], key, nullptr, stored, &buffer) ==
+            lmdb::Found::yes &&
         lmdb::verify_record(lmdb::kKeyTree, key, stored))
       note(lmdb::in_file(corruption_error("a record on the disk differs from the page cache"), options_.path));
     else

@@ -9,6 +9,7 @@
 
 #include "backend/backend.h"
 #include "backend/bbolt_format.h"
+#include "backend/compression.h"
 #include "backend/lmdb_writer.h"
 #include "base/coverage_probe.h"
 #include "base/crc32c.h"
@@ -56,6 +57,12 @@ absl::Status reserve_lock_file(env::FileSystem& files, const std::string& path) 
   constexpr uint64_t kBytes = 4096 + (kReadersMax + 3) * 64;  // a header, and a cache line for each reader
   const auto file = files.open(path, env::OpenMode::create_or_open);
   return file.ok() ? (*file)->preallocate(kBytes) : file.status();
+}
+
+int compare_revision_keys(const MDB_val* a, const MDB_val* b) {
+  std::string_view first = to_view(*a), second = to_view(*b);
+  take_original_size(first), take_original_size(second);
+  return first.compare(second);
 }
 
 // Returns the oldest transaction that an open reader sees. LMDB lists its readers as lines of text that end with that
@@ -135,11 +142,15 @@ absl::Status LmdbEnv::open_trees() {
   MDB_txn* txn = nullptr;
   if (int rc = mdb_txn_begin(env_, nullptr, 0, &txn); rc != 0) return lmdb_status(rc, "begin", options_.path);
   int rc = mdb_dbi_open(txn, nullptr, 0, &main_);
+  std::string prefix(lmdb::kFormatPrefix);
+  if (MDB_val old = to_val(lmdb::kSummaryKey), value; rc == 0 && mdb_get(txn, main_, &old, &value) == 0) prefix.clear();
+  summary_key_ = prefix + std::string(lmdb::kSummaryKey);
   for (size_t i = 0; rc == 0 && i < lmdb::kTreeCount; ++i)
-    rc = mdb_dbi_open(txn, std::string(lmdb::tree_name(i)).c_str(), MDB_CREATE, &dbis_[i]);
+    rc = mdb_dbi_open(txn, (prefix + std::string(lmdb::tree_name(i))).c_str(), MDB_CREATE, &dbis_[i]);
+  if (rc == 0) rc = mdb_set_compare(txn, dbis_[lmdb::kKeyTree], compare_revision_keys);
   if (rc == 0 && main.ms_entries == 0) {
     const std::string summary = lmdb::encode_summary(mdb_txn_id(txn), {});
-    MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
+    MDB_val key = to_val(summary_key_), value = to_val(summary);
     rc = mdb_put(txn, main_, &key, &value, 0);
   }
   if (rc == 0) return write_error(mdb_txn_commit(txn), "create buckets of");
@@ -152,7 +163,7 @@ absl::Status LmdbEnv::find_map() {
   MDB_txn* txn = nullptr;
   if (int rc = mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn); rc != 0) return lmdb_status(rc, "begin", options_.path);
   const uint64_t slot = mdb_txn_id(txn) % lmdb::kMetaPages;
-  MDB_val key = to_val(name(Bucket::key)), value;
+  MDB_val key = to_val(summary_key_), value;
   const int rc = mdb_get(txn, main_, &key, &value);
   mdb_txn_abort(txn);
   if (rc != 0) return lmdb_status(rc, "read", options_.path);
@@ -275,7 +286,7 @@ absl::Status LmdbEnv::commit(absl::FunctionRef<void(LmdbWriter&)> fill, const On
   fill(writer);
   RETURN_IF_ERROR(lmdb::in_file(writer.corruption(), options_.path));
   const std::string summary = lmdb::encode_summary(mdb_txn_id(begun), writer.digests());
-  MDB_val key = to_val(lmdb::kSummaryKey), value = to_val(summary);
+  MDB_val key = to_val(summary_key_), value = to_val(summary);
   const int rc = writer.error() != 0 ? writer.error() : mdb_put(begun, main_, &key, &value, 0);
   if (rc != 0) return write_error(rc, "write");
   errno = 0;
@@ -349,7 +360,8 @@ void LmdbEnv::reserve_for_tombstones(uint64_t from, uint64_t length) {
   constexpr uint64_t kTombstoneBytes = 160;  // with a key of 100 bytes, and its part of the index snapshot
   constexpr uint64_t kDiskPart = 8, kLogSegmentBytes = 64 << 20;
   const lmdb::Tree& keys = state().trees[lmdb::kKeyTree];
-  uint64_t wanted = std::min(keys.entries * kTombstoneBytes, keys.pages * page_bytes_);
+  uint64_t wanted = std::min(keys.entries * kTombstoneBytes,
+                             std::max(keys.pages * page_bytes_, state().digests[lmdb::kKeyTree].bytes));
   const bool is_first = !std::exchange(has_reserved_, true);
   unreserved_bytes_ = std::min(unreserved_bytes_, wanted);
   if (from + wanted <= length) return;
@@ -380,7 +392,7 @@ EngineSizes LmdbEnv::sizes() {
   for (size_t tree = 0; tree < lmdb::kTreeCount; ++tree)
     if (tree != lmdb::kIndexTree)
       in_etcd += state().digests[tree].bytes + state().digests[tree].records * bbolt::kElementHeaderBytes;
-  sizes.padding_bytes = std::max<int64_t>(0, sizes.in_use_bytes - static_cast<int64_t>(in_etcd));
+  sizes.padding_bytes = sizes.in_use_bytes - static_cast<int64_t>(in_etcd);
   return sizes;
 }
 

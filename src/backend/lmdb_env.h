@@ -117,6 +117,7 @@ class LmdbEnv {
   const char* map_ = nullptr;
   std::unique_ptr<PagePin> pin_;
   MDB_dbi main_ = 0;
+  std::string summary_key_;
   std::array<MDB_dbi, lmdb::kTreeCount> dbis_{};
   uint64_t page_bytes_ = 0;
   bool has_reserved_ = false;

@@ -2,6 +2,7 @@
 
 #include <optional>
 
+#include "backend/compression.h"
 #include "backend/lmdb_reader.h"
 #include "backend/lmdb_state.h"
 #include "base/errors.h"
@@ -87,8 +88,13 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSyst
 bool CorruptValue::is_original(std::string_view candidate) const {
   if (candidate.size() != value.size() || lmdb::record_checksum(lmdb::kKeyTree, key, candidate) != checksum)
     return false;
+  CompressedRecord record;
+  if (!compressed.empty() && !compress_record(key, candidate, checksum, record)) return false;
+  const std::string_view found = compressed.empty() ? value : compressed,
+                         wanted = compressed.empty() ? candidate : record.stored;
+  if (found.size() != wanted.size()) return false;
   size_t changed = 0;
-  for (size_t i = 0; i < value.size(); ++i) changed += value[i] != candidate[i] && value[i] != '\0';
+  for (size_t i = 0; i < found.size(); ++i) changed += found[i] != wanted[i] && found[i] != '\0';
   return changed <= 1;
 }
 
@@ -106,7 +112,8 @@ std::vector<CorruptValue> find_corrupt_values(env::FileSystem& files, const std:
     if (value.size() < lmdb::kChecksumBytes || lmdb::verify_record(lmdb::kKeyTree, cursor.key(), value)) continue;
     values.push_back(
         {std::string(cursor.key()), std::string(value), lmdb::load<uint32_t>(value.data() + value.size())});
-    bytes += sizeof(CorruptValue) + value.size();
+    if (cursor.original_size() != 0) values.back().compressed = cursor.raw_value().value_or("");
+    bytes += sizeof(CorruptValue) + value.size() + values.back().compressed.size();
   }
   return values;
 }

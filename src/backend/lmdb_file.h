@@ -32,6 +32,7 @@ struct CorruptValue {
 
   std::string key, value;
   uint32_t checksum = 0;
+  std::string compressed = {};  // as it is stored; empty if the value is not compressed
 };
 // Returns the corrupt records whose pages are readable, up to 256 MiB. Reads the whole file.
 std::vector<CorruptValue> find_corrupt_values(env::FileSystem& files, const std::string& path);

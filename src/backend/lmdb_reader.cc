@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "backend/compression.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -91,11 +92,15 @@ absl::StatusOr<bool> BucketCursor::next_in_tree() {
     const absl::StatusOr<std::string_view> stored = cursor_.value();
     if (!stored.ok()) return stored.status();
     tree_value_ = *stored;
+  } else if (cursor_.original_size() != 0) {
+    static const std::string zeros(UINT16_MAX, '\0');
+    tree_value_ = std::string_view(zeros).substr(0, cursor_.original_size());
   } else {
     tree_value_ = cursor_.value_in_map();
   }
   if (compares_) found_ += lmdb::Digest::of(tree_, cursor_.key(), tree_value_);
-  if (found_.bytes > state_.pages.count * state_.pages.page_bytes)
+  if (compares_) raw_bytes_ += std::min<uint64_t>(cursor_.value_bytes(), tree_value_.size());
+  if (raw_bytes_ > state_.pages.count * state_.pages.page_bytes)
     return lmdb::corrupt_page(cursor_.page(), "leads to more data than the file has");
   if (!verifies_) tree_value_.remove_suffix(std::min(tree_value_.size(), lmdb::kChecksumBytes));
   if (!verifies_ || lmdb::verify_record(tree_, cursor_.key(), tree_value_)) return true;
@@ -164,8 +169,9 @@ void LmdbReader::fail(Bucket bucket, const absl::Status& corruption) {
 
 bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& value) {
   if (bucket != Bucket::key) return get_by_scan(bucket, key, value);
+  turn_ ^= 1;
   const lmdb::Found found = lmdb::find_record(state_.pages, state_.trees[lmdb::kKeyTree], key,
-                                              may_block ? nullptr : &env_->residency(), value);
+                                              may_block ? nullptr : &env_->residency(), value, &decompressed_[turn_]);
   if (found == lmdb::Found::yes && lmdb::verify_record(lmdb::kKeyTree, key, value)) return true;
   // The slow path checks more, and describes the corruption.
   if (found != lmdb::Found::not_in_memory) return get_by_scan(bucket, key, value);
@@ -179,6 +185,7 @@ bool LmdbReader::get_by_scan(Bucket bucket, std::string_view key, std::string_vi
   const absl::StatusOr<bool> more = cursor.next();
   if (!more.ok() && (!cursor.is_at_corrupt_value() || cursor.key() == key)) fail(bucket, more.status());
   value = cursor.value();
+  if (bucket == Bucket::key && is_compressible(value)) value = decompressed_[turn_].assign(value);
   if (more.value_or(false) && cursor.key() == key) return true;
   // Corruption may have made the key sort earlier. The cursor has already verified the following record.
   if (!lmdb::has_repairable_values(static_cast<size_t>(bucket))) verify_before(bucket, key);

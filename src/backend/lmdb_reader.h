@@ -2,6 +2,7 @@
 // BucketCursor iterates over one bucket, for the reader and for tools. Private to backend/.
 #pragma once
 
+#include <array>
 #include <deque>
 #include <map>
 #include <memory>
@@ -51,6 +52,7 @@ class BucketCursor final : public RecordCursor {
   const bool verifies_;
   lmdb::TreeCursor cursor_;
   lmdb::Digest found_;
+  uint64_t raw_bytes_ = 0;
   ReadAhead read_ahead_;
   std::string_view tree_value_;
   bool started_ = false, compares_ = from_.empty(), tree_has_more_ = true, tree_waits_ = false;
@@ -97,6 +99,8 @@ class LmdbReader final : public Engine::Reader {
   std::shared_ptr<LmdbEnv> env_;  // shared with the engine until a defragmentation replaces it there
   MDB_txn* txn_ = nullptr;        // keeps the pages of state_
   lmdb::FileState state_;
+  std::array<std::string, 2> decompressed_;  // get() uses them in turn
+  size_t turn_ = 0;
 };
 
 }  // namespace holdfast::backend

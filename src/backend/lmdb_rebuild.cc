@@ -22,9 +22,8 @@ absl::StatusOr<std::string_view> verified_value(size_t tree, lmdb::TreeCursor& c
   return lmdb::corrupt_record(tree, cursor.key(), cursor.page());
 }
 
-lmdb::Digest digest_of_record(size_t tree, std::string_view key, std::string value) {
-  const uint32_t checksum = lmdb::record_checksum(tree, key, value);
-  return lmdb::Digest::of(tree, key, value.append(reinterpret_cast<const char*>(&checksum), sizeof checksum));
+lmdb::Digest digest_of_record(size_t tree, std::string_view key, std::string_view value) {
+  return lmdb::Digest::of(tree, key, value.size() + lmdb::kChecksumBytes, lmdb::record_checksum(tree, key, value));
 }
 
 struct Candidate {
@@ -172,7 +171,7 @@ void Rebuild::use_found(std::string_view key, std::string_view stored, LmdbWrite
 
 // Looks for lost records in a page that is in use: in the rest of a corrupt leaf, or below a corrupt page.
 void Rebuild::scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writer) {
-  std::string buffer, overflow;
+  std::string buffer, overflow, decompressed;
   const std::string_view bytes = pages.read(page, 0, buffer).value_or("");
   if (bytes.empty()) return;
   if (lmdb::load<uint64_t>(bytes) != page) return;  // the middle of a value, or a misdirected write
@@ -180,15 +179,22 @@ void Rebuild::scavenge(const lmdb::Pages& pages, uint64_t page, LmdbWriter& writ
   lmdb::visit_leaf_nodes(pages, bytes, page, is_lost, [&](auto key, auto stored) { use_found(key, stored, writer); });
   const uint64_t run_pages = lmdb::overflow_pages(bytes);
   if (run_pages == 0 || page + run_pages > pages.count) return;
-  next_page_ = page + run_pages;  // a client's value could imitate pages
-  const int64_t revision = format_.revision_of(bytes.substr(lmdb::kPageHeaderBytes));
-  const std::vector<std::pair<std::string, size_t>> candidates(
-      corrupt_values_.lower_bound(RevisionKeyBytes(RevisionPair{revision, 0}).view()),
-      corrupt_values_.lower_bound(RevisionKeyBytes(RevisionPair{revision, INT64_MAX}).view()));
-  for (const auto& [key, value_bytes] : candidates) {
-    const size_t size = value_bytes + lmdb::kChecksumBytes;
-    if (const auto run = pages.read(page, lmdb::kPageHeaderBytes + size, overflow); run.ok())
-      use_found(key, run->substr(lmdb::kPageHeaderBytes, size), writer);
+  next_page_ = page + run_pages;                    // a client's value could imitate pages
+  constexpr size_t kHeadBytes = 1024;               // each compressed value with its own pages is larger
+  for (const bool is_compressed : {false, true}) {  // the lost leaf said which
+    const int64_t revision = format_.revision_of(
+        decompress_record(bytes.substr(lmdb::kPageHeaderBytes), is_compressed ? kHeadBytes : 0, decompressed));
+    const std::vector<std::pair<std::string, size_t>> candidates(
+        corrupt_values_.lower_bound(RevisionKeyBytes(RevisionPair{revision, 0}).view()),
+        corrupt_values_.lower_bound(RevisionKeyBytes(RevisionPair{revision, INT64_MAX}).view()));
+    for (const auto& [key, value_bytes] : candidates) {
+      const size_t size = value_bytes + lmdb::kChecksumBytes;
+      const uint64_t raw_bytes = std::min(lmdb::kPageHeaderBytes + size, (pages.count - page) * pages.page_bytes);
+      if (const auto run = pages.read(page, raw_bytes, overflow); run.ok())
+        use_found(key,
+                  decompress_record(run->substr(lmdb::kPageHeaderBytes, size), is_compressed ? size : 0, decompressed),
+                  writer);
+    }
   }
 }
 

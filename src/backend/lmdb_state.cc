@@ -40,12 +40,14 @@ absl::Status parse_summary(std::string_view bytes, FileState& state) {
 absl::Status check_tree(const FileState& state, size_t tree, TreeCursor& cursor,
                         absl::FunctionRef<absl::Status(std::string_view key, uint64_t page)> on_corrupt_value) {
   Digest found;
+  uint64_t raw_bytes = 0;
   absl::StatusOr<bool> more;
   while ((more = cursor.next()).value_or(false)) {
     absl::StatusOr<std::string_view> stored = cursor.value();
     if (!stored.ok()) return stored.status();
     found += Digest::of(tree, cursor.key(), *stored);
-    if (found.bytes > state.pages.count * state.pages.page_bytes)
+    raw_bytes += cursor.value_bytes();
+    if (raw_bytes > state.pages.count * state.pages.page_bytes)
       return corrupt_page(cursor.page(), "leads to more data than the file has");
     if (verify_record(tree, cursor.key(), *stored) || tree == kIndexTree) continue;
     RETURN_IF_ERROR(tree == kKeyTree ? on_corrupt_value(cursor.key(), cursor.page())
@@ -190,7 +192,7 @@ std::optional<FileState> search_state(const Pages& pages) {
       const absl::StatusOr<FileState> state = read_state(pages, meta);
       if (state.ok() && (!newest || meta.transaction > newest->meta.transaction)) newest = *state;
     };
-    visit_leaf_nodes(pages, bytes, page, [](std::string_view key) { return key == kSummaryKey; }, try_summary);
+    visit_leaf_nodes(pages, bytes, page, [](std::string_view key) { return key.ends_with(kSummaryKey); }, try_summary);
     // A client's value could imitate pages.
     if (const uint64_t run = overflow_pages(bytes); run != 0 && page + run <= pages.count) page += run - 1;
   }
@@ -229,9 +231,13 @@ absl::Status corrupt_record(size_t tree, std::string_view key, uint64_t page) {
 }
 
 Digest Digest::of(size_t tree, std::string_view key, std::string_view stored) {
-  const size_t value_bytes = stored.size() - std::min(stored.size(), kChecksumBytes);
-  const bool by_size = has_repairable_values(tree) || stored.size() < kChecksumBytes;
-  const uint64_t detail = by_size ? stored.size() : load<uint32_t>(stored.data() + value_bytes);
+  const bool needs_checksum = !has_repairable_values(tree) && stored.size() >= kChecksumBytes;
+  return of(tree, key, stored.size(), needs_checksum ? load<uint32_t>(&stored[stored.size() - kChecksumBytes]) : 0);
+}
+
+Digest Digest::of(size_t tree, std::string_view key, size_t stored_bytes, uint32_t checksum) {
+  const size_t value_bytes = stored_bytes - std::min(stored_bytes, kChecksumBytes);
+  const uint64_t detail = has_repairable_values(tree) || stored_bytes < kChecksumBytes ? stored_bytes : checksum;
   // The mixing keeps two changes from cancelling each other in the sum.
   uint64_t hash = (uint64_t{crc32c(key)} << 32 | detail) * 0x9E3779B97F4A7C15u;
   hash = (hash ^ hash >> 32) * 0xD6E8FEB86659FD93u;
@@ -300,19 +306,23 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   FileState state{.meta = meta, .pages = pages};
   TreeCursor names(pages, meta.main, TreeCursor::Keys::names);
   std::array<bool, kTreeCount> named{};
-  uint64_t entries = 0, foreign = 0;
+  uint64_t entries = 0, foreign = 0, prefixed = 0;
   bool has_summary = false;
   absl::StatusOr<bool> more;
   for (; (more = names.next()).value_or(false); ++entries) {
     const absl::StatusOr<std::string_view> value = names.value();
     if (!value.ok()) return value.status();
+    const bool has_prefix = names.key().starts_with(kFormatPrefix);
+    const std::string_view name = names.key().substr(has_prefix ? kFormatPrefix.size() : 0);
+    prefixed += has_prefix;
     size_t tree = 0;
-    while (tree < kTreeCount && tree_name(tree) != names.key()) ++tree;
-    if (names.key() == kSummaryKey) {
+    while (tree < kTreeCount && tree_name(tree) != name) ++tree;
+    if (name == kSummaryKey) {
       RETURN_IF_ERROR(parse_summary(*value, state));
       has_summary = true;
     } else if (tree < kTreeCount && names.is_tree() && value->size() == Tree::kBytes) {
       state.trees[tree] = Tree::parse(&value->front());
+      state.trees[tree].has_compression = tree == kKeyTree && has_prefix;
       named[tree] = true;
     } else {
       ++foreign;
@@ -320,8 +330,9 @@ absl::StatusOr<FileState> read_state(Pages pages, const MetaPage& meta) {
   }
   if (!more.ok()) return more.status();
   if (entries == meta.main.entries && foreign == entries)
-    return failed_precondition("is an LMDB file of another program");
-  if (entries != meta.main.entries || foreign != 0) return corrupt_page(meta.main.root, "has a wrong list of buckets");
+    return failed_precondition("is an LMDB file of another program, or of a later version of Holdfast");
+  if (entries != meta.main.entries || foreign != 0 || (prefixed != 0 && prefixed != entries))
+    return corrupt_page(meta.main.root, "has a wrong list of buckets");
   if (!has_summary)
     return failed_precondition(
         "has no checksums, so a development version before 0.1.0 wrote it. Run Holdfast 0.1.0 on it until "

@@ -43,6 +43,7 @@ inline bool has_repairable_values(size_t tree) { return tree == kKeyTree || tree
 struct Digest {
   // `stored` is the value with its checksum. With has_repairable_values(), only its size is used.
   static Digest of(size_t tree, std::string_view key, std::string_view stored);
+  static Digest of(size_t tree, std::string_view key, size_t stored_bytes, uint32_t checksum);
   Digest& operator+=(const Digest& other);
   Digest& operator-=(const Digest& other);
   bool operator==(const Digest&) const = default;
@@ -55,6 +56,9 @@ using Digests = std::array<Digest, kTreeCount>;
 // Returns an error unless the records that a scan has found are the `expected` ones.
 absl::Status compare_digests(size_t tree, const Digest& found, const Digest& expected);
 
+// In a file that may have compressed records, all names in the main tree begin with this, so that Holdfast 0.1.0 refuses
+// it as another program's. All new files have it. An existing file never changes its format.
+inline constexpr std::string_view kFormatPrefix = "2:";
 inline constexpr std::string_view kSummaryKey = "~summary";
 std::string encode_summary(uint64_t transaction, const Digests& digests);
 

@@ -7,6 +7,7 @@
 #include <bit>
 #include <utility>
 
+#include "backend/compression.h"
 #include "backend/corruption.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -27,15 +28,18 @@ constexpr uint16_t kBigNode = 1, kDatabaseNode = 2;
 constexpr uint16_t kDepthMax = 32;
 
 struct Node {
+  bool may_be_compressed;
   const char* header = nullptr;
-  std::string_view key;
+  std::string_view key = {};  // without the original size
+  size_t original_size = 0;
 
   uint64_t child() const { return load<uint64_t>(header) & 0xffff'ffff'ffff; }
   uint64_t value_bytes() const { return load<uint32_t>(header); }
   uint16_t flags() const { return load<uint16_t>(header + 4); }
   bool is_big() const { return flags() == kBigNode; }
+  size_t bytes_before_data() const { return kNodeHeaderBytes + load<uint16_t>(header + 6); }
   // What follows the key in a leaf.
-  std::string_view data() const { return {key.data() + key.size(), is_big() ? sizeof(uint64_t) : value_bytes()}; }
+  std::string_view data() const { return {header + bytes_before_data(), is_big() ? sizeof(uint64_t) : value_bytes()}; }
 };
 
 // Returns the number of nodes, or -1 if the header isn't that of page `id` with this type.
@@ -53,7 +57,9 @@ bool read_node(std::string_view page, ptrdiff_t index, Node& node) {
   if (offset + kNodeHeaderBytes > page.size()) return false;
   node.header = page.data() + offset;
   node.key = {node.header + kNodeHeaderBytes, load<uint16_t>(node.header + 6)};
-  return offset + kNodeHeaderBytes + node.key.size() <= page.size();
+  if (offset + node.bytes_before_data() > page.size()) return false;
+  if (node.may_be_compressed) node.original_size = take_original_size(node.key);
+  return true;
 }
 
 bool has_data_inside(std::string_view page, const Node& node) {
@@ -73,11 +79,11 @@ bool is_before(std::string_view a, std::string_view b) {
 
 // In a branch, returns the child that may have `key`. In a leaf, returns the first node that isn't before it. Returns
 // -1 for a corrupt node.
-ptrdiff_t search(std::string_view page, ptrdiff_t count, bool is_leaf, std::string_view key) {
+ptrdiff_t search(const Tree& tree, std::string_view page, ptrdiff_t count, bool is_leaf, std::string_view key) {
   ptrdiff_t low = is_leaf ? 0 : 1, high = count;  // the first node of a branch has no key
   while (low < high) {
     const ptrdiff_t middle = (low + high) >> 1;
-    Node node;
+    Node node{tree.has_compression};
     if (!read_node(page, middle, node)) return -1;
     if (is_leaf ? is_before(node.key, key) : !is_before(key, node.key))
       low = middle + 1;
@@ -140,7 +146,7 @@ absl::StatusOr<std::string_view> Pages::read(uint64_t id, uint64_t bytes, std::s
 }
 
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
-                  std::string_view& value) {
+                  std::string_view& value, std::string* buffer) {
   uint64_t id = tree.root;
   for (size_t levels = tree.depth; levels > 0; --levels) {
     if (id >= pages.count) return Found::corrupted;
@@ -148,10 +154,10 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
     if (residency != nullptr && !residency->check(pages.map, page)) return Found::not_in_memory;
     const bool is_leaf = levels == 1;
     const ptrdiff_t count = node_count(page, id, is_leaf);
-    const ptrdiff_t at = count < 0 ? -1 : search(page, count, is_leaf, key);
+    const ptrdiff_t at = count < 0 ? -1 : search(tree, page, count, is_leaf, key);
     if (at < 0) return Found::corrupted;
     if (at == count) return Found::absent;
-    Node node;
+    Node node{tree.has_compression};
     if (!read_node(page, at, node)) return Found::corrupted;
     if (!is_leaf) {
       id = node.child();
@@ -160,12 +166,15 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
     if (node.key != key) return Found::absent;
     if (!has_data_inside(page, node)) return Found::corrupted;
     value = node.data();
-    if (!node.is_big()) return Found::yes;
-    id = load<uint64_t>(value);
-    if (!lies_inside(pages, id, kPageHeaderBytes + node.value_bytes()) || node.value_bytes() == 0)
-      return Found::corrupted;
-    value = {pages.map + id * pages.page_bytes + kPageHeaderBytes, node.value_bytes()};
-    return residency == nullptr || residency->check(pages.map, value) ? Found::yes : Found::not_in_memory;
+    if (node.is_big()) {
+      id = load<uint64_t>(value);
+      if (!lies_inside(pages, id, kPageHeaderBytes + node.value_bytes()) || node.value_bytes() == 0)
+        return Found::corrupted;
+      value = {pages.map + id * pages.page_bytes + kPageHeaderBytes, node.value_bytes()};
+      if (residency != nullptr && !residency->check(pages.map, value)) return Found::not_in_memory;
+    }
+    if (buffer != nullptr) value = decompress_record(value, node.original_size, *buffer);
+    return Found::yes;
   }
   return Found::absent;
 }
@@ -173,19 +182,20 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
 void visit_leaf_nodes(const Pages& pages, std::string_view page, uint64_t id,
                       absl::FunctionRef<bool(std::string_view key)> is_wanted,
                       absl::FunctionRef<void(std::string_view key, std::string_view stored)> visit) {
-  std::string buffer;
+  std::string buffer, decompressed;
   for (ptrdiff_t i = node_count(page, id, /*is_leaf=*/true) - 1; i >= 0; --i) {
-    Node node;
+    Node node{.may_be_compressed = true};
     if (!read_node(page, i, node) || !has_data_inside(page, node) || !is_wanted(node.key)) continue;
     if (!node.is_big()) {
-      visit(node.key, node.data());
+      visit(node.key, decompress_record(node.data(), node.original_size, decompressed));
       continue;
     }
     const uint64_t first = load<uint64_t>(node.data()), bytes = kPageHeaderBytes + node.value_bytes();
     const auto header = pages.read(first, 0, buffer);
     if (!header.ok() || overflow_pages(*header) * pages.page_bytes < bytes) continue;  // the size may be corrupt
     if (const auto run = pages.read(first, bytes, buffer); run.ok())
-      visit(node.key, run->substr(kPageHeaderBytes, node.value_bytes()));
+      visit(node.key,
+            decompress_record(run->substr(kPageHeaderBytes, node.value_bytes()), node.original_size, decompressed));
   }
 }
 
@@ -215,11 +225,11 @@ absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
   size_t filled = 0;
   std::string_view before;
   for (ptrdiff_t i = 0; i < frame.count; ++i) {
-    Node node;
+    Node node{tree_.has_compression};
     if (!read_node(*page, i, node) || node.header < page->data() + upper ||
         (leaf && (node.flags() > flags_max || !has_data_inside(*page, node))))
       return corrupted("has a malformed node");
-    filled += (kNodeHeaderBytes + node.key.size() + (leaf ? node.data().size() : 0) + 1) & ~size_t{1};
+    filled += (node.bytes_before_data() + (leaf ? node.data().size() : 0) + 1) & ~size_t{1};
     if (!leaf && i == 0) continue;
     if (node.key.empty() || (keys_ == Keys::numbers && node.key.size() != sizeof(uint64_t)) ||
         (before.empty() ? !frame.low.empty() && is_less(node.key, frame.low) : !is_less(before, node.key)))
@@ -231,7 +241,7 @@ absl::Status TreeCursor::read_frame(size_t level, Frame& frame) const {
 }
 
 TreeCursor::Frame TreeCursor::child_of(const Frame& parent, ptrdiff_t index) const {
-  Node node, next;
+  Node node{tree_.has_compression}, next = node;
   read_node(parent.bytes, index, node);
   const bool has_next = index + 1 < parent.count && read_node(parent.bytes, index + 1, next);
   return {.page = node.child(), .low = index == 0 ? parent.low : node.key, .high = has_next ? next.key : parent.high};
@@ -260,7 +270,7 @@ absl::Status TreeCursor::descend_to(std::string_view key) {
   const bool is_inside = !is_before(key, last.low) && (last.high.empty() || is_before(key, last.high));
   for (size_t level = is_inside ? frames_.size() - 1 : 0;; ++level) {
     Frame& frame = frames_[level];
-    frame.at = search(frame.bytes, frame.count, is_leaf(level), key);
+    frame.at = search(tree_, frame.bytes, frame.count, is_leaf(level), key);
     if (is_leaf(level)) return absl::OkStatus();
     Frame child = child_of(frame, frame.at);
     if (level + 1 < frames_.size() && frames_[level + 1].page == child.page &&
@@ -297,7 +307,7 @@ absl::Status TreeCursor::check_for_write(std::string_view key) {
   is_checked_for_write_ = true;
   // When it replaces or erases a large value, it frees as many pages as the first of them says.
   if (frames_.back().at == frames_.back().count || !*settle(1) || key_ != key) return absl::OkStatus();
-  return value().status();
+  return raw_value().status();
 }
 
 absl::StatusOr<bool> TreeCursor::step(int direction) {
@@ -321,10 +331,11 @@ absl::StatusOr<bool> TreeCursor::settle(int direction) {
       RETURN_IF_ERROR(enter(child_of(frame, frame.at)));
       frames_.back().at = direction > 0 ? 0 : frames_.back().count - 1;
     } else {
-      Node node;
+      Node node{tree_.has_compression};
       read_node(frame.bytes, frame.at, node);
       key_ = node.key;
       value_bytes_ = node.value_bytes();
+      original_size_ = node.original_size;
       inline_value_ = node.data();
       is_tree_ = node.flags() == kDatabaseNode;
       has_spare_pages_ = false;
@@ -336,6 +347,12 @@ absl::StatusOr<bool> TreeCursor::settle(int direction) {
 }
 
 absl::StatusOr<std::string_view> TreeCursor::value() {
+  absl::StatusOr<std::string_view> raw = raw_value();
+  if (raw.ok()) *raw = decompress_record(*raw, original_size_, decompressed_);
+  return raw;
+}
+
+absl::StatusOr<std::string_view> TreeCursor::raw_value() {
   if (overflow_page_ == kNoPage) return inline_value_;
   const uint64_t bytes = kPageHeaderBytes + value_bytes_;
   absl::StatusOr<std::string_view> run = pages_.read(overflow_page_, bytes, overflow_);

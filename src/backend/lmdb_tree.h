@@ -48,6 +48,7 @@ struct Tree {
   uint64_t pages = 0;  // branches, leaves and overflow pages
   uint64_t entries = 0;
   uint64_t root = kNoPage;
+  bool has_compression = false;  // see compression.h; follows from the tree's name
   bool operator==(const Tree&) const = default;
 };
 
@@ -96,10 +97,10 @@ absl::Status corrupt_page(uint64_t page, std::string_view what);
 
 // find_record() looks a key up in the memory map, and validates only the bytes that it touches. So the caller must
 // verify the value's checksum, and `absent` may be the result of undetected corruption. If `residency` isn't null, it
-// returns `not_in_memory` instead of waiting for the disk.
+// returns `not_in_memory` instead of waiting for the disk. Without `buffer`, a compressed value stays compressed.
 enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
-                  std::string_view& value);
+                  std::string_view& value, std::string* buffer = nullptr);
 
 // These two read a page whose place in the trees is unknown. visit_leaf_nodes() visits the well-formed nodes,
 // even in a corrupt leaf. overflow_pages() returns the length of the value that begins there, or 0.
@@ -128,11 +129,13 @@ class TreeCursor {
   // Checks the pages that LMDB may read or change when it writes `key`. Fast if they were checked by the last call.
   absl::Status check_for_write(std::string_view key);
 
-  std::string_view key() const { return key_; }  // valid until the cursor leaves the page
-  uint64_t value_bytes() const { return value_bytes_; }
-  // A mapped value is valid as long as the map; a value read from the file, until the cursor moves.
+  std::string_view key() const { return key_; }            // valid until the cursor leaves the page
+  uint64_t value_bytes() const { return value_bytes_; }    // in the file
+  size_t original_size() const { return original_size_; }  // 0 unless the value is compressed
+  // A mapped value is valid as long as the map; one that is decompressed or read from the file, until the cursor moves.
   absl::StatusOr<std::string_view> value();
-  // The value's place in the map, which may not be loaded. Empty if the record points outside the file.
+  absl::StatusOr<std::string_view> raw_value();  // doesn't decompress
+  // The raw value's place in the map, which may not be loaded. Empty if the record points outside the file.
   std::string_view value_in_map() const;
   // True if the value is stored in overflow pages instead of the leaf.
   bool has_own_pages() const { return overflow_page_ != kNoPage; }
@@ -175,7 +178,8 @@ class TreeCursor {
   std::string_view key_, inline_value_;
   uint64_t value_bytes_ = 0;
   uint64_t overflow_page_ = kNoPage;
-  std::string overflow_;
+  size_t original_size_ = 0;
+  std::string overflow_, decompressed_;
 };
 
 }  // namespace holdfast::backend::lmdb

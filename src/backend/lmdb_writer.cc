@@ -26,10 +26,17 @@ std::string long_place(Bucket bucket, std::string_view key, uint32_t number) {
   return place.append(reinterpret_cast<const char*>(&number), sizeof number);
 }
 
+// True if `raw` is the intact value of the cursor's record.
+bool is_intact(const lmdb::TreeCursor& cursor, size_t tree, std::string_view raw) {
+  std::string buffer;
+  std::string_view stored = decompress_record(raw, cursor.original_size(), buffer);
+  return lmdb::verify_record(tree, cursor.key(), stored);
+}
+
 // A flipped bit may make a record point to the pages of another large value. That looks like a corrupt value, but LMDB
 // would free those pages, and later use them twice. The record's own value is then found nearby.
 absl::Status check_pages_are_own(const lmdb::TreeCursor& cursor, size_t tree, std::string_view key) {
-  const auto is_sound = [&](std::string_view stored) { return lmdb::verify_record(tree, key, stored); };
+  const auto is_sound = [&](std::string_view raw) { return is_intact(cursor, tree, raw); };
   if (!cursor.has_own_pages() || cursor.key() != key || is_sound(cursor.value_in_map()) ||
       std::ranges::none_of(cursor.values_at_similar_pages(), is_sound))
     return absl::OkStatus();
@@ -43,7 +50,7 @@ absl::Status check_count_of_pages(const lmdb::TreeCursor& cursor, const lmdb::Fi
                                   std::string_view key) {
   if (!cursor.has_spare_pages() || cursor.key() != key) return absl::OkStatus();
   // If the value is corrupt, it is its size that is wrong, and not the count.
-  if (std::string_view stored = cursor.value_in_map(); !lmdb::verify_record(tree, key, stored)) return absl::OkStatus();
+  if (!is_intact(cursor, tree, cursor.value_in_map())) return absl::OkStatus();
   uint64_t pages = 0;
   lmdb::TreeCursor all(state.pages, state.trees[tree]);
   all.on_pages = [&](uint64_t, uint64_t count) { pages += count; };
@@ -75,8 +82,9 @@ std::optional<std::string_view> LmdbWriter::find(size_t tree, std::string_view k
   if (!failed()) corruption_ = check_count_of_pages(opened->committed, env_.state(), tree, key);
   if (failed()) return std::nullopt;
   MDB_val at = to_val(key), stored;
-  const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET);
-  if (rc == 0) return to_view(stored);
+  const int rc = mdb_cursor_get(opened->cursor, &at, &stored, MDB_SET_KEY);
+  if (std::string_view found = to_view(at); rc == 0)
+    return decompress_record(to_view(stored), tree == lmdb::kKeyTree ? take_original_size(found) : 0, decompressed_);
   if (rc != MDB_NOTFOUND) error_ = rc;
   return std::nullopt;
 }
@@ -95,17 +103,24 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
   // Only the first append touches pages that this transaction hasn't written.
   if (!appends || !opened->has_appended) {
     if (appends) opened->has_appended = true;
-    if (const auto old = find(tree, key)) change -= lmdb::Digest::of(tree, key, *old);
+    const std::optional<std::string_view> old = find(tree, key);
+    if (old) change -= lmdb::Digest::of(tree, key, *old);
+    if (old && tree == lmdb::kKeyTree) error_ = mdb_cursor_del(opened->cursor, 0);  // a put would keep the stored key
     if (failed()) return;
   }
-  MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};
-  error_ = mdb_cursor_put(opened->cursor, &at, &space, MDB_RESERVE | (appends ? MDB_APPEND : 0));
-  if (error_ != 0) return;
-  char* const behind = std::ranges::copy(value, static_cast<char*>(space.mv_data)).out;
   const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
-  std::memcpy(behind, &sum, sizeof sum);
+  const unsigned flags = appends ? MDB_APPEND : 0;
+  if (env_.state().trees[tree].has_compression && compress_record(key, value, sum, compressed_)) {
+    MDB_val at = to_val(compressed_.key), stored = to_val(compressed_.stored);
+    error_ = mdb_cursor_put(opened->cursor, &at, &stored, flags);
+  } else {
+    MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};
+    error_ = mdb_cursor_put(opened->cursor, &at, &space, MDB_RESERVE | flags);
+    if (error_ == 0) std::memcpy(std::ranges::copy(value, static_cast<char*>(space.mv_data)).out, &sum, sizeof sum);
+  }
+  if (error_ != 0) return;
   if (appends) opened->last_key.assign(key);
-  count(tree, key, change += lmdb::Digest::of(tree, key, to_view(space)));
+  count(tree, key, change += lmdb::Digest::of(tree, key, value.size() + lmdb::kChecksumBytes, sum));
 }
 
 void LmdbWriter::erase_in_tree(size_t tree, std::string_view key) {

@@ -10,6 +10,7 @@
 #include <string>
 #include <string_view>
 
+#include "backend/compression.h"
 #include "backend/lmdb_env.h"
 
 namespace holdfast::backend {
@@ -52,6 +53,8 @@ class LmdbWriter final : public Engine::Writer {
   const LmdbEnv::OnChange& on_change_;
   std::array<std::optional<OpenTree>, lmdb::kTreeCount> trees_;
   lmdb::Digests digests_;
+  CompressedRecord compressed_;
+  std::string decompressed_;  // by find()
   int error_ = 0;
   absl::Status corruption_;
 };

@@ -57,7 +57,8 @@ class Pin {
     absl::Status status() const;
     const Thresholds& thresholds() const;
 
-    // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(). If it is
+    // Returns a record that find() or scan_keys() has named. Its bytes are valid until release_records(), but
+    // compressible ones survive only one more get() (backend/compression.h). If it is
     // corrupt, returns an empty pair; see status().
     KeyValueView get(RevisionPair record, bool tombstone = false);
     // Makes get() fail instead of waiting for the disk, until release_records(). Call it before the first read.

@@ -22,6 +22,7 @@ void read_event(const EventSelection& selection, mvcc::Pin::Reader& reader, Even
   const bool has_previous =
       revision.main >= selection.previous_from.value && change.pair.create_revision.value < revision.main;
   const auto previous = has_previous ? reader.find(change.pair.key, Revision(revision.main - 1)) : std::nullopt;
+  // A third get() could overwrite `change`.
   events.add(change, previous ? reader.get(*previous).encoded : std::string_view());
 }
 

@@ -32,6 +32,12 @@ class LmdbCorruptionTest : public testing::Test {
     const std::string& value = records[key_of(revision)] = std::string(bytes, static_cast<char>('a' + revision % 26));
     ASSERT_EQ(engine.commit([&](Engine::Writer& w) { w.put(Bucket::key, key_of(revision), value); }), absl::OkStatus());
   }
+  // Half of it is incompressible.
+  void put_object(Engine& engine, int64_t revision, size_t bytes) {
+    std::string& value = records[key_of(revision)] = R"({"apiVersion":)";
+    while (value.size() < bytes) value += value.size() / 50 % 2 == 0 ? static_cast<char>(random.next()) : 'x';
+    ASSERT_EQ(engine.commit([&](Engine::Writer& w) { w.put(Bucket::key, key_of(revision), value); }), absl::OkStatus());
+  }
   void erase(Engine& engine, int64_t revision) {
     records.erase(key_of(revision));
     ASSERT_EQ(engine.commit([&](Engine::Writer& w) { w.erase(Bucket::key, key_of(revision)); }), absl::OkStatus());
@@ -40,6 +46,7 @@ class LmdbCorruptionTest : public testing::Test {
   std::string create() {
     auto engine = *open();
     for (int64_t revision = 2; revision < 80; ++revision) put(*engine, revision, revision % 20 == 0 ? 5000 : 150);
+    for (const int64_t revision : {80, 81, 82}) put_object(*engine, revision, revision == 81 ? 5000 : 600);
     EXPECT_EQ(engine->settle(), absl::OkStatus());
     engine.reset();
     std::string bytes = *env::read_file(files, options.path, 1 << 30);
@@ -166,6 +173,67 @@ TEST_F(LmdbCorruptionTest, CorruptValueStaysCorruptUntilItIsRepaired) {
   scrub(*engine);
   EXPECT_EQ(read_all(*engine), 0u);
   EXPECT_TRUE(engine->corruption().empty());
+}
+
+TEST_F(LmdbCorruptionTest, ACorruptCompressedValueCanBeRepairedOrErased) {
+  const std::string sound = create();
+  const auto engine = *open();
+  for (const int64_t revision : {80, 81, 82}) {
+    EXPECT_EQ(sound.find(records[key_of(revision)]), std::string::npos);
+    const std::string literal = records[key_of(revision)].substr(0, 40);
+    for (size_t at = sound.find(literal); at != std::string::npos; at = sound.find(literal, at + 1))
+      write(at - 6, std::string(100, '\0'));  // from the checksum on
+  }
+  EXPECT_EQ(read_all(*engine), 3u);
+  const auto repair = [&](const std::string& key) {
+    return engine->commit([&](Engine::Writer& writer) { writer.repair(Bucket::key, key, records[key]); });
+  };
+  EXPECT_EQ(repair(key_of(80)), absl::OkStatus());
+  erase(*engine, 81);
+  ASSERT_EQ(engine->defragment(), absl::OkStatus());  // compares the digests
+  EXPECT_EQ(engine->corruption().records(), std::vector{key_of(82)});
+  EXPECT_EQ(repair(key_of(82)), absl::OkStatus());
+  EXPECT_EQ(read_all(*engine), 0u);
+}
+
+TEST_F(LmdbCorruptionTest, AFileOfVersion010StaysUncompressedUntilItIsDefragmented) {
+  MDB_env* old = nullptr;
+  MDB_txn* txn = nullptr;
+  MDB_dbi dbi = 0;
+  mdb_env_create(&old), mdb_env_set_maxdbs(old, lmdb::kTreeCount);
+  ASSERT_EQ(mdb_env_open(old, options.path.c_str(), MDB_NOSUBDIR, 0600), 0);
+  mdb_txn_begin(old, nullptr, 0, &txn);
+  for (size_t i = 0; i < lmdb::kTreeCount; ++i)
+    mdb_dbi_open(txn, std::string(lmdb::tree_name(i)).c_str(), MDB_CREATE, &dbi);
+  std::string name = "~summary", summary = lmdb::encode_summary(1, {});
+  MDB_val key{name.size(), name.data()}, value{summary.size(), summary.data()};
+  mdb_dbi_open(txn, nullptr, 0, &dbi), mdb_put(txn, dbi, &key, &value, 0);
+  ASSERT_EQ(mdb_txn_commit(txn), 0);
+  mdb_env_close(old);
+
+  const auto engine = *open();
+  put_object(*engine, 2, 1000);
+  const auto has = [&](std::string_view bytes) {
+    return env::read_file(files, options.path, 1 << 30)->find(bytes) != std::string::npos;
+  };
+  EXPECT_TRUE(has(records[key_of(2)]) && !has("2:key"));
+  ASSERT_EQ(engine->defragment(), absl::OkStatus());
+  EXPECT_TRUE(!has(records[key_of(2)]) && has("2:key"));
+  EXPECT_EQ(read_all(*engine), 0u);
+}
+
+// A branch may then have another form of a key than its leaf.
+TEST_F(LmdbCorruptionTest, RecordsMayChangeBetweenCompressedAndPlain) {
+  auto engine = *open();
+  for (int i = 0; i < 2000; ++i) {
+    const int64_t revision = random.between(2, 200);
+    const size_t bytes = random.chance(1, 20) ? 65'528 + random.below(8) : random.below(5000);
+    i % 5 == 0   ? erase(*engine, revision)
+    : i % 2 == 0 ? put(*engine, revision, bytes)
+                 : put_object(*engine, revision, bytes);
+  }
+  engine.reset();
+  EXPECT_FALSE(is_noticed());
 }
 
 TEST_F(LmdbCorruptionTest, AReaderOfAReplacedFileCausesNoRebuild) {

@@ -179,7 +179,8 @@ TEST_F(LmdbErrorTest, LmdbFilesOfOtherProgramsAreRefusedAndKept) {
     for (int i = 0; i < commits; ++i) put_directly(key, std::to_string(i));
     const std::string before = file_bytes();
     EXPECT_EQ(open().status(),
-              absl::FailedPreconditionError(with_path("backend: {} is an LMDB file of another program")));
+              absl::FailedPreconditionError(
+                  with_path("backend: {} is an LMDB file of another program, or of a later version of Holdfast")));
     EXPECT_EQ(file_bytes(), before);
   }
 }

@@ -16,7 +16,8 @@ from .build import PROGRAMS, ROOT, date, fail, git, run
 LICENSES = {
     "abseil": "Apache-2.0", "boost": "BSL-1.0", "c-ares": "MIT", "expat": "MIT", "fmtlib": "MIT",
     "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1", "glibc": "LGPL-2.1-or-later", "jemalloc": "BSD-2-Clause",
-    "libzstd": "BSD-3-Clause", "lmdb": "OLDAP-2.8", "nettle": "LGPL-3.0-or-later OR GPL-2.0-or-later", "nghttp2": "MIT",
+    "libzstd": "BSD-3-Clause", "lmdb": "OLDAP-2.8", "lz4": "BSD-2-Clause",
+    "nettle": "LGPL-3.0-or-later OR GPL-2.0-or-later", "nghttp2": "MIT",
     "openssl": "Apache-2.0", "protobuf": "BSD-3-Clause", "yaml-cpp": "MIT", "zlib": "Zlib"}
 HEADER_ONLY = "usr/include/boost/asio.hpp", "usr/include/fmt/format.h"
 SYSROOT = ROOT / "build/arm64-root"  # of tools/sysroot

@@ -1,0 +1,48 @@
+#include "backend/compression.h"
+
+#include <lz4.h>
+
+#include <algorithm>
+
+#include "backend/lmdb_state.h"
+
+namespace holdfast::backend {
+
+using lmdb::kChecksumBytes;
+
+bool is_compressible(std::string_view value) {
+  using namespace std::string_view_literals;
+  constexpr size_t kBytesMin = 256, kHeadBytes = 512;  // the object follows its key
+  const std::string_view head = value.substr(0, kHeadBytes);
+  return value.size() >= kBytesMin && value.size() + kChecksumBytes <= UINT16_MAX &&
+         (head.find("k8s\0"sv) != std::string_view::npos || head.find(R"({"apiVersion":)") != std::string_view::npos);
+}
+
+bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, CompressedRecord& record) {
+  if (key.size() != kRevisionKeyBytes || !is_compressible(value)) return false;
+  const size_t bytes_max = value.size() - value.size() / 16;
+  record.stored.assign(reinterpret_cast<const char*>(&checksum), kChecksumBytes).resize(kChecksumBytes + bytes_max);
+  const int bytes = LZ4_compress_default(&value.front(), &record.stored[kChecksumBytes], static_cast<int>(value.size()),
+                                         static_cast<int>(bytes_max));
+  if (bytes <= 0) return false;
+  record.stored.resize(kChecksumBytes + static_cast<size_t>(bytes));
+  const auto size = static_cast<uint16_t>(value.size() + kChecksumBytes);
+  const uint16_t sizes[] = {size, static_cast<uint16_t>(~size)};
+  record.key.assign(key).append(reinterpret_cast<const char*>(sizes), sizeof sizes);
+  // A bug in the library would destroy the value on all members alike.
+  std::string buffer;
+  return decompress_record(record.stored, size, buffer).starts_with(value);
+}
+
+std::string_view decompress_record(std::string_view stored, size_t original_size, std::string& buffer) {
+  if (original_size == 0) return stored;
+  buffer.assign(original_size, '\0');  // the bytes of an earlier read must not hide corruption
+  if (stored.size() <= kChecksumBytes) return buffer;
+  const std::string_view block = stored.substr(kChecksumBytes, UINT16_MAX);
+  const auto value_bytes = static_cast<int>(original_size - kChecksumBytes);
+  LZ4_decompress_safe_partial(&block.front(), buffer.data(), static_cast<int>(block.size()), value_bytes, value_bytes);
+  std::copy_n(stored.begin(), kChecksumBytes, buffer.begin() + value_bytes);
+  return buffer;
+}
+
+}  // namespace holdfast::backend
