@@ -5,17 +5,18 @@
 #include <algorithm>
 
 #include "backend/lmdb_state.h"
+#include "base/kubernetes_magic.h"
 
 namespace holdfast::backend {
 
 using lmdb::kChecksumBytes;
 
 bool is_compressible(std::string_view value) {
-  using namespace std::string_view_literals;
   constexpr size_t kBytesMin = 256, kHeadBytes = 512;  // the object follows its key
   const std::string_view head = value.substr(0, kHeadBytes);
   return value.size() >= kBytesMin && value.size() + kChecksumBytes <= UINT16_MAX &&
-         (head.find("k8s\0"sv) != std::string_view::npos || head.find(R"({"apiVersion":)") != std::string_view::npos);
+         (head.find(kKubernetesProtobufMagic) != std::string_view::npos ||
+          head.find(R"({"apiVersion":)") != std::string_view::npos);
 }
 
 bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, CompressedRecord& record) {

@@ -201,8 +201,8 @@ class Engine {
     virtual void scan(Bucket bucket, std::string_view from, std::string_view to, Visitor visit) = 0;
     // Visits the keys below `before`, descending. An empty `before` means: start at the last key.
     virtual void scan_back(Bucket bucket, std::string_view before, Visitor visit) = 0;
-    // Returns a cursor over a whole bucket, which also notices missing records. It reports all corruption by its result. With Values::sizes_only, the bytes of values must not be
-    // used.
+    // Returns a cursor over a whole bucket, which also notices missing records. It reports all corruption by its result.
+    // With Values::sizes_only, the bytes of values must not be used.
     enum class Values : uint8_t { verified, sizes_only };
     virtual std::unique_ptr<RecordCursor> cursor(Bucket bucket, Values values = Values::verified);
     // Returns the number of records that were written to the bucket and not erased.

@@ -1,4 +1,4 @@
-// Compactor runs compactions one after the other, in small steps on the bulk (background) executor (KV-28..30; etcd
+// Compactor deletes the store's obsolete revisions in the background, one compaction at a time (KV-28..30; etcd
 // server/storage/mvcc/kvstore_compaction.go). Private to mvcc/.
 //
 // One compaction:

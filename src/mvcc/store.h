@@ -1,5 +1,5 @@
-// Store keeps keys with their past versions. Every put and delete adds a record to Bucket::key under a new revision,
-// and an index in memory maps each key to its revisions (KV-01..31, BKT-11..13; etcd server/storage/mvcc).
+// Store is the multi-version (MVCC) key-value store. Every put and delete adds a record to Bucket::key under a new
+// revision, and an index in memory maps each key to its revisions (KV-01..31, BKT-11..13; etcd server/storage/mvcc).
 //
 // There is one writer (the *apply owner*: the executor that applies Raft entries); any thread may read. A read
 // transaction is a snapshot: it sees the store at its revision, whatever is written or compacted meanwhile. Readers and

@@ -332,7 +332,7 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
     hash.add(key, value, kept.contains(key.revision), kept.empty());
     return true;
   });
-  // Hashes come in series, and mapping the file again costs a third of one.
+  // Hashes come in series, and each would have to map the file again.
   ++recent_hashes;
   post_step_after(std::chrono::seconds(2), &Compactor::release_hashed_pages);
   RETURN_IF_ERROR(scanned);

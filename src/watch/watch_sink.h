@@ -1,5 +1,5 @@
-// These types connect a WatchHub to its user. A WatchSink receives the responses of one stream, WatchOptions describes
-// one watcher, and all hubs share WatchMetrics.
+// A WatchSink receives the serialized responses of one watch stream from a WatchHub. WatchOptions describes one
+// watcher, and all hubs share WatchMetrics.
 #pragma once
 
 #include <cstdint>
