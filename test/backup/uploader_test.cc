@@ -3,9 +3,11 @@
 
 #include "fmt/format.h"
 #include "gmock/gmock.h"
+#include "json/struct_codec.h"
 #include "rpc.pb.h"
 #include "sim/memory_store.h"
 #include "sim/restoring_machine.h"
+#include "test/cluster/fake_remote.h"
 #include "test/member/member_world.h"
 
 namespace holdfast::backup {
@@ -13,6 +15,16 @@ namespace {
 
 using namespace std::chrono_literals;
 using testing::HasSubstr;
+
+// Leaves it to the test to respond to a status request.
+struct SlowPeer : cluster::FakeRemote {
+  void get_status(const Request& request, const std::vector<std::string>&, Done<cluster::MemberStatus> done) override {
+    respond = [executor = request.reply_on, done = std::move(done)](const cluster::MemberStatus& status) mutable {
+      executor->post([status, done = std::move(done)]() mutable { done(status); });
+    };
+  }
+  UniqueFunction<void(const cluster::MemberStatus&)> respond;
+};
 
 // A cluster of one member.
 struct BackedUpCluster : member::MemberWorld {
@@ -33,7 +45,7 @@ struct BackedUpCluster : member::MemberWorld {
                           .config = config,
                           .member_files = disk,
                           .time = member->time_keeper(),
-                          .remote = nullptr,
+                          .remote = &peer,
                           .log = {process->add_executor("backup-log"), store},
                           .bulk = {process->add_executor("backup-bulk"), store},
                           .request_scrub = [this] { ++scrub_requests; }},
@@ -69,7 +81,14 @@ struct BackedUpCluster : member::MemberWorld {
     EXPECT_TRUE(run_until([this] { return !uploader->state().request.is_pending; }));
     return uploader->state().request.error;
   }
+  void change_members(raft::ConfChangeType type, MemberId id) {
+    raft::ConfChange change{.type = type, .node_id = id};
+    change.context = SharedBytes(membership::to_json({.id = id, .peer_urls = {"http://two"}, .is_learner = true}));
+    member->proposer().propose_conf_change(context(), std::move(change), [](auto) {});
+    run_for(2s);
+  }
 
+  SlowPeer peer;
   sim::MemoryStore store;
   BackupOptions options{.interval = 1s, .retention = 1min, .keys = {"key"}, .audit_intervals = 5};
   std::unique_ptr<Uploader> uploader;
@@ -295,6 +314,27 @@ TEST_F(Uploading, AMovedOrForcedClusterContinuesWithoutAGapOnceItAdopts) {
   }
   EXPECT_EQ(restored({}), "5");
   EXPECT_EQ(latest().info.cause, "first");
+}
+
+// --force-new-cluster drops the original's members while their status responses may be in flight.
+TEST_F(Uploading, OnlyACurrentMemberVouchesForAPossibleCopy) {
+  w.restart(), w.run_for(20s);
+  const auto record = [this] { return read_backup_record(w.disk, w.config.member_dir()); };
+  cluster::MemberStatus status{.cluster = w.member->info().cluster_id(),
+                               .backup = json::write_record(PeerState{record()})};
+  BackupRecord copied = record();
+  copied.suspect_copy();
+  ASSERT_TRUE(write_backup_record(w.disk, w.config.member_dir(), copied).ok());
+  w.restart();
+  for (const bool is_dropped : {true, false}) {
+    ++status.id.value;
+    w.change_members(raft::ConfChangeType::add_learner_node, status.id);
+    ASSERT_TRUE(w.run_until([this] { return static_cast<bool>(w.peer.respond); }));
+    if (is_dropped) w.change_members(raft::ConfChangeType::remove_node, status.id);
+    std::exchange(w.peer.respond, {})(status);
+    w.run_for(2s);
+    EXPECT_EQ(record().may_be_copy, is_dropped);
+  }
 }
 
 TEST_F(Uploading, AnOwnerThatReturnsDuringATakeoverKeepsItsTimeline) {

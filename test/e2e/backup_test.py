@@ -145,6 +145,8 @@ class Restore(BackupCase):
             drill, = self.cluster().members
             drill.flags = [f"--restore-source={self.store}", f"--restore-key-file={self.folder}/key", f"--restore-from-backup={choice}"]
             self.assertEqual(drill.start(state="auto").wait_ready().get("k"), value)
+            if choice != "latest":
+                drill.wait_until_said("auth is disabled in the restored state")
             revisions.append(drill.status()["header"]["revision"])
         self.assertEqual(revisions, sorted(set(revisions)))
         self.assertEqual(sorted(self.store.rglob("*")), before)
