@@ -5,6 +5,7 @@
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
+#include <wmmintrin.h>
 #elif defined(__aarch64__) && !defined(__clang__)  // clang 14 declares these functions only with -march=...+crc
 #include <arm_acle.h>
 #include <sys/auxv.h>
@@ -25,7 +26,7 @@ constexpr std::array<uint32_t, 256> make_crc_table() {
 constexpr auto kCrcTable = make_crc_table();
 
 // Multiplies two polynomials modulo that of the CRC. As in a CRC, the highest bit is the coefficient of x^0.
-constexpr uint32_t multiply(uint32_t a, uint32_t b) {
+constexpr uint32_t multiply_portably(uint32_t a, uint32_t b) {
   // Each factor has only every fourth bit, so that the carries of an integer product fall into the bits between.
   constexpr uint64_t kBits = 0x1111111111111111;
   uint64_t product = 0;
@@ -34,6 +35,34 @@ constexpr uint32_t multiply(uint32_t a, uint32_t b) {
   auto overflow = static_cast<uint32_t>(product << 1);
   for (int i = 0; i < 4; ++i) overflow = kCrcTable[overflow & 0xff] ^ overflow >> 8;
   return overflow ^ static_cast<uint32_t>(product >> 31);
+}
+
+// The build targets the oldest processor of each architecture, so functions with HOLDFAST_CRC_TARGET are called only if
+// kHasCrcInstructions is true.
+#if defined(__x86_64__)
+#define HOLDFAST_CRC_TARGET __attribute__((target("sse4.2,pclmul")))
+HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return _mm_crc32_u64(state, word); }
+HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return _mm_crc32_u8(state, byte); }
+HOLDFAST_CRC_TARGET inline uint32_t multiply_with_instructions(uint32_t a, uint32_t b) {
+  const auto product =
+      static_cast<uint64_t>(_mm_cvtsi128_si64(_mm_clmulepi64_si128(_mm_cvtsi64_si128(a), _mm_cvtsi64_si128(b), 0)));
+  return _mm_crc32_u32(0, static_cast<uint32_t>(product << 1)) ^ static_cast<uint32_t>(product >> 31);
+}
+const bool kHasCrcInstructions = __builtin_cpu_supports("sse4.2");
+const bool kHasMultiplyInstruction = kHasCrcInstructions && __builtin_cpu_supports("pclmul");
+#elif defined(__aarch64__) && !defined(__clang__)
+#define HOLDFAST_CRC_TARGET __attribute__((target("+crc")))
+HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return __crc32cd(state, word); }
+HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return __crc32cb(state, byte); }
+const bool kHasCrcInstructions = (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0;
+constexpr bool kHasMultiplyInstruction = false;
+#endif
+
+uint32_t multiply(uint32_t a, uint32_t b) {
+#if defined(__x86_64__)
+  if (kHasMultiplyInstruction) return multiply_with_instructions(a, b);
+#endif
+  return multiply_portably(a, b);
 }
 
 // Returns the state of the CRC register after so many zero bytes.
@@ -55,20 +84,6 @@ uint32_t append_zeros(uint32_t state, uint64_t bytes) {
   return state;
 }
 
-// The build targets the oldest processor of each architecture, so only extend_with_instructions() may contain CRC
-// instructions, and it is called only after this check.
-#if defined(__x86_64__)
-#define HOLDFAST_CRC_TARGET __attribute__((target("sse4.2")))
-HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return _mm_crc32_u64(state, word); }
-HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return _mm_crc32_u8(state, byte); }
-const bool kHasCrcInstructions = __builtin_cpu_supports("sse4.2");
-#elif defined(__aarch64__) && !defined(__clang__)
-#define HOLDFAST_CRC_TARGET __attribute__((target("+crc")))
-HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return __crc32cd(state, word); }
-HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return __crc32cb(state, byte); }
-const bool kHasCrcInstructions = (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0;
-#endif
-
 #if defined(HOLDFAST_CRC_TARGET)
 HOLDFAST_CRC_TARGET uint32_t extend_with_instructions(uint32_t crc, std::string_view data) {
   uint64_t state = ~crc;  // as wide as the x86 instruction's result, which saves a conversion a word
@@ -80,7 +95,8 @@ HOLDFAST_CRC_TARGET uint32_t extend_with_instructions(uint32_t crc, std::string_
     return word;
   };
   // The instruction takes three cycles, but one can start in each. So three parts take no longer than one.
-  if (const size_t lane = n / 3 / 256 * 256; lane != 0) {
+  // Combining them takes fewer multiplications if their size is a multiple of 256.
+  if (const size_t lane = kHasMultiplyInstruction ? n / 3 / 32 * 32 : n / 3 / 256 * 256; lane >= 192) {
     uint64_t second = 0, third = 0;
 #pragma GCC unroll 4
     for (size_t i = 0; i < lane; i += 8) {
