@@ -280,8 +280,8 @@ void Nemesis::corrupt_value(Machine& machine) {
   if (!file.ok()) return;
   std::vector<std::string> values;
   for (const auto cursor = (*file)->cursor(backend::Bucket::key); cursor->next().value_or(false);)
-    if (backend::CompressedRecord record; backend::compress_record(cursor->key(), cursor->value(), 0, record))
-      values.push_back(record.stored.substr(sizeof(uint32_t)));  // without the checksum
+    if (std::string record; backend::compress_record(cursor->key(), cursor->value(), 0, record))
+      values.push_back(record.substr(sizeof(uint32_t)));  // without the checksum
     else if (cursor->key().size() == backend::kRevisionKeyBytes)
       values.emplace_back(cursor->value());
   if (values.empty()) return;

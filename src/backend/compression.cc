@@ -19,20 +19,22 @@ bool is_compressible(std::string_view value) {
           head.find(R"({"apiVersion":)") != std::string_view::npos);
 }
 
-bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, CompressedRecord& record) {
+bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, std::string& stored) {
   if (key.size() != kRevisionKeyBytes || !is_compressible(value)) return false;
   const size_t bytes_max = value.size() - value.size() / 16;
-  record.stored.assign(reinterpret_cast<const char*>(&checksum), kChecksumBytes).resize(kChecksumBytes + bytes_max);
-  const int bytes = LZ4_compress_default(&value.front(), &record.stored[kChecksumBytes], static_cast<int>(value.size()),
+  stored.assign(reinterpret_cast<const char*>(&checksum), kChecksumBytes).resize(kChecksumBytes + bytes_max);
+  const int bytes = LZ4_compress_default(&value.front(), &stored[kChecksumBytes], static_cast<int>(value.size()),
                                          static_cast<int>(bytes_max));
   if (bytes <= 0) return false;
-  record.stored.resize(kChecksumBytes + static_cast<size_t>(bytes));
-  const auto size = static_cast<uint16_t>(value.size() + kChecksumBytes);
-  const uint16_t sizes[] = {size, static_cast<uint16_t>(~size)};
-  record.key.assign(key).append(reinterpret_cast<const char*>(sizes), sizeof sizes);
+  stored.resize(kChecksumBytes + static_cast<size_t>(bytes));
   // A bug in the library would destroy the value on all members alike.
   std::string buffer;
-  return decompress_record(record.stored, size, buffer).starts_with(value);
+  return decompress_record(stored, value.size() + kChecksumBytes, buffer).starts_with(value);
+}
+
+std::string with_original_size(std::string_view key, size_t original_size) {
+  const uint16_t sizes[] = {static_cast<uint16_t>(original_size), static_cast<uint16_t>(~original_size)};
+  return std::string(key).append(reinterpret_cast<const char*>(sizes), sizeof sizes);
 }
 
 std::string_view decompress_record(std::string_view stored, size_t original_size, std::string& buffer) {

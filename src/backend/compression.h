@@ -18,12 +18,11 @@ namespace holdfast::backend {
 // So this is part of the file format: it must stay true for each value that any version has compressed.
 bool is_compressible(std::string_view value);
 
-struct CompressedRecord {
-  std::string key, stored;
-};
-// Returns false if the record is to be stored as it is. `record` is reused to save allocations.
-bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, CompressedRecord& record);
+// Sets `stored` to the checksum and the LZ4 block. Returns false if the record is to be stored as it is.
+bool compress_record(std::string_view key, std::string_view value, uint32_t checksum, std::string& stored);
 
+// Returns the stored key of a compressed record.
+std::string with_original_size(std::string_view key, size_t original_size);
 // Removes the size from the stored key of a compressed record, and returns it. Returns 0 for any other key.
 inline size_t take_original_size(std::string_view& key) {
   uint16_t sizes[2];

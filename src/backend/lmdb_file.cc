@@ -88,10 +88,10 @@ absl::StatusOr<std::unique_ptr<DatabaseFile>> open_donor_lmdb_file(env::FileSyst
 bool CorruptValue::is_original(std::string_view candidate) const {
   if (candidate.size() != value.size() || lmdb::record_checksum(lmdb::kKeyTree, key, candidate) != checksum)
     return false;
-  CompressedRecord record;
+  std::string record;
   if (!compressed.empty() && !compress_record(key, candidate, checksum, record)) return false;
   const std::string_view found = compressed.empty() ? value : compressed,
-                         wanted = compressed.empty() ? candidate : record.stored;
+                         wanted = compressed.empty() ? candidate : record;
   if (found.size() != wanted.size()) return false;
   size_t changed = 0;
   for (size_t i = 0; i < found.size(); ++i) changed += found[i] != wanted[i] && found[i] != '\0';

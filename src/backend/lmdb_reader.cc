@@ -152,6 +152,7 @@ void LmdbReader::begin() {
     is_corruption(status) ? engine_.stop_for_repair(status) : process_.die(status.ToString());
   }
   env_->update(state_);
+  last_leaf_ = {};
 }
 
 void LmdbReader::end() {
@@ -170,8 +171,9 @@ void LmdbReader::fail(Bucket bucket, const absl::Status& corruption) {
 bool LmdbReader::get(Bucket bucket, std::string_view key, std::string_view& value) {
   if (bucket != Bucket::key) return get_by_scan(bucket, key, value);
   turn_ ^= 1;
-  const lmdb::Found found = lmdb::find_record(state_.pages, state_.trees[lmdb::kKeyTree], key,
-                                              may_block ? nullptr : &env_->residency(), value, &decompressed_[turn_]);
+  const lmdb::Found found =
+      lmdb::find_record(state_.pages, state_.trees[lmdb::kKeyTree], key, may_block ? nullptr : &env_->residency(),
+                        value, &decompressed_[turn_], &last_leaf_);
   if (found == lmdb::Found::yes && lmdb::verify_record(lmdb::kKeyTree, key, value)) return true;
   // The slow path checks more, and describes the corruption.
   if (found != lmdb::Found::not_in_memory) return get_by_scan(bucket, key, value);

@@ -101,6 +101,7 @@ class LmdbReader final : public Engine::Reader {
   lmdb::FileState state_;
   std::array<std::string, 2> decompressed_;  // get() uses them in turn
   size_t turn_ = 0;
+  lmdb::LastLeaf last_leaf_;
 };
 
 }  // namespace holdfast::backend

@@ -83,14 +83,17 @@ void PackedCopy::on_change(size_t tree, std::string_view key, const lmdb::Digest
   if (position_.has_passed(tree, key) && !mutant("backend.copy_misses_changes")) changed_.emplace(tree, key);
 }
 
-absl::Status PackedCopy::put(size_t tree, const lmdb::TreeCursor& cursor, std::string_view stored, LmdbWriter& writer) {
+absl::Status PackedCopy::put(size_t tree, lmdb::TreeCursor& cursor, std::string_view stored, LmdbWriter& writer) {
   std::string_view value = stored;
   if (!lmdb::verify_record(tree, cursor.key(), value)) {
     if (stored.size() < lmdb::kChecksumBytes || !lmdb::has_repairable_values(tree))
       return lmdb::corrupt_record(tree, cursor.key(), cursor.page());
     if (tree == lmdb::kKeyTree) corrupt_values_.emplace(cursor.key(), value.size());
   }
-  writer.put_in_tree(tree, cursor.key(), value, lmdb::load<uint32_t>(stored.data() + value.size()));
+  // A block is copied as it is. If it is corrupt, CorruptValue::is_original() needs its intact bytes.
+  const absl::StatusOr<std::string_view> block = cursor.original_size() != 0 ? cursor.raw_value() : std::string_view();
+  RETURN_IF_ERROR(block.status());
+  writer.put_in_tree(tree, cursor.key(), value, lmdb::load<uint32_t>(stored.data() + value.size()), *block);
   return absl::OkStatus();
 }
 

@@ -90,7 +90,7 @@ class PackedCopy {
   CorruptValues corrupt_values_;
 
  private:
-  absl::Status put(size_t tree, const lmdb::TreeCursor& cursor, std::string_view stored, LmdbWriter& writer);
+  absl::Status put(size_t tree, lmdb::TreeCursor& cursor, std::string_view stored, LmdbWriter& writer);
   absl::Status copy(const lmdb::FileState& state, size_t bytes, LmdbWriter& writer);
   absl::StatusOr<bool> read_back(size_t bytes, Sync sync);
 

@@ -52,7 +52,7 @@ ptrdiff_t node_count(std::string_view page, uint64_t id, bool is_leaf) {
 }
 
 // Returns false if the node's key lies outside of the page.
-bool read_node(std::string_view page, ptrdiff_t index, Node& node) {
+[[gnu::always_inline]] inline bool read_node(std::string_view page, ptrdiff_t index, Node& node) {
   const size_t offset = load<uint16_t>(page.data() + kPageHeaderBytes + 2 * index);
   if (offset + kNodeHeaderBytes > page.size()) return false;
   node.header = page.data() + offset;
@@ -66,15 +66,12 @@ bool has_data_inside(std::string_view page, const Node& node) {
   return node.data().size() <= static_cast<size_t>(page.data() + page.size() - node.data().data());
 }
 
-// Most keys are revisions, for which three words are compared faster than memcmp() is called.
-bool is_before(std::string_view a, std::string_view b) {
-  const size_t common = std::min(a.size(), b.size());
-  for (size_t at = 0; common >= 8 && at < common; at += 8) {
-    const size_t word = std::min(at, common - 8);
-    const uint64_t x = load<uint64_t>(&a[word]), y = load<uint64_t>(&b[word]);
-    if (x != y) return __builtin_bswap64(x) < __builtin_bswap64(y);
-  }
-  return a < b;
+// Most keys are revisions: two big-endian numbers around a separator. Comparing those is faster than calling memcmp().
+[[gnu::always_inline]] inline bool is_before(std::string_view a, std::string_view b) {
+  if (a.size() < kRevisionKeyBytes || b.size() < kRevisionKeyBytes || a[8] != b[8]) return a < b;
+  const size_t at = load<uint64_t>(a) != load<uint64_t>(b) ? 0 : 9;
+  const uint64_t x = __builtin_bswap64(load<uint64_t>(&a[at])), y = __builtin_bswap64(load<uint64_t>(&b[at]));
+  return x != y ? x < y : b.size() > kRevisionKeyBytes && a < b;
 }
 
 // In a branch, returns the child that may have `key`. In a leaf, returns the first node that isn't before it. Returns
@@ -146,9 +143,11 @@ absl::StatusOr<std::string_view> Pages::read(uint64_t id, uint64_t bytes, std::s
 }
 
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
-                  std::string_view& value, std::string* buffer) {
-  uint64_t id = tree.root;
-  for (size_t levels = tree.depth; levels > 0; --levels) {
+                  std::string_view& value, std::string* buffer, LastLeaf* last) {
+  const bool is_near = last != nullptr && !is_before(key, last->low) && is_before(key, last->high);
+  LastLeaf leaf;
+  uint64_t id = is_near ? last->page : tree.root;
+  for (size_t levels = is_near ? 1 : tree.depth; levels > 0; --levels) {
     if (id >= pages.count) return Found::corrupted;
     const std::string_view page(pages.map + id * pages.page_bytes, pages.page_bytes);
     if (residency != nullptr && !residency->check(pages.map, page)) return Found::not_in_memory;
@@ -160,10 +159,13 @@ Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Re
     Node node{tree.has_compression};
     if (!read_node(page, at, node)) return Found::corrupted;
     if (!is_leaf) {
-      id = node.child();
+      leaf.page = id = node.child();
+      if (at > 0) leaf.low = node.key;
+      if (at + 1 < count && read_node(page, at + 1, node)) leaf.high = node.key;
       continue;
     }
     if (node.key != key) return Found::absent;
+    if (last != nullptr && !is_near) *last = leaf;
     if (!has_data_inside(page, node)) return Found::corrupted;
     value = node.data();
     if (node.is_big()) {
@@ -277,7 +279,6 @@ absl::Status TreeCursor::descend_to(std::string_view key) {
         frames_[level + 1].low.data() == child.low.data())
       continue;
     frames_.resize(level + 1);
-    is_checked_for_write_ = false;
     RETURN_IF_ERROR(enter(std::move(child)));
   }
 }
@@ -296,15 +297,16 @@ absl::Status TreeCursor::check_for_write(std::string_view key) {
   RETURN_IF_ERROR(descend_to(key));
   if (frames_.empty()) return absl::OkStatus();
   // LMDB merges a page that has become too empty with one of its neighbours.
-  for (size_t level = 0; !is_checked_for_write_ && !is_leaf(level); ++level) {
+  for (size_t level = 0; !is_leaf(level); ++level) {
+    if (frames_[level + 1].has_checked_neighbours) continue;
     const Frame& parent = frames_[level];
     for (const ptrdiff_t index : {parent.at - 1, parent.at + 1}) {
       if (index < 0 || index >= parent.count) continue;
       Frame neighbour = child_of(parent, index);
       RETURN_IF_ERROR(read_frame(level + 1, neighbour));
     }
+    frames_[level + 1].has_checked_neighbours = true;
   }
-  is_checked_for_write_ = true;
   // When it replaces or erases a large value, it frees as many pages as the first of them says.
   if (frames_.back().at == frames_.back().count || !*settle(1) || key_ != key) return absl::OkStatus();
   return raw_value().status();

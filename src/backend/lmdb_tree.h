@@ -95,12 +95,19 @@ struct Pages {
 
 absl::Status corrupt_page(uint64_t page, std::string_view what);
 
+// The leaf in which find_record() has last found a key, so that it finds the neighbours without a descent. Valid for one
+// state of one tree.
+struct LastLeaf {
+  uint64_t page = kNoPage;
+  std::string_view low = {}, high = {};  // it has the keys in [low, high)
+};
+
 // find_record() looks a key up in the memory map, and validates only the bytes that it touches. So the caller must
 // verify the value's checksum, and `absent` may be the result of undetected corruption. If `residency` isn't null, it
 // returns `not_in_memory` instead of waiting for the disk. Without `buffer`, a compressed value stays compressed.
 enum class Found : uint8_t { yes, absent, corrupted, not_in_memory };
 Found find_record(const Pages& pages, const Tree& tree, std::string_view key, Residency* residency,
-                  std::string_view& value, std::string* buffer = nullptr);
+                  std::string_view& value, std::string* buffer = nullptr, LastLeaf* last = nullptr);
 
 // These two read a page whose place in the trees is unknown. visit_leaf_nodes() visits the well-formed nodes,
 // even in a corrupt leaf. overflow_pages() returns the length of the value that begins there, or 0.
@@ -157,6 +164,7 @@ class TreeCursor {
     std::string_view low, high;  // bounds of its keys; empty: none
     ptrdiff_t count = 0, at = 0;
     std::string buffer;
+    bool has_checked_neighbours = false;
   };
   bool is_leaf(size_t level) const { return level + 1 == tree_.depth; }
   absl::Status read_frame(size_t level, Frame& frame) const;
@@ -173,7 +181,6 @@ class TreeCursor {
   bool started_ = false;
   bool is_tree_ = false;
   bool has_spare_pages_ = false;
-  bool is_checked_for_write_ = false;
   uint64_t visited_ = 0;
   std::string_view key_, inline_value_;
   uint64_t value_bytes_ = 0;

@@ -95,7 +95,7 @@ void LmdbWriter::count(size_t tree, std::string_view key, const lmdb::Digest& ch
 }
 
 void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view value,
-                             std::optional<uint32_t> checksum) {
+                             std::optional<uint32_t> checksum, std::string_view compressed) {
   OpenTree* const opened = open(tree);
   if (opened == nullptr) return;
   const bool appends = key > opened->last_key;
@@ -110,13 +110,17 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
   }
   const uint32_t sum = checksum ? *checksum : lmdb::record_checksum(tree, key, value);
   const unsigned flags = appends ? MDB_APPEND : 0;
-  if (env_.state().trees[tree].has_compression && compress_record(key, value, sum, compressed_)) {
-    MDB_val at = to_val(compressed_.key), stored = to_val(compressed_.stored);
+  if (env_.state().trees[tree].has_compression &&
+      (!compressed.empty() || compress_record(key, value, sum, compressed_))) {
+    const std::string long_key = with_original_size(key, value.size() + lmdb::kChecksumBytes);
+    MDB_val at = to_val(long_key), stored = to_val(compressed.empty() ? compressed_ : compressed);
     error_ = mdb_cursor_put(opened->cursor, &at, &stored, flags);
   } else {
     MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};
     error_ = mdb_cursor_put(opened->cursor, &at, &space, MDB_RESERVE | flags);
-    if (error_ == 0) std::memcpy(std::ranges::copy(value, static_cast<char*>(space.mv_data)).out, &sum, sizeof sum);
+    // Not std::ranges::copy(), which GCC 12 compiles into a loop over the bytes.
+    char* const to = static_cast<char*>(space.mv_data);
+    if (error_ == 0) std::memcpy(to + value.copy(to, value.size()), &sum, sizeof sum);
   }
   if (error_ != 0) return;
   if (appends) opened->last_key.assign(key);

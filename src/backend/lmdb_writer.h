@@ -27,7 +27,9 @@ class LmdbWriter final : public Engine::Writer {
 
   // Like put() and erase(), but address an LMDB tree directly, as PackedCopy needs. `checksum` is stored unchanged if
   // given, and computed otherwise.
-  void put_in_tree(size_t tree, std::string_view key, std::string_view value, std::optional<uint32_t> checksum = {});
+  // `compressed`, if given, is the record as another file stores it.
+  void put_in_tree(size_t tree, std::string_view key, std::string_view value, std::optional<uint32_t> checksum = {},
+                   std::string_view compressed = {});
   void erase_in_tree(size_t tree, std::string_view key);
 
   int error() const { return error_; }  // the return code of the LMDB call that failed, or 0
@@ -53,7 +55,7 @@ class LmdbWriter final : public Engine::Writer {
   const LmdbEnv::OnChange& on_change_;
   std::array<std::optional<OpenTree>, lmdb::kTreeCount> trees_;
   lmdb::Digests digests_;
-  CompressedRecord compressed_;
+  std::string compressed_;
   std::string decompressed_;  // by find()
   int error_ = 0;
   absl::Status corruption_;
