@@ -59,8 +59,10 @@ Replica::Values restore_from_wals(env::FileSystem& files, const std::vector<Repl
     if (each.is_corrupt && each.may_donate)
       std::ranges::move(backend::find_corrupt_values(files, each.path), std::back_inserter(corrupt));
   std::multimap<std::string_view, std::pair<const backend::CorruptValue*, mvcc::KeyValueView>> wanted;
+  // The lease follows the value, so the corruption of a compressed record usually reaches it.
   for (const backend::CorruptValue& each : corrupt)
-    if (mvcc::KeyValueView pair; mvcc::decode(each.value, pair)) wanted.emplace(pair.key, std::pair(&each, pair));
+    if (mvcc::KeyValueView pair; mvcc::decode(each.value, pair) || !pair.value.empty())
+      wanted.emplace(pair.key, std::pair(&each, pair));
   Replica::Values restored;
   std::set<std::string> ambiguous;
   api::ParsedRequest request;
@@ -68,9 +70,10 @@ Replica::Values restore_from_wals(env::FileSystem& files, const std::vector<Repl
     if (entry.type != raft::EntryType::normal || entry.data.empty() || !request.parse(entry.data.view())) return;
     for (const api::PutReference& put : api::put_references(request))
       for (auto [at, end] = wanted.equal_range(put.key); at != end; ++at) {
-        auto& [record, pair] = at->second;
+        auto [record, pair] = at->second;
         if (pair.value.size() != put.value.size()) continue;
         pair.value = put.value;
+        if (put.lease) pair.lease = put.lease;
         const std::string bytes = mvcc::encode(pair);
         if (record->is_original(bytes) && restored.emplace(record->key, bytes).first->second != bytes)
           ambiguous.insert(record->key);

@@ -3,7 +3,8 @@ import pathlib
 import random
 import struct
 
-from disk_faults_test import PAGE_BYTES, connect, database
+import harness
+from disk_faults_test import PAGE_BYTES, connect, database, overwrite
 from scrub_test import commit, setUpModule  # noqa: F401
 from wal_corruption_test import WalCase
 
@@ -55,3 +56,18 @@ class Compression(WalCase):
             data[at - at % PAGE_BYTES:at - at % PAGE_BYTES + PAGE_BYTES] = bytes(PAGE_BYTES)
         path.write_bytes(data)
         self.assertEqual(self.read(member.start().wait_ready()), list(values.items()))
+
+    def test_recover_restores_a_leased_value_from_the_wal_after_a_defragmentation(self):
+        member, value = self.new_cluster(1, "--snapshot-count=5").start().members[0], objects(1, 1000)[b"k0000"]
+        with connect(member) as client:
+            client.Put(key=b"k", value=value, lease=client.LeaseGrant(ID=0x77, TTL=600).ID)
+            for _ in range(10):
+                client.Put(key=b"other")
+        member.stop()
+        overwrite(member, b"\x50   \x30\x77", bytes(6))  # the last LZ4 sequence, with the lease
+        self.expect(0, "", harness.UTL, "defrag", "--data-dir", member.data_dir)
+        new = f"--data-dir={member.data_dir}.new"
+        self.expect(0, "without a loss", harness.UTL, "recover", member.data_dir, "--yes", new, f"--name={member.name}",
+                    f"--initial-advertise-peer-urls={member.peer_url}")
+        self.assertEqual(self.read(member.start(new).wait_ready()), [(b"k", value)])
+        self.assertEqual(member.json("get", "k")["kvs"][0]["lease"], 0x77)
