@@ -64,13 +64,14 @@ void Scrubber::on_start() {
   next_step_ = parts_.executor.now() + std::chrono::milliseconds(config_.thresholds.scrub_pause_ms);
   if (!wal::list_replaced_segments(parts_.environment.files, config_.wal_path()).empty()) suspect_corruption();
   const std::string file = env::read_file(parts_.environment.files, path(), kBytesMax).value_or("");
-  wire::Field body, checksum, time, phase, segment, position;
+  wire::Field body, checksum, time, phase, segment, position, urgent;
   if (wire::Reader outer(file); !outer.next(body) || !outer.next(checksum) || checksum.varint != crc32c(body.bytes))
     return;
   wire::Reader fields(body.bytes);
   if (!fields.next(time) || !fields.next(phase) || !fields.next(segment) || !fields.next(position)) return;
   progress_ = {static_cast<int64_t>(time.varint), static_cast<Phase>(phase.varint), segment.varint,
                std::string(position.bytes)};
+  is_urgent_ = fields.next(urgent) && urgent.varint != 0;
   saved_ = body.bytes;
   completed_at_.set(static_cast<double>(progress_.completed_at));
 }
@@ -84,6 +85,7 @@ void Scrubber::save() {
   fields.put_uint64(2, static_cast<uint64_t>(progress_.phase));
   fields.put_uint64(3, progress_.segment);
   fields.put_bytes(4, progress_.position);
+  fields.put_uint64(5, is_urgent_ ? 1 : 0);
   if (body == saved_) return;
   outer.put_bytes(1, body);
   outer.put_uint64(2, crc32c(body));
