@@ -21,6 +21,9 @@ namespace {
 
 // Limit for bytes that are received but not written yet. Above it, the peer is slowed down by flow control.
 constexpr size_t kUnwrittenMax = 4 * 1024 * 1024;
+// Each write wakes two threads, so received bytes are collected up to this size, or for this time.
+constexpr size_t kWriteBytes = 256 * 1024;
+constexpr env::Duration kWriteDelay = std::chrono::milliseconds(20);
 // Larger than any disk, and small enough that sums don't overflow.
 constexpr uint64_t kAnnouncedBytesMax = uint64_t{1} << 56;
 
@@ -84,8 +87,10 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   std::unique_ptr<SnapshotReceiveSeries> series_;          // set with download_
   std::shared_ptr<consensus::SnapshotDownload> download_;  // shared with environment_.background, which changes it
   uint64_t bytes_ = 0;                                     // of the file
+  std::string collected_;                                  // for the next write()
   size_t unwritten_ = 0;
   int error_status_ = 500;
+  bool has_write_timer_ = false;
   bool paused_ = false;
   bool over_ = false;
 };
@@ -164,12 +169,21 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
   last_piece_ = environment_.thread.now();
   bytes_ += piece.size();
   receiver_.keep_limits();
-  if (!over_) write(std::string(piece));
+  if (over_) return;
+  collected_.append(piece);
+  if (collected_.size() >= kWriteBytes) return write(std::exchange(collected_, {}));
+  if (std::exchange(has_write_timer_, true)) return;
+  environment_.thread.post_after(kWriteDelay, [weak = weak_from_this()] {
+    const auto self = weak.lock();
+    if (self == nullptr || self->over_) return;
+    self->has_write_timer_ = false;
+    self->write(std::exchange(self->collected_, {}));
+  });
 }
 
 void SnapshotReceiver::Reception::write(std::string piece) {
   unwritten_ += piece.size();
-  if (unwritten_ > kUnwrittenMax && !paused_) {
+  if (unwritten_ > kUnwrittenMax && !paused_ && !over_) {
     paused_ = true;
     exchange_->pause_body();
   }
@@ -204,6 +218,7 @@ void SnapshotReceiver::Reception::on_end() {
   if (over_) return;
   if (!message_) return fail(400, "failed to decode raft message (unexpected EOF)");
   over_ = true;
+  write(std::exchange(collected_, {}));
   head_.clear();
   environment_.background.post([self = shared_from_this(), download = download_, environment = &environment_,
                                 message = *std::move(message_)]() mutable {
