@@ -32,6 +32,10 @@ bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pai
          within(pair.create_revision.value, request.min_create_revision, request.max_create_revision);
 }
 
+Revision oldest_match(const api::RangeView& request) {
+  return Revision(std::max(request.min_mod_revision, request.min_create_revision));
+}
+
 bool is_sorted_afterwards(const api::RangeView& request) {
   return request.sort_target != pb::RangeRequest::KEY || request.sort_order == pb::RangeRequest::DESCEND;
 }
@@ -129,7 +133,7 @@ absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, li
                              .limit = fetch_limit(request),
                              .kind = fetch_kind(request),
                              .stop = stop,
-                             .modified_from = Revision(request.min_mod_revision),
+                             .modified_from = oldest_match(request),
                              .takes_last = takes_last_keys(request)};
   const bool sorted = is_sorted_afterwards(request);
   const bool filtered = request.has_revision_filters();

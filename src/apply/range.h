@@ -51,6 +51,8 @@ int64_t fetch_limit(const api::RangeView& request);
 bool takes_last_keys(const api::RangeView& request);
 // Checks the revision filters (KV-12).
 bool passes_filters(const api::RangeView& request, const mvcc::KeyValueView& pair);
+// No pair that was last modified before this revision passes the filters.
+Revision oldest_match(const api::RangeView& request);
 // True if the request wants an order other than ascending by key, so that the pairs must be sorted after reading.
 bool is_sorted_afterwards(const api::RangeView& request);
 

@@ -198,7 +198,7 @@ class RangePieces final : public mvcc::PinnedPieces {
  private:
   absl::Status produce(std::string& out) override;
   bool scan_keys(Pin::Reader& reader, std::string& from, Pin::Reader::KeyVisitor visit) const {
-    return reader.scan_keys(from, end_, at_, visit, Revision(request_.min_mod_revision));
+    return reader.scan_keys(from, end_, at_, visit, oldest_match(request_));
   }
   // Appends the next pair of the list.
   void append_listed(Pin::Reader& reader, std::string& out);
@@ -244,20 +244,23 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   const bool by_value = request_.sort_target == pb::RangeRequest::VALUE;
   const auto or_all = [](int64_t limit) { return limit > 0 ? limit : std::numeric_limits<int64_t>::max(); };
   const int64_t taken_max = or_all(sorted ? fetch_limit(request_) : request_.limit);
+  // Reading the records in sorted order is slow. If all of them are returned, their sizes can be added up before.
+  const bool measures_early = request_.limit <= 0 && !request_.keys_only;
   bool going = true;
   const auto step = [&](size_t steps) {
     going = stop == nullptr || !stop->step(steps);
     return going;
   };
   Pin::Reader reader(*pin_);
-  if (sorted ? by_value : !request_.keys_only) reader.expect_records(taken_max);
+  if (sorted ? by_value || measures_early : !request_.keys_only) reader.expect_records(taken_max);
   RecordSorter sorter(request_, reader, stop);
   int64_t passed = 0, skipped = 0;
   const auto take = [&](const KeyValueView& indexed, RevisionPair record) {
     if (!passes_filters(request_, indexed)) return ++skipped % mvcc::kSkippedKeysPerStep != 0 || step(1);
     if (++passed > taken_max) return false;
     if (sorted) {
-      const KeyValueView pair = by_value ? reader.get(record) : indexed;
+      const KeyValueView pair = by_value || measures_early ? reader.get(record) : indexed;
+      if (measures_early) left_ += pair_field_size(pair);
       sorter.add(pair, record);
       return step(1 + pair.value.size() / mvcc::kBytesPerStep);
     }
@@ -273,7 +276,8 @@ absl::Status RangePieces::select(limits::StopToken* stop, SelectedPairs& selecte
   if (sorted && going) {
     coverage_probe<"apply.sorted_range_in_pieces">();
     list_ = sorter.take_list();
-    for (std::string_view rest = list_; !rest.empty() && step(1);)
+    step(1);  // a sorter that was stopped leaves a wrong order
+    for (std::string_view rest = list_; !measures_early && !rest.empty() && step(1);)
       left_ += pair_field_size(pair_for_response(reader, consume_record(rest)));
   }
   if (listed_ && !sorted) coverage_probe<"apply.pieces_with_own_changes">();

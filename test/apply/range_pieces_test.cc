@@ -93,6 +93,19 @@ TEST(ResponsesInPieces, EqualResponsesInMemory) {
   EXPECT_GT(in_pieces.responses_in_pieces, 80);
 }
 
+TEST(ResponsesInPieces, ASortThatIsStoppedFails) {
+  FilledStore w;
+  for (int i = 0; i < 20; ++i) w.put("k" + std::to_string(i), R"({"apiVersion":)" + std::string(300, ' '));
+  api::RangeView request;
+  request.key = "k", request.range_end = "l", request.sort_target = etcdserverpb::RangeRequest::VALUE;
+  mvcc::ReadTxn txn = w.store->read();
+  for (size_t steps = 1; steps < 200; ++steps) {
+    limits::StopToken stop(limits::kOwnRequest, steps);
+    const bool has_succeeded = select_pairs(txn, request, 2, &stop).ok();
+    EXPECT_EQ(has_succeeded, stop.reason() == limits::StopReason::none) << steps;
+  }
+}
+
 constexpr env::Duration kDelayMax = std::chrono::milliseconds(limits::Limits().compaction_delay_ms.value);
 constexpr env::Duration kPinIdleMax = kDelayMax / 3;
 
