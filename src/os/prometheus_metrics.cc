@@ -121,6 +121,7 @@ void append_line(std::string& out, std::string_view name, std::string_view suffi
 std::string go_number(double value) {
   if (std::isnan(value)) return "NaN";
   if (std::isinf(value)) return value > 0 ? "+Inf" : "-Inf";
+  if (!std::signbit(value) && value < 1e6 && value == std::trunc(value)) return std::to_string(static_cast<int>(value));
   char buffer[40];
   const auto end = std::to_chars(buffer, buffer + sizeof buffer, value, std::chars_format::scientific).ptr;
   const std::string_view scientific(buffer, end - buffer);
