@@ -146,9 +146,14 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
   measured_store_ = store;
-  if (compacted_ != store->compacted_revision()) terminating_.clear();
+  if (compacted_ != store->compacted_revision()) {
+    terminating_.clear();
+    if (blocked_.empty()) compaction_deadline_.reset();  // frequent compactions must not prolong a wait
+  }
   compacted_ = store->compacted_revision();
   ++round_;
+  now_ = now;
+  is_compacting_ = store->is_compacting();
 
   const bool is_contended = is_holding() || proposed_bytes_ + bytes > options_.proposed_bytes.value;
   flows_.advance(now, parts_.waits.take_remote_entries());
@@ -328,6 +333,23 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
   return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
 }
 
+// A watcher of another prefix may be delaying the compaction that frees this one.
+[[gnu::noinline]] bool PrefixGate::waits_for_compaction() {
+  constexpr env::Duration kWaitMax = std::chrono::seconds(2);
+  if (!is_compacting_) return false;
+  parts_.store()->hurry_compactions();
+  if (!compaction_deadline_) compaction_deadline_ = now_ + kWaitMax;
+  return now_ < *compaction_deadline_;
+}
+
+void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
+  if (account.undecided.empty()) {
+    account.may_retry = may_retry;
+    blocked_.push_back(&account);
+  }
+  account.undecided.push_back(std::move(proposal));
+}
+
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
   claims_.clear();
   size_t cost = cost_of(proposal);
@@ -356,22 +378,15 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     else if (verdict != Verdict::fits)
       undecided = &each;
   }
+  if (exceeded != nullptr && waits_for_compaction()) return hold(proposal, *exceeded->account, /*may_retry=*/true);
   if (exceeded != nullptr) {
-    parts_.store()->hurry_compactions();
     parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
     return void(
         parts_.waits.fail(proposal.id, limits::prefix_full_error(exceeded->prefix, exceeded->rule->limit_bytes)));
   }
   if (std::cmp_greater(cost, room_.growth) && !fits_database(proposal))
     return void(parts_.waits.fail(proposal.id, limits::live_data_full_error()));
-  if (undecided != nullptr) {
-    Account& account = *undecided->account;
-    if (account.undecided.empty()) {
-      account.may_retry = false;
-      blocked_.push_back(&account);
-    }
-    return account.undecided.push_back(std::move(proposal));
-  }
+  if (undecided != nullptr) return hold(proposal, *undecided->account, /*may_retry=*/false);
 
   Batch& batch = batches_.back();
   for (const Claim& each : claims_) {

@@ -69,8 +69,8 @@ class PrefixGate {
   struct Account {
     int64_t proposed = 0;           // bytes of the batches in flight
     int64_t largest_put = 0;        // among them, at most
-    std::list<Proposal> undecided;  // they fit only if writes in flight fail; others may overtake them
-    bool may_retry = false;         // a batch has finished since the first of them was tried
+    std::list<Proposal> undecided;  // they fit only after failed writes or a compaction; others may overtake them
+    bool may_retry = false;         // the verdict on the first of them may have changed
     // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
     int64_t measured = -1, written = 0;
     uint64_t measured_round = 0;
@@ -116,6 +116,8 @@ class PrefixGate {
     return proposed_bytes_ - quiet_bytes_ < (has_rules() ? options_.proposed_bytes.value : flows_.window());
   }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
+  bool waits_for_compaction();
+  void hold(Proposal& proposal, Account& account, bool may_retry);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   limits::WriteKind classify(const Proposal& proposal);
@@ -138,9 +140,12 @@ class PrefixGate {
   // By the hash of a terminating object's key: its number of revisions when it first needed headroom since `compacted_`.
   absl::node_hash_map<size_t, int64_t> terminating_;
   Revision compacted_;
+  std::optional<env::Instant> compaction_deadline_;  // until which writes over a limit wait for that compaction
 
   // Valid during filter().
   uint64_t round_ = 0;
+  env::Instant now_;
+  bool is_compacting_ = false;
   limits::DatabaseRoom room_;
   const mvcc::KeyIndex* index_ = nullptr;
   std::vector<Claim> claims_;
