@@ -85,7 +85,7 @@ struct Thresholds {
   size_t watch_cached_lists = 64;
   // A lagging watcher gets responses of about this size. The events of one revision stay together.
   size_t watch_slice_bytes = 256 << 10;
-  // The most runs, of 24 bytes each, in a lagging watcher's mvcc::ChangePlan. It is divided by the number of plans.
+  // The number of runs, of 24 bytes each, that the lagging watchers of a hub share for their mvcc::ChangePlan.
   size_t watch_plan_runs = 256 << 10;
 
   // --- backend ---

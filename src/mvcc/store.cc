@@ -166,6 +166,10 @@ ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
 ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }
 void Store::retain(std::weak_ptr<const std::atomic<Revision>> oldest) { core_->pins.retain(std::move(oldest)); }
 void Store::hurry_compactions() { core_->hurried = core_->compacted.load(); }
+env::Duration Store::idle_watcher_timeout() const {
+  if (core_->awaited > core_->retained) return {};
+  return std::chrono::milliseconds(core_->options.compaction_delay_ms.value) / 3;
+}
 WriteTxn Store::write() { return WriteTxn(*core_); }
 
 void Store::expect(const std::string_view* keys, size_t count) {
@@ -207,14 +211,14 @@ absl::Status Store::visit_changes(Revision from, Revision to, absl::FunctionRef<
 absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds) {
   const auto reader = engine.make_reader();
   const int64_t now = engine.used_bytes();
-  if (now - bytes < static_cast<int64_t>(thresholds.index_snapshot_bytes)) return absl::OkStatus();
+  if (now - bytes < static_cast<int64_t>(thresholds.index_snapshot_bytes / 4)) return absl::OkStatus();
   bytes = now;
   backend::SideBatch side;
   reader->begin();
   const absl::Status read = extend_index_snapshot(*reader, UINT64_MAX, side).status();
   reader->end();
-  engine.release_pages();
   RETURN_IF_ERROR(read);
+  RETURN_IF_ERROR(engine.evict_from_cache());
   return engine.commit([&](backend::Engine::Writer& writer) {
     for (const backend::SideBatch::Put& put : side.puts) writer.put(put.bucket, put.key, put.value);
   });

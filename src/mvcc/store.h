@@ -294,6 +294,8 @@ class Store {
   void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
   // Shortens that wait to a second for the compactions so far, because their space is needed.
   void hurry_compactions();
+  // How long a watcher whose client accepts nothing may retain revisions. Zero while a client waits for a compaction.
+  env::Duration idle_watcher_timeout() const;
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records
@@ -339,7 +341,8 @@ class Store {
 };
 
 // Adds the records that an import has written since the last call to the index snapshot, so that the first start
-// needn't read them. Does nothing until the database has grown by Thresholds::index_snapshot_bytes. `bytes` carries the
+// needn't read them. Then evicts them from the page cache, where they would displace the database that is in use.
+// Does nothing until the database has grown by a quarter of Thresholds::index_snapshot_bytes. `bytes` carries the
 // database size from call to call, and must be 0 at first. Only for the thread that commits to `engine`.
 absl::Status index_imported_records(backend::Engine& engine, int64_t& bytes, const Thresholds& thresholds = {});
 

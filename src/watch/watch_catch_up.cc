@@ -50,6 +50,22 @@ SliceBounds choose_slice(const mvcc::ChangePlan& plan, Revision from, const Thre
 
 }  // namespace
 
+// A plan that counts towards the runs of all plans for as long as it exists.
+struct WatchCatchUp::CountedPlan : mvcc::ChangePlan {
+  ~CountedPlan() { *all_runs -= counted; }
+
+  // A short plan means another pass over the index. So it may take half of the unused runs, if that exceeds its share.
+  bool make(const mvcc::KeyIndex& index, size_t all_runs_max, size_t shares, limits::StopToken& stop) {
+    const size_t unused = all_runs_max - std::min(all_runs_max, all_runs->load());
+    if (!mvcc::plan_changes(index, *this, 1 + std::max(all_runs_max / shares, unused / 2), stop)) return false;
+    *all_runs += counted = runs.size();
+    return true;
+  }
+
+  std::shared_ptr<std::atomic<size_t>> all_runs;  // shared with WatchCatchUp
+  size_t counted = 0;
+};
+
 // The events of one response.
 struct WatchCatchUp::Slice {
   absl::Status read(const EventSelection& selection, Blocking blocking) {
@@ -130,14 +146,15 @@ WatchCatchUp::Plan WatchCatchUp::find_plan(uint32_t watcher, const std::shared_p
   if (last_plan_ != nullptr && last_plan_->query == query && last_plan_->from <= from &&
       (last_plan_->to == to || choose_slice(*last_plan_, from, parts_.options.thresholds).to < last_plan_->to))
     return plan = last_plan_;
-  const size_t runs_max = 1 + parts_.options.thresholds.watch_plan_runs / std::min(states_.size(), kSharesMax);
-  auto made = std::make_shared<mvcc::ChangePlan>(std::move(query), from, to);  // shared with a reader thread
-  if (mvcc::plan_changes(store->index(), *made, runs_max, budget)) return plan = last_plan_ = made;
+  const size_t runs_max = parts_.options.thresholds.watch_plan_runs, shares = std::min(states_.size(), kSharesMax);
+  // Shared with a reader thread.
+  auto made = std::make_shared<CountedPlan>(mvcc::ChangePlan{std::move(query), from, to}, planned_runs_);
+  if (made->make(store->index(), runs_max, shares, budget)) return plan = last_plan_ = made;
   coverage_probe<"watch.plan_on_reader">();
   run_on_reader(
       watcher,
-      [store, made, runs_max](limits::StopToken& stop) {
-        return mvcc::plan_changes(store->index(), *made, runs_max, stop) ? absl::OkStatus() : stop.status();
+      [store, made, runs_max, shares](limits::StopToken& stop) {
+        return made->make(store->index(), runs_max, shares, stop) ? absl::OkStatus() : stop.status();
       },
       [this, watcher, made] { states_[watcher].plan = last_plan_ = made; });
   return nullptr;

@@ -3,6 +3,7 @@
 // reader thread, while the watcher's stream waits. Use it on the hub's executor. Private to watch/.
 #pragma once
 
+#include <atomic>
 #include <memory>
 
 #include "absl/container/btree_map.h"
@@ -32,6 +33,7 @@ class WatchCatchUp {
  private:
   using Plan = std::shared_ptr<const mvcc::ChangePlan>;           // shared by watchers of the same range
   using Work = UniqueFunction<absl::Status(limits::StopToken&)>;  // is repeated if it exceeds its budget
+  struct CountedPlan;
   struct Slice;
   struct State {
     Plan plan;
@@ -52,6 +54,8 @@ class WatchCatchUp {
   const Parts parts_;
   std::weak_ptr<mvcc::Store> store_;         // to which the plans belong
   absl::btree_map<uint32_t, State> states_;  // ordered, so that simulations repeat
+  // Shared with the plans, which reader threads may hold.
+  const std::shared_ptr<std::atomic<size_t>> planned_runs_ = std::make_shared<std::atomic<size_t>>();
   // Watchers of one range often fall behind together. These are kept for them until nobody can catch up.
   Plan last_plan_;
   std::shared_ptr<Slice> last_slice_;

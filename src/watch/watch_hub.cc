@@ -14,7 +14,7 @@ namespace {
 constexpr int64_t kInvalidWatchId = -1;
 // While watchers are behind, the hub tells the store this often what they need.
 constexpr env::Duration kReviewInterval = std::chrono::milliseconds(100);
-// A compaction doesn't wait for a stream whose client has read nothing for this long.
+// A stream whose client has accepted nothing for this long loses its plans, and delays no physical compaction.
 constexpr env::Duration kStallTime = std::chrono::seconds(3);
 
 constexpr std::string_view kEmptyRange = "mvcc: watcher range is empty";
@@ -274,13 +274,16 @@ void WatchHub::review_retention() {
   if (inbox_ == nullptr) return;
   const env::Instant now = executor_.now();
   Revision oldest = fanout_ != nullptr ? fanout_->first_revision() - 1 : position();
+  // gRPC clients open their windows by megabytes, so a slow reader accepts nothing for many seconds.
+  const std::shared_ptr<mvcc::Store> store = feed_->store();
+  const env::Duration timeout = std::max(kStallTime, store != nullptr ? store->idle_watcher_timeout() : kStallTime);
   table_.for_each_stream([&](Stream& stream) {
     if (stream.behind.empty()) return;
     const size_t before = std::exchange(stream.waiting_bytes, stream.sink.waiting_bytes());
     const bool has_drained = std::exchange(stream.has_drained, false);
     if (has_drained || stream.waiting_bytes < before || !table_.is_full(stream)) stream.read_at = now;
     const bool was_stalled = std::exchange(stream.is_stalled, now - stream.read_at >= kStallTime);
-    if (!stream.is_stalled) oldest = std::min(oldest, Revision(stream.behind.begin()->first - 1));
+    if (now - stream.read_at < timeout) oldest = std::min(oldest, Revision(stream.behind.begin()->first - 1));
     if (stream.is_stalled && !was_stalled) catch_up_.drop_plans(stream);
   });
   inbox_->oldest_needed = oldest;

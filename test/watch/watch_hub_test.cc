@@ -208,6 +208,39 @@ TEST_F(WatchHubTest, CompactionWaitsForAClientThatKeepsReadingUnlessSpaceIsNeede
   }
 }
 
+TEST_F(WatchHubTest, AClientMayPauseUnlessTheCompactionIsPhysical) {
+  for (const auto& [seconds, is_physical] : {std::pair(30, false), {5, true}, {65, false}}) {
+    WatchClient slow(*this, Thresholds().watch_outbox_bytes);
+    slow.watch({}, "a");
+    for (int i = 0; i < 10; ++i) put("a", std::to_string(i));
+    settle();
+    ASSERT_TRUE(store->compact(store->current_revision(), is_physical ? Task([] {}) : Task()).ok());
+    for (int i = 0; i < seconds; ++i) pass_both(std::chrono::seconds(1));
+    slow.drain();
+    settle();
+    EXPECT_EQ(slow.watches[0].canceled, seconds != 30) << seconds;
+  }
+}
+
+TEST_F(WatchHubTest, OtherLaggingWatchersDoNotShortenAPlan) {
+  int passes = 0;  // over the index, without the short ones
+  WatchHubOptions options{.post_to_reader = [&](auto, auto, Task task) { ++passes, task(); }};
+  options.thresholds.watch_plan_runs = 1000;
+  options.thresholds.short_read_steps = 50;
+  options.thresholds.watch_response_revisions = 1;
+  hub = make_hub(options);
+  put("other", "first");
+  for (int i = 0; i < 400; ++i) put("k" + std::to_string(i * 7 % 400), "v");
+  put("other", "last");
+  settle();
+  WatchClient client(*this);
+  for (int i = 0; i < 50; ++i) client.watch(at(1), "other");
+  client.watch(at(3), "k", "l");
+  settle();
+  client.expect_complete();
+  EXPECT_EQ(passes, 1);
+}
+
 TEST_F(WatchHubTest, CatchingUpReadsOnlyWhatItDelivers) {
   for (int i = 0; i < 3000; ++i) put("k" + std::to_string(i % 1000), "v");
   erase("k", "l");
