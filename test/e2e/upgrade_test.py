@@ -4,7 +4,7 @@ import pathlib
 
 import harness
 from auto_case import AutoCase, voters_of, wipe
-from disk_faults_test import connect, overwrite, value_of, zero_around, zero_meta_pages, zero_page
+from disk_faults_test import connect, database, overwrite, value_of, zero_around, zero_meta_pages, zero_page
 from monitor_case import ctl
 
 PREVIOUS = os.environ["HOLDFAST_PREVIOUS"]
@@ -48,6 +48,13 @@ class Upgrade(AutoCase):
             member.binary = harness.HOLDFAST
         for member in cluster.start().members:
             self.assert_has_all_keys(member)
+
+    def test_a_downgrade_is_refused(self):
+        member = self.upgrade(self.start_previous(self.new_cluster(1)).members[0])
+        member.stop()
+        member.binary, before = PREVIOUS, pathlib.Path(database(member)).read_bytes()
+        self.assertIn("has format 2", member.start_in_vain())
+        self.assertEqual(pathlib.Path(database(member)).read_bytes(), before)
 
     def test_a_wiped_member_of_either_release_rejoins(self):
         new, old, other = self.start_previous(self.auto_cluster(3)).members

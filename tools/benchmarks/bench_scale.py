@@ -3,6 +3,7 @@ import collections
 import concurrent.futures
 import contextlib
 import json
+import os
 import pathlib
 import queue
 import re
@@ -32,6 +33,13 @@ def cpu_by_thread(server):
     for thread in threads_of(server):
         seconds[(thread / "comm").read_text().rstrip("-0123456789\n")] += int((thread / "schedstat").read_text().split()[0]) / 1e9
     return seconds
+
+
+def cpu_of_machine(servers, load):
+    """Returns the seconds that the members and the load have run, that the cores were idle, and that the host has taken."""
+    ticks = lambda path, *fields: sum(int(pathlib.Path(path).read_text().split()[i]) for i in fields) / os.sysconf("SC_CLK_TCK")
+    return collections.Counter(members=sum(s.cpu_seconds() for s in servers), load=ticks(f"/proc/{load.pid}/stat", 13, 14),
+                               idle=ticks("/proc/stat", 4, 5), host=ticks("/proc/stat", 8))
 
 
 def in_background(function, *arguments):
@@ -165,11 +173,12 @@ class ScaleMeasurements:
                 while runs_for(0.1) and not any(s.value("etcd_debugging_mvcc_watcher_total") for s in servers):
                     pass
                 leader = leader_of(servers)
-                before = cpu_by_thread(leader)
+                before, machine_before = cpu_by_thread(leader), cpu_of_machine(servers, load)
                 if runs_for(seconds / 2):
                     used = cpu_by_thread(leader) - before
-                    self.say("the leader's threads, % of a core: " +
-                             ", ".join(f"{name} {time_used / seconds * 200:.1f}" for name, time_used in used.most_common()))
+                    for whose, parts in ("the leader's threads", used), ("the machine", cpu_of_machine(servers, load) - machine_before):
+                        self.say(f"{whose}, % of a core: " +
+                                 ", ".join(f"{name} {time_used / seconds * 200:.1f}" for name, time_used in parts.most_common()))
                     self.add("nodes", "cores", label, sum(used.values()) / seconds * 2)
                     self.add("nodes", "memory", label, leader.memory()["RssAnon"] / 2**20)
                 for server in servers:
