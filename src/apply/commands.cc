@@ -223,6 +223,7 @@ void apply_compaction(State& state, const Invocation& call, Result& result) {
   const pb::CompactionRequest& compaction = call.request.message().compaction();
   std::shared_ptr<Barrier> barrier;
   Task physically_done;
+  if (compaction.physical()) physically_done = [] {};  // so that no member waits long for idle watchers
   if (call.has_waiter && compaction.physical()) {
     barrier = std::make_shared<Barrier>();
     physically_done = BarrierOpener(barrier);

@@ -32,13 +32,24 @@ std::string MemberView::raft_status_json() const {
   return raft_status_ ? raft::to_json(*raft_status_) : "null";
 }
 
+// Runs `task` once no compaction is pending, but after two seconds at the latest. Call it on `executor`.
+static void after_compactions(const MemberInfo& member, env::Executor& executor, Task task, int polls = 40) {
+  if (polls == 0 || !member.store()->is_compacting()) return task();
+  executor.post_after(std::chrono::milliseconds(50), [&member, &executor, task = std::move(task), polls]() mutable {
+    after_compactions(member, executor, std::move(task), polls - 1);
+  });
+}
+
 void BackendOperations::defragment(env::Executor& reply_on, Done done) {
   member_.store()->hurry_compactions();
   apply_.post([this, &reply_on, done = std::move(done)]() mutable {
     // Shared because the backend's callback must be copyable; called once.
     auto shared = std::make_shared<Done>(std::move(done));
-    backend_->defragment(
-        [&reply_on, shared](absl::Status status) { reply_on.post([shared, status] { (*shared)(status); }); });
+    // Otherwise it would copy the history that a watcher has retained.
+    after_compactions(member_, apply_, [this, &reply_on, shared] {
+      backend_->defragment(
+          [&reply_on, shared](const absl::Status& status) { reply_on.post([shared, status] { (*shared)(status); }); });
+    });
   });
 }
 
