@@ -18,6 +18,12 @@ void BucketCursor::ReadAhead::on_value(std::string_view value) {
   constexpr size_t kCacheLineBytes = 64, kPrefetchBytesMax = 8 << 10;
   for (size_t at = 0; at < std::min(value.size(), kPrefetchBytesMax); at += kCacheLineBytes)
     __builtin_prefetch(&value[at], 0, 2);
+  // The next large value usually follows. Touching the beginning of its pages makes the processor load the rest.
+  constexpr size_t kPageBytes = 4096, kHeadBytes = 512;
+  const char* const end = value.data() + value.size();
+  const char* const next_page = end + -reinterpret_cast<uintptr_t>(end) % kPageBytes;
+  for (size_t at = 0; value.size() > kPageBytes / 2 && at < kHeadBytes; at += kCacheLineBytes)
+    for (const char* page : {next_page, next_page + kPageBytes}) __builtin_prefetch(page + at, 0, 2);
   // Small values are stored in the leaf, which lies before the pages of the large ones.
   if (read_to_ == nullptr || std::abs(value.data() - read_to_) > kWindowBytes) {
     read_to_ = loaded_to_ = value.data();
