@@ -20,7 +20,7 @@ constexpr env::Duration kScrubSaveInterval = std::chrono::seconds(5);
 // The pause after a step is at least this multiple of its duration, so that a slow disk is left to the clients.
 constexpr int kScrubPauseFactor = 9;
 // After so many steps, a scheduled pass slows down so that it takes about this part of the interval.
-constexpr uint64_t kScrubFastSteps = 96, kScrubIntervalPart = 24;
+constexpr uint64_t kScrubFastSteps = 64, kScrubIntervalPart = 24;
 
 uint64_t tail_sequence(const wal::Wal& log) {
   return wal::parse_segment_name(log.tail_name()).value_or(wal::SegmentName()).sequence;
