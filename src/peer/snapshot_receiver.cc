@@ -171,7 +171,10 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
   receiver_.keep_limits();
   if (over_) return;
   collected_.append(piece);
-  if (collected_.size() >= kWriteBytes) return write(std::exchange(collected_, {}));
+  if (collected_.size() >= kWriteBytes) {
+    write(std::exchange(collected_, {}));
+    return collected_.reserve(kWriteBytes + piece.size());
+  }
   if (std::exchange(has_write_timer_, true)) return;
   environment_.thread.post_after(kWriteDelay, [weak = weak_from_this()] {
     const auto self = weak.lock();
