@@ -67,7 +67,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   // Moves the bytes that belong to the message from `piece` to head_.
   void read_head(std::string_view& piece);
   void on_message(std::string_view encoded);
-  void write(std::string piece);
+  void write_collected();
   void on_written(size_t size, const absl::Status& status);
   void note_result(const absl::Status& status);
   void discard(std::string_view reason);
@@ -87,7 +87,7 @@ class SnapshotReceiver::Reception : public std::enable_shared_from_this<Receptio
   std::unique_ptr<SnapshotReceiveSeries> series_;          // set with download_
   std::shared_ptr<consensus::SnapshotDownload> download_;  // shared with environment_.background, which changes it
   uint64_t bytes_ = 0;                                     // of the file
-  std::string collected_;                                  // for the next write()
+  std::string collected_;                                  // for the next write
   size_t unwritten_ = 0;
   int error_status_ = 500;
   bool has_write_timer_ = false;
@@ -172,7 +172,7 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
   if (over_) return;
   collected_.append(piece);
   if (collected_.size() >= kWriteBytes) {
-    write(std::exchange(collected_, {}));
+    write_collected();
     return collected_.reserve(kWriteBytes + piece.size());
   }
   if (std::exchange(has_write_timer_, true)) return;
@@ -180,11 +180,12 @@ void SnapshotReceiver::Reception::on_piece(std::string_view piece) {
     const auto self = weak.lock();
     if (self == nullptr || self->over_) return;
     self->has_write_timer_ = false;
-    self->write(std::exchange(self->collected_, {}));
+    self->write_collected();
   });
 }
 
-void SnapshotReceiver::Reception::write(std::string piece) {
+void SnapshotReceiver::Reception::write_collected() {
+  std::string piece = std::exchange(collected_, {});
   unwritten_ += piece.size();
   if (unwritten_ > kUnwrittenMax && !paused_ && !over_) {
     paused_ = true;
@@ -221,7 +222,7 @@ void SnapshotReceiver::Reception::on_end() {
   if (over_) return;
   if (!message_) return fail(400, "failed to decode raft message (unexpected EOF)");
   over_ = true;
-  write(std::exchange(collected_, {}));
+  write_collected();
   head_.clear();
   environment_.background.post([self = shared_from_this(), download = download_, environment = &environment_,
                                 message = *std::move(message_)]() mutable {
