@@ -1,4 +1,4 @@
-// These functions compress the Kubernetes objects in Bucket::key with LZ4 (docs/decisions/0123). Checksums, digests and
+// These functions compress Kubernetes objects in the database file with LZ4 (docs/decisions/0123). Checksums, digests and
 // sizes always describe the original value. Any thread.
 //
 // A compressed record is stored as <revision key><size><size, inverted> -> <checksum><LZ4 block>. The size has two bytes,

@@ -112,8 +112,8 @@ void LmdbWriter::put_in_tree(size_t tree, std::string_view key, std::string_view
   const unsigned flags = appends ? MDB_APPEND : 0;
   if (env_.state().trees[tree].has_compression &&
       (!compressed.empty() || compress_record(key, value, sum, compressed_))) {
-    const std::string long_key = with_original_size(key, value.size() + lmdb::kChecksumBytes);
-    MDB_val at = to_val(long_key), stored = to_val(compressed.empty() ? compressed_ : compressed);
+    const std::string stored_key = with_original_size(key, value.size() + lmdb::kChecksumBytes);
+    MDB_val at = to_val(stored_key), stored = to_val(compressed.empty() ? compressed_ : compressed);
     error_ = mdb_cursor_put(opened->cursor, &at, &stored, flags);
   } else {
     MDB_val at = to_val(key), space{value.size() + lmdb::kChecksumBytes, nullptr};

@@ -1,7 +1,7 @@
-// Thresholds holds the sizes and counts at which a member takes another code path: it splits a response, moves work to
-// another thread or event loop iteration, or stops waiting. They affect speed and memory, and never the content of a
-// response. Servers use the defaults. Tests use small values, so that small data sets exercise the paths meant for
-// large ones (docs/decisions/0083).
+// Thresholds holds the server's internal tuning parameters. They are the sizes and counts at which it splits a
+// response, moves work to another thread or event loop iteration, or stops waiting. They affect speed and memory, and
+// never the content of a response. Servers use the defaults. Tests use small values, so that small data sets exercise
+// the paths meant for large ones (docs/decisions/0083).
 //
 // Each value must be at least 1. Below, a "pair" is a key-value pair, a "record" is one stored revision of a key, a
 // "piece" is a chunk of a large response that is generated while the client reads it (base/pieces.h), and a "turn" is
