@@ -223,13 +223,14 @@ void apply_compaction(State& state, const Invocation& call, Result& result) {
   const pb::CompactionRequest& compaction = call.request.message().compaction();
   std::shared_ptr<Barrier> barrier;
   Task physically_done;
-  if (compaction.physical()) physically_done = [] {};  // so that no member waits long for idle watchers
   if (call.has_waiter && compaction.physical()) {
     barrier = std::make_shared<Barrier>();
     physically_done = BarrierOpener(barrier);
   }
   result.status = state.store->compact(Revision(compaction.revision()), std::move(physically_done));
-  if (!is(result.status, EtcdError::future_rev)) result.compaction = std::move(barrier);
+  if (is(result.status, EtcdError::future_rev)) return;
+  if (compaction.physical()) state.store->expedite_compactions(mvcc::CompactionUrgency::physical);
+  result.compaction = std::move(barrier);
   if (!result.status.ok() || !call.has_waiter) return;
   auto response = std::make_unique<pb::CompactionResponse>();
   response->mutable_header()->set_revision(state.store->current_revision().value);

@@ -146,10 +146,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
   measured_store_ = store;
-  if (compacted_ != store->compacted_revision()) {
-    terminating_.clear();
-    if (blocked_.empty()) compaction_deadline_.reset();  // frequent compactions must not prolong a wait
-  }
+  if (compacted_ != store->compacted_revision()) terminating_.clear();
   compacted_ = store->compacted_revision();
   ++round_;
   now_ = now;
@@ -321,6 +318,7 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     account.written = written;
     const mvcc::Usage usage = charged_usage(*index_, *parts_.rules, claim.prefix);
     account.measured = usage.bytes;
+    account.measured_live = usage.live_bytes;
     account.least_live = std::min(account.least_live, usage.live_bytes);
     account.least_total = std::min(account.least_total, usage.bytes);
   }
@@ -329,17 +327,16 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
     const int64_t least = kind == limits::WriteKind::deletion ? account.least_total : account.least_live;
     free_bytes = std::max(claim.rule->limit_bytes, least) + claim.rule->headroom(kind) - claim.bytes;
   }
-  if (account.measured > free_bytes) return Verdict::exceeds;
+  if (account.measured_live > free_bytes) return Verdict::exceeds;
+  if (account.measured > free_bytes) return Verdict::exceeds_with_history;
   return account.measured + account.proposed > free_bytes ? Verdict::undecided : Verdict::fits;
 }
 
 // A watcher of another prefix may be delaying the compaction that frees this one.
-[[gnu::noinline]] bool PrefixGate::waits_for_compaction() {
-  constexpr env::Duration kWaitMax = std::chrono::seconds(2);
+[[gnu::noinline]] bool PrefixGate::waits_for_compaction(Proposal& proposal) {
   if (!is_compacting_) return false;
-  parts_.store()->hurry_compactions();
-  if (!compaction_deadline_) compaction_deadline_ = now_ + kWaitMax;
-  return now_ < *compaction_deadline_;
+  if (!proposal.space_requested_at) proposal.space_requested_at = now_;
+  return parts_.store()->request_space(now_ - *proposal.space_requested_at);
 }
 
 void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
@@ -365,6 +362,7 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
   if (!is_write) return admitted.push_back(std::move(proposal));
 
   const Claim *exceeded = nullptr, *undecided = nullptr;
+  bool may_fit_later = true;
   std::optional<limits::WriteKind> kind;  // computed only at a limit
   for (Claim& each : claims_) {
     each.bytes = std::ranges::max(std::exchange(each.account->needed, {}));
@@ -373,12 +371,14 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
       if (!kind) kind = classify(proposal);
       verdict = judge(each, *kind);
     }
-    if (verdict == Verdict::exceeds && !(is_estimate && each.account->proposed > 0))
+    may_fit_later = may_fit_later && verdict != Verdict::exceeds;
+    if (verdict >= Verdict::exceeds_with_history && !(is_estimate && each.account->proposed > 0))
       exceeded = &each;
     else if (verdict != Verdict::fits)
       undecided = &each;
   }
-  if (exceeded != nullptr && waits_for_compaction()) return hold(proposal, *exceeded->account, /*may_retry=*/true);
+  if (exceeded != nullptr && may_fit_later && waits_for_compaction(proposal))
+    return hold(proposal, *exceeded->account, /*may_retry=*/true);
   if (exceeded != nullptr) {
     parts_.on_refused(*exceeded->rule, exceeded->prefix, exceeded->account->measured);
     return void(

@@ -27,8 +27,9 @@ struct Proposal {
   uint64_t id;  // the request ID under which its caller waits in the WaitTable
   raft::EntryType type;
   SharedBytes data;
-  bool only_as_leader = false;  // on a follower, fail with not_leader instead of forwarding it
-  bool has_waited = false;      // for a leader, or for an earlier conf change
+  bool only_as_leader = false;                          // on a follower, fail with not_leader instead of forwarding it
+  bool has_waited = false;                              // for a leader, or for an earlier conf change
+  std::optional<env::Instant> space_requested_at = {};  // since when it waits for a compaction to free its prefix
 };
 
 // Returns what counts towards the limit of `prefix`: its keys, except for those under longer reserved prefixes.
@@ -73,6 +74,7 @@ class PrefixGate {
     bool may_retry = false;         // the verdict on the first of them may have changed
     // The prefix had `measured` bytes when KeyIndex::written_bytes() was `written`. Negative: unknown.
     int64_t measured = -1, written = 0;
+    int64_t measured_live = 0;  // the part of `measured` that no compaction removes
     uint64_t measured_round = 0;
     // The smallest sizes measured, without and with history. They exceed the limit if the rule came too late.
     int64_t least_live = INT64_MAX, least_total = INT64_MAX;
@@ -104,7 +106,7 @@ class PrefixGate {
     double weight = 1;
     double turns() const;
   };
-  enum class Verdict : uint8_t { fits, undecided, exceeds };
+  enum class Verdict : uint8_t { fits, undecided, exceeds_with_history, exceeds };
 
   void finish_batches(env::Instant now);
   bool admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, env::Instant now);
@@ -116,7 +118,7 @@ class PrefixGate {
     return proposed_bytes_ - quiet_bytes_ < (has_rules() ? options_.proposed_bytes.value : flows_.window());
   }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
-  bool waits_for_compaction();
+  bool waits_for_compaction(Proposal& proposal);
   void hold(Proposal& proposal, Account& account, bool may_retry);
   void admit(Proposal& proposal, std::vector<Proposal>& admitted);
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
@@ -140,7 +142,6 @@ class PrefixGate {
   // By the hash of a terminating object's key: its number of revisions when it first needed headroom since `compacted_`.
   absl::node_hash_map<size_t, int64_t> terminating_;
   Revision compacted_;
-  std::optional<env::Instant> compaction_deadline_;  // until which writes over a limit wait for that compaction
 
   // Valid during filter().
   uint64_t round_ = 0;

@@ -49,7 +49,8 @@ void SpaceMonitor::run() {
   stops_puts_ = disk_full && (stops_puts_ || has_alarm());
   parts_.publish(disk_full, stops_puts_);
   warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
-  if (disk_full || warned_percent_ > 0) parts_.member.store()->hurry_compactions();
+  if (disk_full || warned_percent_ > 0)
+    parts_.member.store()->expedite_compactions(mvcc::CompactionUrgency::needs_space);
   if (busy_ || !parts_.member.leader()) return;
   const bool alarm = has_alarm();
   if (!disk_full) {

@@ -155,9 +155,8 @@ void Compactor::start_next() {
 bool Compactor::waits_for_watchers(CompactionJob& job) {
   if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
   const env::Duration waited = core_.environment.background.now() - job.requested;
-  const bool is_urgent = job.at <= core_.hurried.load() || core_.backend.disk_full();
-  if (waited >= std::chrono::milliseconds(core_.options.compaction_delay_ms.value) ||
-      (is_urgent && waited >= kLongWait)) {
+  if (core_.backend.disk_full()) core_.delay.raise(CompactionUrgency::needs_space, Revision(job.at));
+  if (waited >= core_.delay.for_watcher(Revision(core_.retained)).total) {
     core_.options.compaction_delay_ms.count_action();
     return false;
   }
@@ -237,7 +236,7 @@ void Compactor::wait_for_readers() {
   const CompactionJob& job = *jobs_.front();
   const env::Instant now = core_.environment.background.now();
   const Pins::CompactionClearance clearance =
-      core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.options);
+      core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.delay.for_response(), core_.options);
   if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
   if (clearance == Pins::CompactionClearance::waiting) {
     report_long_wait(now - began_, "clients that haven't read large answers");

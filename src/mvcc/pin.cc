@@ -191,12 +191,11 @@ std::vector<std::shared_ptr<Pin>> Pins::below(Revision revision) {
 }
 
 Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, env::Instant now,
-                                            const StoreOptions& options) {
+                                            CompactionDelay::Allowance allowance, const StoreOptions& options) {
   constexpr int kPiecesPerCall = 16;
   auto pins = below(at);
   const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
-  const std::chrono::milliseconds delay_max(options.compaction_delay_ms.value);
-  if (!in_grace && waited < delay_max && options.response_memory != nullptr) {
+  if (!in_grace && waited < allowance.total && options.response_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
       for (const auto& response : (*pin)->responses())
@@ -211,7 +210,7 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
   std::ranges::stable_partition(pins, [](const auto& pin) { return pin->partly_saved_; });
   CompactionClearance clearance = CompactionClearance::clear;
   for (const auto& pin : pins) {
-    if (in_grace || (waited < delay_max && std::min(waited, now - pin->last_read_.load()) < delay_max / 3)) {
+    if (in_grace || (waited < allowance.total && std::min(waited, now - pin->last_read_.load()) < allowance.idle)) {
       coverage_probe<"mvcc.compaction_waits_for_pin">();
       clearance = CompactionClearance::waiting;
     } else {
@@ -219,7 +218,7 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
       options.compaction_delay_ms.count_action();
       pin->revoke();
       for (const auto& response : pin->responses()) response->discard();
-      if (pin->partly_saved_ && waited < delay_max) return CompactionClearance::saving;
+      if (pin->partly_saved_ && waited < allowance.total) return CompactionClearance::saving;
     }
   }
   return clearance;

@@ -165,10 +165,13 @@ const KeyIndex& Store::index() const { return core_->index; }
 ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
 ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }
 void Store::retain(std::weak_ptr<const std::atomic<Revision>> oldest) { core_->pins.retain(std::move(oldest)); }
-void Store::hurry_compactions() { core_->hurried = core_->compacted.load(); }
-env::Duration Store::idle_watcher_timeout() const {
-  if (core_->awaited > core_->retained) return {};
-  return std::chrono::milliseconds(core_->options.compaction_delay_ms.value) / 3;
+CompactionDelay::Allowance Store::watcher_allowance() const {
+  return core_->delay.for_watcher(Revision(core_->retained));
+}
+void Store::expedite_compactions(CompactionUrgency urgency) { core_->delay.raise(urgency, compacted_revision()); }
+bool Store::request_space(env::Duration waited) {
+  expedite_compactions(CompactionUrgency::needs_space);
+  return waited < CompactionDelay::kSpaceWait;
 }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 

@@ -38,6 +38,7 @@
 #include "env/metrics.h"
 #include "limits/memory_budget.h"
 #include "limits/stop_token.h"
+#include "mvcc/compaction_delay.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::mvcc {
@@ -290,12 +291,14 @@ class Store {
   // Like read(), but its compacted_revision() ignores compactions that haven't begun to delete. It is for watchers that
   // were accepted before them.
   ReadTxn read_retained();
-  // While `oldest` exists, compactions above it postpone their deletions, for up to StoreOptions::compaction_delay_ms.
+  // While `oldest` exists, compactions above it postpone their deletions, for up to watcher_allowance().total.
   void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
-  // Shortens that wait to a second for the compactions so far, because their space is needed.
-  void hurry_compactions();
-  // How long a watcher whose client accepts nothing may retain revisions. Zero while a client waits for a compaction.
-  env::Duration idle_watcher_timeout() const;
+  CompactionDelay::Allowance watcher_allowance() const;
+  // Shortens that allowance for the compactions that have been requested so far.
+  void expedite_compactions(CompactionUrgency urgency);
+  // Expedites the pending compactions for a request that needs their space. Returns true if the request, which has
+  // already waited for `waited`, may wait longer.
+  bool request_space(env::Duration waited);
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records

@@ -69,7 +69,6 @@ absl::Status StoreCore::compact(Revision revision, Task physically_done) {
   const int64_t previous = compacted.load(std::memory_order_relaxed);
   auto job = std::make_shared<CompactionJob>();  // shared by the compactor and the tasks below
   job->done = std::move(physically_done);
-  if (job->done && revision.value <= current.load()) awaited = std::max(revision.value, previous);
   if (revision.value <= previous) {
     job->kind = CompactionJob::Kind::barrier;
     job->durable = true;

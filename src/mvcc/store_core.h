@@ -155,6 +155,7 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   KeyCounter counter{index, index_step_cost};
   ReaderGate gate;
   Pins pins;
+  CompactionDelay delay{std::chrono::milliseconds(options.compaction_delay_ms.value)};
   CompactionPace pace;
 
   // Written by the apply owner. A reader must enter the gate before it loads these two.
@@ -164,8 +165,6 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::atomic<int64_t> finished = -1;
   // Revision of the last compaction that may have begun to delete. Written by the compactor; read inside the gate.
   std::atomic<int64_t> retained = -1;
-  std::atomic<int64_t> awaited = -1;   // the last compaction for whose deletions a caller waits
-  std::atomic<int64_t> hurried = -1;   // see Store::hurry_compactions()
   std::atomic<int> recent_hashes = 0;  // pending calls of Compactor::release_hashed_pages()
   // Tombstones of keys that weren't alive, which the index omits. Used by restore(), and then by the compactor.
   std::vector<RevisionPair> unindexed;

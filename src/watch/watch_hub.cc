@@ -14,8 +14,6 @@ namespace {
 constexpr int64_t kInvalidWatchId = -1;
 // While watchers are behind, the hub tells the store this often what they need.
 constexpr env::Duration kReviewInterval = std::chrono::milliseconds(100);
-// A stream whose client has accepted nothing for this long loses its plans, and delays no physical compaction.
-constexpr env::Duration kStallTime = std::chrono::seconds(3);
 
 constexpr std::string_view kEmptyRange = "mvcc: watcher range is empty";
 constexpr std::string_view kDuplicateId = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -274,9 +272,9 @@ void WatchHub::review_retention() {
   if (inbox_ == nullptr) return;
   const env::Instant now = executor_.now();
   Revision oldest = fanout_ != nullptr ? fanout_->first_revision() - 1 : position();
-  // gRPC clients open their windows by megabytes, so a slow reader accepts nothing for many seconds.
+  constexpr env::Duration kStallTime = mvcc::CompactionDelay::kStallTime;
   const std::shared_ptr<mvcc::Store> store = feed_->store();
-  const env::Duration timeout = std::max(kStallTime, store != nullptr ? store->idle_watcher_timeout() : kStallTime);
+  const env::Duration timeout = store != nullptr ? store->watcher_allowance().idle : kStallTime;
   table_.for_each_stream([&](Stream& stream) {
     if (stream.behind.empty()) return;
     const size_t before = std::exchange(stream.waiting_bytes, stream.sink.waiting_bytes());

@@ -5,7 +5,6 @@ import subprocess
 import tempfile
 
 import harness
-import rpc
 from cluster_harness import Cluster
 from monitor_case import MonitorCase, ctl, enable_auth, encoded, post, put
 
@@ -67,20 +66,6 @@ class Quotas(MonitorCase):
         put(member, "/a/k", "v" * 600)
         ctl(member, "del", "/a/k")
         self.assertIn("Don't compact", ctl(member, "undo", "--prefix=/a/", "--to-revision=2", "--yes").stderr)
-
-    def test_a_slow_watcher_of_another_prefix_causes_no_refusal(self):
-        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
-        rules.write_text("/b/ limit=3kB")
-        member = self.single(f"--prefix-quotas-file={rules}")
-        for _ in range(10):
-            put(member, "/a/k", "v" * 300_000)
-        client = rpc.Client(member.url.removeprefix("http://"), **{"grpc.http2.bdp_probe": 0})
-        self.addCleanup(client.close)
-        request = rpc.pb.WatchRequest(create_request={"key": b"/a/k", "start_revision": 1}).SerializeToString()
-        responses = client.channel.stream_stream("/etcdserverpb.Watch/Watch")(iter([request] * 10))
-        next(responses)
-        for _ in range(5):
-            client.Compact(revision=client.Put(key=b"/b/k", value=bytes(900)).header.revision)
 
     def test_forbidden_writes_never_meet_a_rule(self):
         rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")

@@ -33,6 +33,11 @@ class Prefixes : public testing::Test {
   void put(const std::string& key, size_t bytes, int count = 1, char mark = '+') {
     for (int i = 0; i < count; ++i) send(api::Command::put, put_of(key, bytes), mark);
   }
+  void compact() {
+    pb::CompactionRequest compaction;
+    compaction.set_revision(w.member->info().store()->current_revision().value);
+    send(api::Command::compaction, compaction);
+  }
   std::string in_order() {
     w.run_for(6s);
     return std::exchange(responses, {});
@@ -63,12 +68,75 @@ TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
   EXPECT_EQ(outcomes(), "++-");
   EXPECT_TRUE(w.member->info().alarms().empty());
   EXPECT_EQ(w.member->prefix_quotas().state().by_pattern["/t/*/"].fullest, "/t/a/");
-  pb::CompactionRequest compaction;
-  compaction.set_revision(w.member->info().store()->current_revision().value);
-  send(api::Command::compaction, compaction);
+  compact();
   outcomes();
   put("/t/a/k", 1000, 4);
   EXPECT_EQ(outcomes(), "+++-");
+}
+
+TEST_F(Prefixes, AWatcherThatDelaysACompactionCausesNoRefusal) {
+  boot("/t/ limit=3kB");
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  w.member->info().store()->retain(watcher);
+  put("/t/k", 1000, 3);
+  outcomes();
+  for (const char* key : {"/t/a", "/t/b"}) {
+    compact();
+    w.run_for(200ms);
+    ASSERT_TRUE(w.member->info().store()->is_compacting());
+    put(key, 1000);
+    EXPECT_EQ(outcomes(), "++") << key;
+    put("/t/k", 1000);
+    outcomes();
+  }
+}
+
+TEST_F(Prefixes, AWriteThatCannotFitDoesNotExpediteACompaction) {
+  boot("/t/ limit=3kB");
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  w.member->info().store()->retain(watcher);
+  put("/t/k", 1000, 3);
+  outcomes();
+  compact();
+  outcomes();
+  put("/t/large", 2500);
+  EXPECT_EQ(outcomes(), "-");
+  EXPECT_TRUE(w.member->info().store()->is_compacting());
+}
+
+TEST_F(Prefixes, FrequentCompactionsThatAreBlockedDontPostponeARefusal) {
+  boot("/t/ limit=3kB");
+  put("/t/k", 1000, 3);
+  outcomes();
+  const mvcc::ReadTxn blocks_compactions = w.member->info().store()->read();
+  compact();
+  w.run_for(200ms);
+  put("/t/new", 1000);
+  for (int i = 0; i < 15; ++i, w.run_for(200ms)) {
+    if (i == 5) {
+      EXPECT_EQ(std::ranges::count(responses, '-'), 0);
+    }
+    put("/other", 100);
+    compact();
+  }
+  EXPECT_EQ(std::ranges::count(responses, '-'), 1);
+}
+
+TEST_F(Prefixes, ADefragmentationDoesNotCopyWhatAWatcherRetains) {
+  boot("");
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  w.member->info().store()->retain(watcher);
+  put("k", 100'000, 20);
+  outcomes();
+  compact();
+  w.run_for(200ms);
+  std::optional<bool> was_compacting;
+  w.member->v3().defragment(w.context(), limits::kOwnRequest, [&](const absl::StatusOr<std::string>& status) {
+    EXPECT_TRUE(status.ok());
+    was_compacting = w.member->info().store()->is_compacting();
+  });
+  outcomes();
+  EXPECT_EQ(was_compacting, false);
 }
 
 TEST_F(Prefixes, AFullPrefixRefusesGrowthThenUpdatesThenDeletions) {
@@ -121,9 +189,7 @@ TEST_F(Prefixes, AFullDatabaseLosesOldHistoryOnlyUnderKubernetes) {
   };
   fill();
   EXPECT_EQ(member.store()->compacted_revision(), Revision(-1));
-  pb::CompactionRequest compaction;
-  compaction.set_revision(member.store()->current_revision().value);
-  send(api::Command::compaction, compaction);
+  compact();
   outcomes();
   put("compact_rev_key", 100);
   fill();

@@ -194,7 +194,7 @@ TEST_F(WatchHubTest, CompactionWaitsForAClientThatKeepsReadingUnlessSpaceIsNeede
     erase("a"), put("b", "1"), put("b", "2");
     const Revision at = store->current_revision();
     ASSERT_TRUE(store->compact(at, {}).ok());
-    if (needs_space) store->hurry_compactions();
+    if (needs_space) store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
     pass(std::chrono::milliseconds(500));  // the hub hasn't even seen the events
 
     late.watch({.start = at - 1}, "b");
@@ -214,7 +214,8 @@ TEST_F(WatchHubTest, AClientMayPauseUnlessTheCompactionIsPhysical) {
     slow.watch({}, "a");
     for (int i = 0; i < 10; ++i) put("a", std::to_string(i));
     settle();
-    ASSERT_TRUE(store->compact(store->current_revision(), is_physical ? Task([] {}) : Task()).ok());
+    ASSERT_TRUE(store->compact(store->current_revision(), {}).ok());
+    if (is_physical) store->expedite_compactions(mvcc::CompactionUrgency::physical);
     for (int i = 0; i < seconds; ++i) pass_both(std::chrono::seconds(1));
     slow.drain();
     settle();
