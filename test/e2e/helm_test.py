@@ -1,9 +1,13 @@
 """Installs contrib/helm/holdfast with the real Helm and control plane. `make test-long helm` installs them."""
 import base64
+import contextlib
+import http.client
 import itertools
 import json
 import os
 import pathlib
+import shutil
+import ssl
 import subprocess
 import tempfile
 import threading
@@ -21,6 +25,8 @@ from small_kubernetes import DOMAIN, ControlPlane, Node
 KUBERNETES = reference_etcd.ROOT / "build" / "kubernetes-1.34" / "bin"
 HELM = reference_etcd.ROOT / "build" / "helm" / "bin" / "helm"
 CHART = reference_etcd.ROOT / "contrib" / "helm" / "holdfast"
+RELEASE_0_1_0 = "fc9137d8"
+PLAIN_PEERS = "auth.peer.secureTransport=false,auth.peer.allowInsecure=true"
 TIMEOUT = 240  # seconds; only a limit
 
 
@@ -35,8 +41,8 @@ def settings(*values):
 
 
 class Templates(unittest.TestCase):
-    def render(self, *values):
-        return subprocess.run([HELM, "template", "db", CHART, *settings(*values)], capture_output=True, text=True)
+    def render(self, *values, chart=CHART):
+        return subprocess.run([HELM, "template", "db", chart, *settings(*values)], capture_output=True, text=True)
 
     def test_lint(self):
         subprocess.run([HELM, "lint", "--strict", CHART], check=True)
@@ -67,6 +73,33 @@ class Templates(unittest.TestCase):
                        ["auth.peer.secureTransport=true", "auth.peer.useAutoTLS=true", "auth.peer.enableAuthentication=true"]):
             self.assertNotEqual(self.render(*values).returncode, 0, values)
 
+    def test_unknown_and_unsafe_values_are_refused(self):
+        for value in ("disasterRecovery=1", "persistence.existingClaim=old", "backup.uri=s3://b/p", "auth.peer.secureTranport=true",
+                      "auth.peer.allowInsecure=no", "replicaCount=-1", "podAntiAffinityPreset=Hard", "containerSecurityContext.privileged=true"):
+            self.assertRegex(self.render(value).stderr, "(?s)schema.*" + value.split("=")[0].split(".")[-1])
+        self.assertIn("lose data", self.render("extraEnvVars[0].name=ETCD_FORCE_NEW_CLUSTER").stderr)
+        self.assertIn("no effect", self.render("networkPolicy.enabled=false,networkPolicy.allowExternal=false").stderr)
+
+    def test_open_peer_port_needs_consent(self):
+        for value in ("auth.peer.secureTransport=false", "auth.peer.useAutoTLS=true", "auth.peer.existingSecret=s",
+                      "extraEnvVars[0].name=HOLDFAST_PEER_TRUSTED_CA_FILE",
+                      "auth.client.secureTransport=true,auth.client.issuerRef.name=i,auth.peer.issuerRef.name=i,auth.peer.issuerRef.kind=Issuer",
+                      "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.peer.existingSecret=s,auth.peer.caFilename=ca"):
+            self.assertIn("allowInsecure=true", self.render(value).stderr, value)
+            self.assertEqual(self.render(value, "auth.peer.allowInsecure=true").returncode, 0, value)
+
+    def test_own_secrets_make_the_output_reproducible(self):
+        first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i").stdout for _ in range(2))
+        self.assertIn("kind: StatefulSet", first)
+        self.assertEqual(first, second)
+
+    def test_subchart(self):
+        with tempfile.TemporaryDirectory() as parent:
+            shutil.copytree(CHART, f"{parent}/charts/holdfast")
+            pathlib.Path(parent, "Chart.yaml").write_text(
+                "{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: holdfast, version: '*', condition: holdfast.enabled}]}")
+            self.assertIn("kind: NetworkPolicy", self.render("global.region=x,holdfast.enabled=true", chart=parent).stdout)
+
 
 class Cluster(unittest.TestCase):
     def setUp(self):
@@ -87,7 +120,8 @@ class Cluster(unittest.TestCase):
     def helm(self, *arguments, check=True):
         result = subprocess.run([HELM, f"--kubeconfig={self.api.kubeconfig}", *arguments], capture_output=True, text=True,
                                 env={**os.environ, "HOME": str(self.folder)})
-        self.assertEqual(result.returncode == 0, check, result.stderr + self.node.logs() + self.api.logs())
+        if (result.returncode == 0) != check:
+            self.fail(result.stderr + self.node.logs() + self.api.logs())
         return result
 
     def upgrade(self, *values, check=True):
@@ -139,11 +173,110 @@ class Cluster(unittest.TestCase):
         self.addCleanup(stop)
         return stop
 
+    def secret(self, name):
+        return {key: base64.b64decode(text).decode() for key, text in self.api.call("GET", f"secrets/{name}")["data"].items()}
+
+    def log_in(self):
+        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379", f"--user=root:{self.secret('holdfast')['etcd-root-password']}"]
+
+    def uninstall(self):
+        self.helm("uninstall", "holdfast")
+        self.wait(lambda: not self.api.call("GET", "pods")["items"])
+
+    def assert_only_peers_get_in(self):
+        def status(*identity, tls=True):
+            context = ssl.create_default_context(cadata=secret["ca.crt"])
+            if identity:
+                context.load_cert_chain(*identity)
+            address = f"holdfast-0.holdfast-headless.{DOMAIN}:2380"
+            connection = http.client.HTTPSConnection(address, context=context) if tls else http.client.HTTPConnection(address)
+            with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
+                connection.request("GET", "/members")
+                return connection.getresponse().status
+        secret, stranger = self.secret("holdfast-peer-tls"), Authority("holdfast-peer-ca")
+        self.addCleanup(stranger.folder.cleanup)
+        (self.folder / "peer.pem").write_text(secret["tls.crt"] + secret["tls.key"])
+        self.wait(lambda: status(self.folder / "peer.pem") == 200)
+        self.assertIsNone(status())
+        self.assertIsNone(status(*stranger.issue("holdfast-peer", f"DNS:*.holdfast-headless.{DOMAIN}")))
+        self.assertIn(status(tls=False), (None, 400))
+
+    def allowed_labels(self, port):
+        """Returns the labels of the pods that the NetworkPolicy admits, or None if it admits everyone."""
+        policy = self.api.call("GET", "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/holdfast")["spec"]
+        self.assertLessEqual(policy["podSelector"]["matchLabels"].items(), self.api.call("GET", "pods/holdfast-0")["metadata"]["labels"].items())
+        rule, = (rule for rule in policy["ingress"] if {"port": port, "protocol": "TCP"} in rule["ports"])
+        return rule.get("from") and [source["podSelector"]["matchLabels"] for source in rule["from"]]
+
+    def test_defaults_close_the_peer_port(self):
+        self.helm("install", "holdfast", CHART)
+        self.log_in()
+        self.wait_for_members(3)
+        self.assertEqual(self.ctl("put", "key", "saved").returncode, 0)
+        self.assert_only_peers_get_in()
+        self.assertEqual(self.allowed_labels(2380), [self.api.call("GET", "services/holdfast")["spec"]["selector"]])
+        self.assertIsNone(self.allowed_labels(2379))
+
+        secret, pods = self.secret("holdfast-peer-tls"), self.ready_pods()
+        self.upgrade("replicaCount=4,networkPolicy.allowExternal=false")
+        self.wait_for_members(4)
+        self.assertEqual(self.secret("holdfast-peer-tls"), secret)
+        self.assertLess(pods, self.ready_pods())
+        self.assertIn({"holdfast-client": "true"}, self.allowed_labels(2379))
+        self.assertIn("use https peer URLs", self.upgrade(PLAIN_PEERS, check=False).stderr)
+
+        # A new CA during a rolling update, as with `helm template`.
+        members, pods = self.members(), self.ready_pods()
+        self.api.call("DELETE", "secrets/holdfast-peer-tls")
+        self.upgrade("logLevel=warn")
+        self.assertNotEqual(self.secret("holdfast-peer-tls"), secret)
+        self.wait(lambda: len(self.ready_pods() - pods) == 4)
+        self.assert_only_peers_get_in()
+
+        self.uninstall()
+        self.assertIn("stores https", self.helm("install", "holdfast", CHART, *settings(PLAIN_PEERS), check=False).stderr)
+        self.helm("install", "holdfast", CHART, *settings("replicaCount=4"))
+        self.wait(lambda: self.members() == members and "saved" in self.ctl("get", "key").stdout)
+
+    def test_release_of_the_first_chart(self):
+        archive = subprocess.run(["git", "-C", reference_etcd.ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz",
+                                  f"{RELEASE_0_1_0}:contrib/helm/holdfast"])
+        harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
+        self.helm("install", "holdfast", self.folder / "old.tgz")
+        self.log_in()
+        self.wait_for_members(3)
+        self.assertEqual(self.ctl("put", "key", "saved").returncode, 0)
+        self.uninstall()
+        self.assertIn(PLAIN_PEERS, self.helm("install", "holdfast", CHART, check=False).stderr)
+        self.helm("install", "holdfast", self.folder / "old.tgz")
+        self.wait_for_members(3)
+
+        members, pods = self.members(), self.ready_pods()
+        self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
+        self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
+        self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
+        applied = subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply",
+                                  "--dry-run=server", "-f-"], input=self.helm("template", "holdfast", CHART).stdout, capture_output=True, text=True)
+        self.assertIn("updates to statefulset spec", applied.stderr)
+        self.helm("upgrade", "holdfast", CHART, "--reset-then-reuse-values", *settings(PLAIN_PEERS))
+        self.wait(lambda: len(self.ready_pods() - pods) == 3 and self.members() == members)
+
+        # "Turn on peer TLS in an existing cluster" in docs/helm.md
+        self.upgrade("memberCount=1")
+        self.wait_for_members(1)
+        self.upgrade("replicaCount=1,memberCount=0")
+        self.upgrade("auth.peer.secureTransport=true,auth.peer.allowInsecure=false")
+        self.wait(lambda: "https://" in self.ctl("member", "list").stdout)
+        self.upgrade("replicaCount=3")
+        self.wait_for_members(3)
+        self.assertIn("saved", self.ctl("get", "key").stdout)
+        self.assert_only_peers_get_in()
+
     def test_life_of_a_cluster(self):
         (certificate, key, ca), client_values = self.add_tls_secret("client")
         _, peer_values = self.add_tls_secret("peer")
         self.helm("install", "holdfast", CHART, *settings("replicaCount=1", *client_values, *peer_values))
-        password = base64.b64decode(self.api.call("GET", "secrets/holdfast")["data"]["etcd-root-password"]).decode()
+        password = self.secret("holdfast")["etcd-root-password"]
         self.flags = [f"--endpoints=https://holdfast.{DOMAIN}:2379", f"--cacert={ca}", f"--cert={certificate}", f"--key={key}"]
         self.assertIn("permission denied", self.ctl("put", "key", "value").stderr)
         self.flags.append(f"--user=root:{password}")
@@ -155,6 +288,7 @@ class Cluster(unittest.TestCase):
             self.wait_for_members(count)
         self.assertLess(first, self.ready_pods(), "scaling restarts no pod")
         self.assertIn("no majority", self.upgrade("replicaCount=1", check=False).stderr)
+        self.assertIn("would not trust", self.upgrade("auth.peer.existingSecret=", check=False).stderr)
 
         for name in ("holdfast-0", "holdfast-1"):
             before = self.members()

@@ -185,6 +185,10 @@ class Manifests(unittest.TestCase):
         self.assertEqual(objects["PodDisruptionBudget", "holdfast"]["spec"]["selector"]["matchLabels"], selector)
         for name in ("holdfast", "holdfast-peers"):
             self.assertEqual(objects["Service", name]["spec"]["selector"], selector)
+        policy = objects["NetworkPolicy", "holdfast"]["spec"]
+        self.assertEqual(policy["podSelector"]["matchLabels"], selector)
+        self.assertEqual([rule.get("from") for rule in policy["ingress"] if {"port": 2380} in rule["ports"]],
+                         [[{"podSelector": {"matchLabels": selector}}]])
         self.put_and_stop(self.start_members(objects))
 
     def test_cluster_with_peer_tls(self):

@@ -129,10 +129,10 @@ class Pod:
 
     def write_files(self):
         for volume, target in self.volumes():
-            if source := volume.get("configMap"):
-                files = {name: text.encode() for name, text in self.node.api.call("GET", f"configmaps/{source['name']}")["data"].items()}
-            elif source := volume.get("secret"):
-                found = self.node.api.call("GET", f"secrets/{source['secretName']}")
+            # A pod keeps the files of a deleted object.
+            if (source := volume.get("configMap")) and (found := self.node.api.call("GET", f"configmaps/{source['name']}")):
+                files = {name: text.encode() for name, text in found["data"].items()}
+            elif (source := volume.get("secret")) and (found := self.node.api.call("GET", f"secrets/{source['secretName']}")):
                 files = {name: base64.b64decode(text) for name, text in found["data"].items()}
             else:
                 continue

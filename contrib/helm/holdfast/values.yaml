@@ -1,4 +1,5 @@
 # The names are those of Bitnami's etcd chart where they mean the same. docs/helm.md explains how to use them.
+# values.schema.json rejects any other name.
 
 # Number of pods. 0 stops the cluster and keeps its members.
 replicaCount: 3
@@ -25,7 +26,7 @@ auth:
     rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
     existingSecret: ""
     existingSecretPasswordKey: etcd-root-password
-  # For each of client and peer, secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
+  # secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
   client:
     secureTransport: false
     useAutoTLS: false
@@ -35,8 +36,10 @@ auth:
     certFilename: cert.pem
     certKeyFilename: key.pem
     caFilename: ""
+  # Without existingSecret, issuerRef and useAutoTLS, the chart generates a CA and a certificate, valid for ten years.
   peer:
-    secureTransport: false
+    secureTransport: true
+    allowInsecure: false  # allows a peer port that requires no certificate, or shares the clients' CA
     useAutoTLS: false
     existingSecret: ""
     issuerRef: {}  # must not sign certificates of clients
@@ -46,6 +49,12 @@ auth:
     certFilename: cert.pem
     certKeyFilename: key.pem
     caFilename: ""
+
+# Only members may connect to the peer port. The metrics port and outgoing connections aren't restricted.
+networkPolicy:
+  enabled: true
+  allowExternal: true  # false limits the client port to pods in this namespace with the label FULLNAME-client: "true"
+  extraIngress: []  # additional ingress rules; a rule without `ports` also opens the peer port
 
 autoCompactionMode: periodic
 autoCompactionRetention: 1h
@@ -78,6 +87,7 @@ persistence:
   storageClass: ""  # "-" means none
   accessModes: [ReadWriteOnce]
   size: 8Gi
+  peerScheme: ""  # http or https: the peer URLs in claims that exist before `helm install`; set it only if the chart asks
 
 resources:
   requests: {cpu: 100m, memory: 256Mi}

@@ -2,6 +2,7 @@
 #
 # Needs the secret `holdfast-peer-tls` with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate is for
 # servers and clients, and holds the names holdfast-0.holdfast-peers, holdfast-1.holdfast-peers and holdfast-2.holdfast-peers.
+# Its CA must not sign client certificates.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

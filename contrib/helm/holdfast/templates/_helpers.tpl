@@ -40,23 +40,29 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .secureTransport | ternary "https" "http" }}
 {{- end }}
 
+{{/* Returns "true" or nothing. */}}
+{{- define "holdfast.generatesPeerCertificate" -}}
+{{- with .Values.auth.peer }}{{ if and .secureTransport (not (or .existingSecret .issuerRef .useAutoTLS)) }}true{{ end }}{{ end }}
+{{- end }}
+
 {{/* Takes (list $ "client") or (list $ "peer"). Returns YAML with the secret and the paths of its files, if there is one. */}}
 {{- define "holdfast.tls" -}}
 {{- $root := first . -}}
 {{- $kind := last . -}}
 {{- $tls := get $root.Values.auth $kind -}}
-{{- $sources := compact (list $tls.existingSecret $tls.issuerRef $tls.useAutoTLS) -}}
+{{- $issued := or $tls.issuerRef (and (eq $kind "peer") (include "holdfast.generatesPeerCertificate" $root)) -}}
+{{- $sources := compact (list $tls.existingSecret $issued $tls.useAutoTLS) -}}
 {{- if ne (len $sources) ($tls.secureTransport | ternary 1 0) -}}
 {{- fail (printf "auth.%s.secureTransport and exactly one of existingSecret, issuerRef and useAutoTLS must be set together" $kind) -}}
 {{- end -}}
-{{- if and $tls.enableAuthentication (not $tls.issuerRef) (not (and $tls.existingSecret $tls.caFilename)) -}}
+{{- if and $tls.enableAuthentication (not $issued) (not (and $tls.existingSecret $tls.caFilename)) -}}
 {{- fail (printf "auth.%s.enableAuthentication needs issuerRef, or existingSecret and caFilename" $kind) -}}
 {{- end -}}
-{{- if or $tls.issuerRef $tls.existingSecret }}
+{{- if or $issued $tls.existingSecret }}
 secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) }}
-cert: /etc/holdfast/{{ $kind }}/{{ empty $tls.issuerRef | ternary $tls.certFilename "tls.crt" }}
-key: /etc/holdfast/{{ $kind }}/{{ empty $tls.issuerRef | ternary $tls.certKeyFilename "tls.key" }}
-{{- with empty $tls.issuerRef | ternary $tls.caFilename "ca.crt" }}
+cert: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certFilename "tls.crt" }}
+key: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certKeyFilename "tls.key" }}
+{{- with empty $issued | ternary $tls.caFilename "ca.crt" }}
 ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{- end }}
 {{- end }}

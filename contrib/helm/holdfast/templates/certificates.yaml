@@ -25,3 +25,28 @@ spec:
     {{- end }}
 {{- end }}
 {{- end }}
+{{- if include "holdfast.generatesPeerCertificate" . }}
+{{- $domain := include "holdfast.domain" . }}
+{{- $stored := lookup "v1" "Secret" .Release.Namespace (print $name "-peer-tls") }}
+---
+# The CA signs only this certificate, and its key is discarded. The names are those of cert-manager.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  name: {{ $name }}-peer-tls
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  annotations:
+    holdfast/domain: {{ $domain }}
+data:
+  {{- if eq (dig "metadata" "annotations" "holdfast/domain" "" $stored) $domain }}
+  {{- toYaml $stored.data | nindent 2 }}
+  {{- else }}
+  {{- $days := 3650 }}
+  {{- $ca := genCA (print $name "-peer-ca") $days }}
+  {{- $certificate := genSignedCert (print $name "-peer") nil (list (print "*." $domain)) $days $ca }}
+  ca.crt: {{ b64enc $ca.Cert }}
+  tls.crt: {{ b64enc $certificate.Cert }}
+  tls.key: {{ b64enc $certificate.Key }}
+  {{- end }}
+{{- end }}

@@ -22,3 +22,16 @@ data:
     {{- range until $count }}
     {{ $name }}-{{ . }}={{ include "holdfast.scheme" $.Values.auth.peer }}://{{ $name }}-{{ . }}.{{ include "holdfast.domain" $ }}:2380
     {{- end }}
+{{- if .Values.persistence.enabled }}
+---
+# Outlives the release, as the volumes do. A reinstallation checks its values against it.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-volumes
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  annotations:
+    helm.sh/resource-policy: keep
+data:
+  peer-scheme: {{ include "holdfast.scheme" .Values.auth.peer }}
+{{- end }}

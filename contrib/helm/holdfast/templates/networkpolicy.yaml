@@ -1,0 +1,29 @@
+{{- if .Values.networkPolicy.enabled }}
+{{- $name := include "holdfast.fullname" . }}
+{{- $members := dict "matchLabels" (include "holdfast.selector" . | fromYaml) | toJson }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels: {{- include "holdfast.labels" . | nindent 4 }}
+spec:
+  podSelector: {{ $members }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 2380}]
+      from:
+        - podSelector: {{ $members }}
+    - ports: [{port: 2379}]
+      {{- if not .Values.networkPolicy.allowExternal }}
+      from:
+        - podSelector: {{ $members }}
+        - podSelector:
+            matchLabels: {app.kubernetes.io/instance: {{ quote .Release.Name }}, app.kubernetes.io/component: auth}
+        - podSelector:
+            matchLabels: { {{- $name }}-client: "true"}
+      {{- end }}
+    - ports: [{port: 2381}]
+    {{- with .Values.networkPolicy.extraIngress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- else if or (not .Values.networkPolicy.allowExternal) .Values.networkPolicy.extraIngress }}
+{{- fail "networkPolicy.allowExternal and networkPolicy.extraIngress have no effect unless networkPolicy.enabled is true" }}
+{{- end }}

@@ -1,0 +1,55 @@
+{{- /* Refuses unsafe combinations of values, with advice that values.schema.json can't give. Helm renders this file first. */}}
+{{- if not (and .Values.backup .Values.networkPolicy) }}
+{{- fail "The defaults of this chart version are missing. Upgrade with --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
+{{- $name := include "holdfast.fullname" . }}
+{{- $peer := .Values.auth.peer }}
+{{- $client := .Values.auth.client }}
+
+{{- range .Values.extraEnvVars }}
+{{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" .name }}
+{{- fail (printf "%s can lose data at every restart of a pod. Remove it from extraEnvVars" .name) }}
+{{- else if and (not $peer.allowInsecure) (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|LISTEN_PEER_URLS|PEER_(AUTO_TLS|CLIENT_CERT_AUTH|TRUSTED_CA_FILE))$" .name) }}
+{{- fail (printf "%s overrides the protection of the peer port. Remove it from extraEnvVars. To accept the risk, set auth.peer.allowInsecure=true" .name) }}
+{{- end }}
+{{- end }}
+
+{{- if not $peer.allowInsecure }}
+{{- if not (include "holdfast.tls" (list . "peer") | fromYaml).ca }}
+{{- fail "The peer port would require no certificate, so anyone who reaches it could read and replace all data. Use the defaults of auth.peer, an issuerRef, or an existingSecret with caFilename. To accept the risk, set auth.peer.allowInsecure=true" }}
+{{- end }}
+{{- $sameSecret := and $peer.existingSecret (eq $peer.existingSecret $client.existingSecret) (eq $peer.caFilename ($client.caFilename | default $peer.caFilename)) }}
+{{- $sameIssuer := and $peer.issuerRef $client.issuerRef (eq $peer.issuerRef.name $client.issuerRef.name) (eq ($peer.issuerRef.kind | default "Issuer") ($client.issuerRef.kind | default "Issuer")) }}
+{{- if or $sameSecret $sameIssuer }}
+{{- fail "auth.peer and auth.client share a CA, so a client certificate would open the peer port. Give the peers their own CA. To accept the risk, set auth.peer.allowInsecure=true" }}
+{{- end }}
+{{- end }}
+
+{{- /* The members store their peer URLs. Only a cluster with a single pod can change its scheme or CA in a rolling update. */}}
+{{- $scheme := include "holdfast.scheme" $peer }}
+{{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
+{{- $guide := "To change it, see \"Turn on peer TLS in an existing cluster\" in docs/helm.md" }}
+{{- $members := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
+{{- if $members }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if not (and (eq $members.count "1") (eq (int .Values.replicaCount) 1) (eq (dig "spec" "replicas" 0 $running | int) 1)) }}
+{{- $stored := contains "=https://" $members.members | ternary "https" "http" }}
+{{- if ne $stored $scheme }}
+{{- fail (printf "The members use %s peer URLs, and could not reach each other during a change to %s. To keep the scheme, add --set %s. %s" $stored $scheme (get $keep $stored) $guide) }}
+{{- end }}
+{{- if and $running (include "holdfast.generatesPeerCertificate" .) (not (contains (print $name "-peer-tls" | quote) (toJson $running.spec.template.spec.volumes))) }}
+{{- fail (printf "The running members would not trust a generated peer certificate. To keep their certificate, pass the previous auth.peer values. %s" $guide) }}
+{{- end }}
+{{- end }}
+{{- else if .Values.persistence.enabled }}
+{{- range until (max 3 .Values.replicaCount | int) }}
+{{- $claim := printf "data-%s-%d" $name . }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
+{{- $recorded := dig "data" "peer-scheme" "" (lookup "v1" "ConfigMap" $.Release.Namespace (print $name "-volumes")) }}
+{{- $stored := $.Values.persistence.peerScheme | default $recorded | default "http" }}
+{{- if ne $stored $scheme }}
+{{- fail (printf "The claim %s already exists and probably stores %s peer URLs, which don't work with %s. To keep the scheme, add --set %s. If the volumes are empty or already use %s, add --set persistence.peerScheme=%s" $claim $stored $scheme (get $keep $stored) $scheme $scheme) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
