@@ -35,7 +35,7 @@ help:
 	@echo 'make run       a member in ./default.etcd; ARGS="--name=..." for flags'
 	@echo 'make cluster   three members on this machine until Ctrl-C (development build); ARGS="--snapshot-count=..." for flags'
 	@echo 'make build     optimized holdfast, holdfastctl and holdfastutl in build/release/bin'
-	@echo 'make release   archives, packages, images and the Helm chart for amd64 and arm64, in dist'
+	@echo 'make release   archives, packages, images and the Helm chart for amd64 and arm64, in dist; built on Debian 13'
 	@echo 'make package   Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
 	@echo 'make image     OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
 	@echo 'make check     T=NAME builds and runs one test; PRESET=debug, test (optimized), asan or tsan'
@@ -58,10 +58,17 @@ build:
 	@tools/build release $(programs)
 
 release:
+ifeq ($(shell grep -sx 'VERSION_ID="13"' /etc/os-release),)
+	@echo 'Releases are built on Debian 13. Building HEAD in a temporary Debian 13 system, which needs root.'
+	@tools/install-deps clean-root
+	@mkdir -p dist
+	@tools/clean-root --release=13 --bind '$(CURDIR)/dist:/root/holdfast/dist' sh -c 'apt-get -qq update && make release JOBS=$(JOBS)'
+else
 	@tools/install-deps build package rpm image $(if $(filter arm64,$(machine)),,cross)
 	@tools/build release $(packed)
 	@$(if $(filter arm64,$(machine)),,tools/sysroot && tools/build arm64 $(packed))
 	@tools/release build/release $(if $(filter arm64,$(machine)),,build/arm64)
+endif
 
 image:
 	@tools/install-deps build image $(cross:%=cross)

@@ -14,7 +14,7 @@ jobs:
         part: [optimized, optimized-unit, tsan, lint,
                e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, backup, helm, benchmarks,
                endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13,
-               build-debian-13, model]
+               build-debian-13, model, upgrade]
     runs-on: ubuntu-24.04
     container:
       image: debian:12
@@ -32,3 +32,20 @@ jobs:
         with:
           init-shell: none
       - run: make test-long ${{ matrix.part }}
+  libraries:  # fails when the latest release needs a rebuild; see SECURITY.md
+    runs-on: ubuntu-24.04
+    container: debian:13
+    timeout-minutes: 15
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates gh git python3
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: |
+          tag=$(gh release list --json tagName,isLatest --jq '.[] | select(.isLatest) | .tagName')
+          if [ -z "$tag" ]; then echo "::warning::There is no published release to check."; exit 0; fi
+          gh release download "$tag" --pattern '*.spdx.json' --dir published
+          tools/check-libraries published/*.spdx.json
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}

@@ -8,11 +8,11 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     container:
-      image: debian:12
+      image: debian:13
       options: --privileged --init  # the tests use network namespaces and loop devices
     timeout-minutes: 90
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - run: apt-get update && apt-get upgrade -y && apt-get install -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0

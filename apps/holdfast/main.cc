@@ -23,6 +23,7 @@
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "config/command_line.h"
+#include "config/library_versions.h"
 #include "env/file_system.h"
 #include "os/crash_report.h"
 #include "os/default_host.h"
@@ -195,6 +196,10 @@ int main(int argc, char** argv) {
   app::raise_descriptor_limit();
   app::raise_thread_stack_size();
   std::vector<std::string> arguments(argv + 1, argv + argc);
+  if (arguments.size() == 1 && arguments[0] == "--libraries") {
+    std::fputs(config::library_versions_text(), stdout);
+    return 0;
+  }
   if (!arguments.empty() && arguments[0] == "gateway") return app::run_gateway(arguments);
   const bool only_check = !arguments.empty() && arguments[0] == "check";
   if (only_check) arguments.erase(arguments.begin());

@@ -53,8 +53,8 @@ if posix.getpasswd("holdfast") and posix.mkdir("/var/lib/holdfast") then
 end
 if posix.access("/run/systemd/system") then os.execute("systemctl daemon-reload") end
 
-# An upgrade restarts nothing, so that the members of a cluster can be restarted one after the other.
 %preun -p <lua>
+-- An upgrade restarts nothing, so that the members of a cluster can be restarted one after the other.
 if tonumber(arg[2]) == 0 and posix.access("/run/systemd/system") then
   os.execute("systemctl disable holdfast.service holdfast@.service; systemctl stop holdfast.service 'holdfast@*.service'")
 end

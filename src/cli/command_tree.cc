@@ -11,6 +11,7 @@
 
 #include "base/errors.h"
 #include "base/text.h"
+#include "config/library_versions.h"
 #include "fmt/format.h"
 
 namespace holdfast::cli {
@@ -154,6 +155,10 @@ int run(Program& program, const Arguments& arguments) {
   open_standard_descriptors();
   program.root.commands.push_back(help_command(program));
   if (!arguments.empty() && arguments[0].starts_with("__complete")) return print_completions(program.root, arguments);
+  if (arguments == Arguments{"--libraries"}) {
+    fmt::print("{}", config::library_versions_text());
+    return kExitSuccess;
+  }
 
   // `--version` is an alias for the version command, if the program has one.
   const bool wants_version =

@@ -5,6 +5,20 @@ add_custom_target(holdfast_git_sha
   BYPRODUCTS ${git_sha_header}
   COMMENT "git commit")
 
+# The output of --libraries. tools/build configures before each build, so the text follows upgrades.
+set(versions_text "The library versions are unknown: this binary wasn't built with `make build` on Debian.\n")
+if(HOLDFAST_SYSTEM_PACKAGES_ONLY)
+  execute_process(COMMAND ${CMAKE_SOURCE_DIR}/cmake/library-versions ${CMAKE_CXX_COMPILER} ${CMAKE_SYSROOT}
+                  OUTPUT_VARIABLE versions RESULT_VARIABLE status)
+  if(status EQUAL 0 AND HOLDFAST_STATIC)
+    set(versions_text "Debian source packages, linked statically:\n${versions}")
+  elseif(status EQUAL 0)
+    set(versions_text "Debian source packages at build time; the shared libraries in use may differ:\n${versions}")
+  endif()
+endif()
+file(CONFIGURE OUTPUT generated/holdfast_library_versions.h
+     CONTENT "constexpr char kLibraryVersionsText[] = R\"(${versions_text})\";\n")
+
 pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
 holdfast_library(config PROFILE cold
   SOURCES build_info.cc command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc

@@ -55,6 +55,9 @@ std::string usage_text() {
   holdfast --version
     Show the version of Holdfast, and the etcd version that it matches.
 
+  holdfast --libraries
+    Show the Debian package versions of the libraries in this binary.
+
   holdfast -h | --help
     Show all flags.
 

@@ -157,9 +157,17 @@ def test_libraries_are_listed_with_their_licenses(architecture):
     assert all(f"\n{name} " in text for name in names[1:]) and "GNU LESSER GENERAL PUBLIC LICENSE" in text
 
 
+@each_architecture
+def test_binaries_print_the_versions_in_the_bill_of_materials(architecture, tmp_path):
+    packages = json.loads(released(f"*-{architecture}.spdx.json").read_text())["packages"][1:]
+    with Machine(tmp_path, architecture) as machine:
+        for name in "holdfast", "holdfastctl", "holdfastutl":
+            assert machine.run(name, "--libraries").splitlines()[1:] == [f"{each['name']} {each['versionInfo']}" for each in packages]
+
+
 def test_checksums_cover_all_files():
     checked = run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=DIST)
-    assert set(re.findall(r"(.*): OK", checked)) == set(os.listdir(DIST)) - {"SHA256SUMS"}
+    assert set(re.findall(r"(.*): OK", checked)) == set(os.listdir(DIST)) - {"SHA256SUMS", "SHA256SUMS.asc"}
 
 
 def test_nightly_workflow_has_all_parts():
@@ -178,6 +186,10 @@ class TestLong:
         with Machine(tmp_path / "root", native) as machine:
             use_tls_names_and_auth(machine)
 
+    @pytest.mark.parametrize("debian", [12, 13])
+    def test_package_installs_on_debian(self, debian):
+        run(ROOT / "tools/clean-root", f"--release={debian}", "--bind-ro", f"{DIST}:/packages", "test/packages/lifecycle")
+
     def test_workflows_and_chart_are_valid(self):
         actionlint, helm = ROOT / "build/actionlint/bin/actionlint", ROOT / "build/helm/bin/helm"
         harness.require(actionlint.exists() and helm.exists(), "micromamba is not installed")
@@ -186,7 +198,9 @@ class TestLong:
 
     def test_another_build_gives_the_same_bytes(self, tmp_path):
         harness.require(not run("git", "-C", ROOT, "status", "--porcelain"), "there are uncommitted changes")
-        run("git", "clone", "--quiet", ROOT, tmp_path / "elsewhere")
-        run("make", "release", cwd=tmp_path / "elsewhere", env={**os.environ, "CCACHE_DIR": str(tmp_path / "cache"), "TZ": "Asia/Tokyo"},
-            umask=0o077)
+        script = 'git clone --quiet . "$0/elsewhere" && cd "$0/elsewhere" && umask 077 && CCACHE_DIR="$0/cache" TZ=Asia/Tokyo make release'
+        if platform.freedesktop_os_release()["VERSION_ID"] == "13":
+            run("sh", "-c", script, tmp_path, cwd=ROOT)
+        else:  # `make release` would enter Debian 13 itself, but with the path and time zone of the first build
+            run(ROOT / "tools/clean-root", "--release=13", "--bind", f"{tmp_path}:/mnt", "sh", "-c", f"apt-get -qq update && {script}", "/mnt")
         assert (tmp_path / "elsewhere/dist/SHA256SUMS").read_text() == (DIST / "SHA256SUMS").read_text()

@@ -18,11 +18,15 @@ LICENSES = {
     "gcc": "GPL-3.0-or-later WITH GCC-exception-3.1", "glibc": "LGPL-2.1-or-later", "jemalloc": "BSD-2-Clause",
     "libzstd": "BSD-3-Clause", "lmdb": "OLDAP-2.8", "lz4": "BSD-2-Clause",
     "nettle": "LGPL-3.0-or-later OR GPL-2.0-or-later", "nghttp2": "MIT",
-    "openssl": "Apache-2.0", "protobuf": "BSD-3-Clause", "yaml-cpp": "MIT", "zlib": "Zlib"}
+    "openssl": "Apache-2.0", "protobuf": "BSD-3-Clause", "xxhash": "BSD-2-Clause", "yaml-cpp": "MIT", "zlib": "Zlib"}
 HEADER_ONLY = "usr/include/boost/asio.hpp", "usr/include/fmt/format.h"
 SYSROOT = ROOT / "build/arm64-root"  # of tools/sysroot
 
 Library = collections.namedtuple("Library", "source version license copyright")
+
+
+def debian_release():
+    return re.search(r'VERSION_ID="(.*)"', pathlib.Path("/etc/os-release").read_text())[1]
 
 
 def package_with(file):
@@ -82,7 +86,7 @@ def bill_of_materials(build):
 
     def relation(first, kind, second):
         return {"spdxElementId": f"SPDXRef-{first}", "relationshipType": kind, "relatedSpdxElement": f"SPDXRef-{second}"}
-    debian = re.search(r'VERSION_ID="(.*)"', pathlib.Path("/etc/os-release").read_text())[1]
+    debian = debian_release()
     packages = [package("holdfast", build.version, "Apache-2.0", "The Holdfast authors", sourceInfo="commit " + git("rev-parse", "HEAD"))]
     relations = [relation("DOCUMENT", "DESCRIBES", "holdfast")]
     for each in libraries_of(build):
