@@ -1,7 +1,11 @@
 #include "apps/holdfast/member_backup.h"
 
-#include <future>
+#include <sys/stat.h>
 
+#include <future>
+#include <set>
+
+#include "absl/strings/str_split.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
 #include "os/mounts.h"
@@ -25,6 +29,16 @@ absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_for_check(const std::s
   return writes ? s3::open_store(url, parts) : s3::open_restore_store(url, parts, [](const std::string& error) {
     return absl::UnavailableError(error);
   });
+}
+
+// Only warns, because an existing backup may need the key.
+void check_key_file(const std::string& path, env::FileSystem& files, CheckReport& report) {
+  constexpr size_t kDistinctCharactersMin = 8;  // 32 random hex digits nearly always have more
+  for (const std::string& key : backup::load_keys(files, path).value_or(backup::UserKeys()))
+    if (std::set(key.begin(), key.end()).size() < kDistinctCharactersMin)
+      report.warning(fmt::format("the key in {} is easy to guess; `openssl rand -hex 32` makes a key", path));
+  if (struct stat info{}; ::stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) != 0)
+    report.warning(fmt::format("all users can read the key in {}; set its mode to 600", path));
 }
 
 }  // namespace
@@ -58,6 +72,7 @@ void check_backup_stores(const config::ServerConfig& config, env::FileSystem& fi
       report.good(fmt::format("can open the backup in {}, whose owner has the peer URLs {}", url,
                               fmt::join(repository->manifest.owner.peer_urls, ",")));
   };
+  for (const auto path : absl::StrSplit(config.backup_key_file, ',')) check_key_file(std::string(path), files, report);
   if (!config.backup_url.empty()) check(config.backup_url, config.backup_key_file, true);
   if (!config.restore_source.empty()) check(config.restore_source, restore_key_file(config), false);
 }

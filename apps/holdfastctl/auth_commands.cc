@@ -6,6 +6,7 @@
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
 
@@ -19,9 +20,7 @@ void refuse_unless(bool condition, const char* error) {
   if (!condition) refuse_arguments(error);
 }
 
-// Enables authentication. The root user must exist; its role is created if necessary. Gives root the password in the
-// file. Returns false if authentication is enabled already, and the password is right.
-bool prepare_root(CommandContext& session, const std::string& path) {
+pb::AuthenticateRequest read_root_login(const std::string& path) {
   constexpr uint64_t kPasswordBytesMax = 4096;
   os::PosixFileSystem files;
   const absl::StatusOr<std::string> text = env::read_file(files, path, kPasswordBytesMax);
@@ -30,6 +29,11 @@ bool prepare_root(CommandContext& session, const std::string& path) {
   login.set_name(kRoot);
   login.set_password(text->substr(0, text->find_last_not_of("\r\n") + 1));
   refuse_unless(!login.password().empty(), "the password of root must not be empty");
+  return login;
+}
+
+// Gives root its password. Returns false if authentication is enabled already, and the password is right.
+bool prepare_root(CommandContext& session, const pb::AuthenticateRequest& login) {
   const absl::Status logged_in = session.client().call(login, session.short_call()).status();
   if (logged_in.ok()) return false;
   if (!is(logged_in, EtcdError::auth_not_enabled)) session.fail(logged_in);
@@ -46,9 +50,25 @@ bool prepare_root(CommandContext& session, const std::string& path) {
   return true;
 }
 
+// Until authentication was enabled, anybody could create users.
+void report_earlier_users(CommandContext& session, const pb::AuthenticateRequest& login) {
+  client::CallOptions as_root = session.short_call();
+  as_root.metadata.emplace_back("token", session.call(login).token());
+  const auto list = session.client().call(pb::AuthUserListRequest(), as_root);
+  if (!list.ok()) session.fail(list.status());
+  for (const std::string& user : list->users())
+    if (user != kRoot)
+      fmt::print(stderr,
+                 "Warning: the user {} was created while authentication was off, and keeps its roles. Check it with "
+                 "`user get`.\n",
+                 go_quote(user));
+}
+
+// The root user must exist, or have a password file. Its role is created if necessary.
 void enable(CommandContext& session, const std::string& password_file, const cli::Arguments& arguments) {
   refuse_unless(arguments.empty(), "auth enable command does not accept any arguments");
-  if (!password_file.empty() && !prepare_root(session, password_file)) return write("Authentication Enabled\n");
+  const auto login = password_file.empty() ? std::nullopt : std::optional(read_root_login(password_file));
+  if (login && !prepare_root(session, *login)) return write("Authentication Enabled\n");
   client::Client& client = session.client();
   absl::Status enabled = client.call(pb::AuthEnableRequest(), session.short_call()).status();
   if (is(enabled, EtcdError::root_role_not_exist)) {
@@ -64,6 +84,7 @@ void enable(CommandContext& session, const std::string& password_file, const cli
   }
   if (!enabled.ok()) session.fail(enabled);
   write("Authentication Enabled\n");
+  if (login) report_earlier_users(session, *login);
 }
 
 void disable(CommandContext& session, const cli::Arguments& arguments) {

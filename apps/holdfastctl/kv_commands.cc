@@ -8,6 +8,7 @@
 #include "apps/holdfastctl/kv_requests.h"
 #include "apps/offline/du_command.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 #include "monitor/value_text.h"
 
@@ -48,6 +49,10 @@ void get(CommandContext& session, const GetOptions& options, const DecodeOptions
   if (decode.shows_secrets && !decode.decodes) refuse_arguments("--show-secrets is only for --decode");
   require_format<pb::RangeResponse>(session.format());
   pb::RangeResponse response = options.stream ? get_in_parts(session, request) : session.call(request);
+  if (decode.decodes)  // a key must not control the terminal either
+    for (auto& pair : *response.mutable_kvs())
+      if (std::string quoted = go_quote(pair.key()); quoted.size() != pair.key().size() + 2)
+        pair.set_key(std::move(quoted));
   if (decode.decodes && !options.keys_only)
     decode_values(response, decode.shows_secrets ? monitor::Secrets::shown : monitor::Secrets::hidden);
   const Show show = options.values_only ? Show::value : Show::key_and_value;

@@ -309,6 +309,15 @@ std::string_view write_text(std::string_view value, TypeMeta& type, Outline& out
   return is_text ? "text" : "binary";
 }
 
+// Finds `kind: Secret` or `kind: SecretList` at any depth of YAML or JSON, but only together with a field for its data,
+// because other objects refer to Secrets in that way too.
+bool embeds_secret(std::string_view text) {
+  const std::string bare = absl::StrReplaceAll(absl::string_view(text.data(), text.size()),
+                                               {{"\"", ""}, {"'", ""}, {"\\", ""}, {" ", ""}, {"metadata", ""}});
+  const auto has = [&](const char* part) { return bare.find(part) != std::string::npos; };
+  return has("kind:Secret") && (has("data:") || has("stringData:"));
+}
+
 }  // namespace
 
 DecodedValue decode_value(std::string_view key, std::string_view value, Secrets secrets, size_t text_bytes_max) {
@@ -320,7 +329,8 @@ DecodedValue decode_value(std::string_view key, std::string_view value, Secrets 
   // Its annotations may repeat the data, so nothing of a secret is shown.
   decoded.is_hidden =
       secrets == Secrets::hidden && decoded.format != "encrypted" &&
-      (type.kind == "Secret" || key.starts_with("secrets/") || key.find("/secrets/") != std::string_view::npos);
+      (type.kind == "Secret" || type.kind == "SecretList" || key.starts_with("secrets/") ||
+       key.find("/secrets/") != std::string_view::npos || embeds_secret(decoded.format == "CBOR" ? out.text : value));
   if (!decoded.is_hidden)
     decoded.text =
         out.is_full() ? abbreviate(out.text, text_bytes_max) + "\n(the rest is left out)" : std::move(out.text);

@@ -15,7 +15,7 @@ struct DecodedValue {
   bool is_hidden = false;  // the value is a secret and Secrets::hidden was passed; `text` is empty
 };
 
-// A secret is a value of the kind Secret, or one whose key has a path segment "secrets".
+// A secret is a value that is or contains an object of the kind Secret, or one whose key has a path segment "secrets".
 enum class Secrets : uint8_t { hidden, shown };
 // Text that exceeds `text_bytes_max` is truncated and marked as such.
 DecodedValue decode_value(std::string_view key, std::string_view value, Secrets secrets, size_t text_bytes_max);

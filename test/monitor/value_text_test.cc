@@ -74,8 +74,10 @@ TEST(ValueText, SecretsAreHiddenInEachFormat) {
        {decoded_value(kubernetes_value("Secret", bytes_field(2, "x"))), decoded_value(R"({"kind":"Secret"})"),
         decoded_value("\xd9\xd9\xf7\xa1"
                       "DkindFSecret"),
-        decoded_value("x", "/registry/secrets/a/b")})
+        decoded_value("x", "/registry/secrets/a/b"), decoded_value("kind: 'Secret'\nstringData: {a: b}"),
+        decoded_value(R"({"kind":"List","items":[{"data":{},"kind":"Secret"}]})")})
     EXPECT_TRUE(each.is_hidden && each.text.empty()) << each.format;
+  EXPECT_FALSE(decoded_value("kind: Gateway\nmetadata: {}\nref: {kind: Secret}").is_hidden);
   EXPECT_EQ(decode_value("secrets/a", "x", Secrets::shown, 10).text, "x");
 }
 
