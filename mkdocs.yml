@@ -38,6 +38,7 @@ nav:
       - proxy.md
       - tracing.md
   - Reference:
+      - access.md
       - flags.md
       - holdfastctl.md
       - holdfastutl.md

@@ -2,7 +2,7 @@
 """Builds the etcd binaries that tests and benchmarks compare against, and prints their directory, build/etcd-VERSION.
 
     tools/reference_etcd.py            the release that test/etcd-programs/go.mod requires: etcd, etcdctl, etcdutl, and
-                                       random-raft-transcripts, which runs etcd's raft, and clientv3-bench
+                                       random-raft-transcripts, which runs etcd's raft, random-chains and clientv3-bench
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
 The sources are etcd's published Go modules. If the machine's Go is too old for them, as Debian's is, it downloads a

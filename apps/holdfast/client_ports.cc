@@ -16,6 +16,7 @@ tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const 
   tls::TlsRestrictions restrictions{
       .allowed_common_names = files.allowed_cns,
       .allowed_hostnames = files.allowed_hostnames,
+      .allowed_uris = files.allowed_uris,
       .revocation_file = files.crl_file,
       .min_version = config.tls_min_version == "TLS1.3" ? Version::tls13 : Version::tls12,
       .max_version = config.tls_max_version == "TLS1.2" ? Version::tls12 : Version::tls13};
@@ -32,8 +33,21 @@ tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const con
   tls::TlsServerOptions tls{.certificate_file = files.cert_file,
                             .key_file = files.key_file,
                             .trusted_ca_file = files.trusted_ca_file,
-                            .restrictions = tls_restrictions(config, files)};
+                            .restrictions = tls_restrictions(config, files),
+                            .user_uri_prefix = files.user_uri_prefix};
   if (files.requires_certificates()) tls.client_certificate = tls::TlsServerOptions::ClientCertificate::required;
+  return tls;
+}
+
+tls::TlsClientOptions peer_client_settings(const config::ServerConfig& config, const config::TlsFiles& files) {
+  tls::TlsClientOptions tls;
+  tls.certificate_file = files.client_cert_file.empty() ? files.cert_file : files.client_cert_file;
+  tls.key_file = files.client_key_file.empty() ? files.key_file : files.client_key_file;
+  tls.trusted_ca_file = files.trusted_ca_file;
+  tls.restrictions = tls_restrictions(config, files);   // the responses to our calls carry raft messages too
+  if (files.auto_tls && files.trusted_ca_file.empty())  // TLS-06: each member has its own self-signed certificate
+    tls.verify = tls::TlsClientOptions::Verify::nothing;
+  tls.protocols = tls::TlsClientOptions::Protocols::http1;
   return tls;
 }
 

@@ -24,6 +24,8 @@ namespace holdfast::app {
 // certificates `files`. `config` must have passed config::validate_tls().
 tls::TlsRestrictions tls_restrictions(const config::ServerConfig& config, const config::TlsFiles& files);
 tls::TlsServerOptions tls_settings(const config::ServerConfig& config, const config::TlsFiles& files);
+// For the connections that a member opens to its peers.
+tls::TlsClientOptions peer_client_settings(const config::ServerConfig& config, const config::TlsFiles& files);
 
 // Returns the certificate files to use. With --auto-tls or --peer-auto-tls and no given certificate, these are cert.pem
 // and key.pem in `directory`, which are created unless both exist. Otherwise returns `given`.

@@ -5,6 +5,7 @@
 #include "absl/strings/str_split.h"
 #include "api/quota.h"
 #include "apply/alarm_store.h"
+#include "apps/holdfast/security_summary.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/flag_table.h"
@@ -129,6 +130,8 @@ doctor::MemberReport Inspection::inspect() {
   cluster::MemberStatus self = parts_.member.status();
   std::vector<cluster::Finding>& findings = report.findings.emplace(parts_.settings_watch.check(self.members.size()));
   if (const auto finding = check_stored_peer_url(parts_.config, self.id, self.members)) findings.push_back(*finding);
+  if (parts_.users.enabled())
+    if (const auto finding = check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
   if (parts_.member.prefix_quotas().database_room().growth <
       std::min(static_cast<int64_t>(parts_.config.max_request_bytes), report.status.dbsizequota() / 20))
     findings.push_back(

@@ -38,6 +38,8 @@ class Inspection {
     env::FileSystem& files;
     const env::Clock& clock;
     std::function<void(holdfastpb::InspectResponse&)> describe_backup;
+    const LoadedTls& loaded_tls;
+    const server::Authenticator& users;
   };
   explicit Inspection(Parts parts) : parts_(std::move(parts)) {}
 

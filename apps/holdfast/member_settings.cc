@@ -89,6 +89,7 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   member.leader_priority = config.leader_priority;
   member.advertise_peer_urls = url_texts(config.initial_advertise_peer_urls);
   member.advertise_client_urls = url_texts(config.advertise_client_urls);
+  member.has_peer_port = !config.listen_peer_urls.empty();
   member.strict_reconfig_check = config.strict_reconfig_check;
   member.max_learners = static_cast<int>(config.max_learners);
   if (!config.restore_from_backup.empty())
@@ -264,17 +265,9 @@ peer::TransportSettings transport_settings(const config::ServerConfig& config, c
   settings.snap_dir = member.snap_dir();
   settings.received_snapshots = member.limits.received_snapshots;
   settings.local_address = dialling.local_address;
-  tls::TlsClientOptions& tls = settings.tls;
-  tls.server_name = dialling.tls_name;
-  tls.certificate_file = files.client_cert_file.empty() ? files.cert_file : files.client_cert_file;
-  tls.key_file = files.client_key_file.empty() ? files.key_file : files.client_key_file;
-  tls.trusted_ca_file = files.trusted_ca_file;
-  tls.restrictions = tls_restrictions(config, files);   // the responses to our calls carry raft messages too
-  if (files.auto_tls && files.trusted_ca_file.empty())  // TLS-06: each member has its own self-signed certificate
-    tls.verify = tls::TlsClientOptions::Verify::nothing;
-  tls.protocols = tls::TlsClientOptions::Protocols::http1;
-  tls.cache = std::make_shared<tls::TlsFileCache>(std::vector{tls.certificate_file, tls.key_file, tls.trusted_ca_file},
-                                                  &log);  // shared by all dials
+  settings.tls = peer_client_settings(config, files);
+  settings.tls.server_name = dialling.tls_name;
+  settings.tls.loader = std::make_shared<tls::CredentialLoader>(settings.tls.files(), &log);  // shared by all dials
   return settings;
 }
 

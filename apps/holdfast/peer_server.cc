@@ -10,6 +10,11 @@
 
 namespace holdfast::app {
 
+static peer::TransportSettings with_loader(peer::TransportSettings settings, const LoadedTls& loaded) {
+  loaded.attach(settings.tls);
+  return settings;
+}
+
 PeerServer::PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,
                        const PeerDialling& dialling, const Parts& parts)
     : config_(config),
@@ -18,7 +23,7 @@ PeerServer::PeerServer(const config::ServerConfig& config, const cluster::Member
       parts_(parts),
       io_(parts.clock, 1, "peer"),
       transfers_("transfer", parts.clock),
-      settings_(transport_settings(config, member, tls_, dialling, parts.log)),
+      settings_(with_loader(transport_settings(config, member, tls_, dialling, parts.log), parts.loaded_tls)),
       remote_(io_.at(0), settings_),
       transport_({.thread = io_.at(0),
                   .background = transfers_,
@@ -39,6 +44,8 @@ absl::Status PeerServer::bind() {
   for (const Url& url : config_.listen_peer_urls) {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
+    if (options->tls) parts_.loaded_tls.attach(*options->tls);
+    options->on_refusal = parts_.on_refusal;
     options->memory = &parts_.memory;
     options->connections = &parts_.connections;
     RETURN_IF_ERROR(remove_socket_file(parts_.files, *options));
@@ -52,7 +59,7 @@ absl::Status PeerServer::bind() {
 
 void PeerServer::serve_while_waiting(startup::AutoFinder* finder, startup::DataRepair* repair) {
   if (waiting_endpoints_) return waiting_endpoints_->use(finder, repair);
-  waiting_endpoints_.emplace(peer_http_settings(config_)).use(finder, repair);
+  waiting_endpoints_.emplace(peer_http_settings(config_), member_config_.auditor).use(finder, repair);
   for (const auto& listener : listeners_) listener->start_early(waiting_endpoints_->choose_protocol());
 }
 
@@ -66,10 +73,10 @@ absl::Status PeerServer::serve(member::Member& member) {
                      transport_.environment().self, member.cluster_services().membership,
                      [&users = member.authenticator()](std::string_view token) {
                        return users.identify(
-                           {.token = token.empty() ? std::nullopt : std::optional(token), .common_name = std::nullopt});
+                           {.token = token.empty() ? std::nullopt : std::optional(token), .certificate = std::nullopt});
                      },
                      parts_.log));
-  endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source()));
+  endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source(), member_config_.auditor));
   endpoints_.add(peer::kStatusPath, peer::status_endpoint([&member] { return member.status(); }));
   endpoints_.use({.member = info,
                   .operations = member.operations(),

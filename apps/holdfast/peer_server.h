@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "absl/status/status.h"
+#include "apps/holdfast/loaded_tls.h"
 #include "apps/holdfast/member_settings.h"
 #include "base/log.h"
 #include "config/config.h"
@@ -36,6 +37,8 @@ class PeerServer {
     // Limits the number of connections that forward lease requests.
     limits::Limit lease_connections;
     size_t tls_helpers = 0;  // threads that encrypt large messages
+    const LoadedTls& loaded_tls;
+    net::ListenerOptions::OnRefusal on_refusal;  // may be empty
   };
   // `tls`: certificates of the peer port, including those that --peer-auto-tls has created.
   PeerServer(const config::ServerConfig& config, const cluster::MemberConfig& member, config::TlsFiles tls,

@@ -1,5 +1,6 @@
 #include "apps/holdfast/profile_endpoints.h"
 
+#include "api/routes.h"
 #include "base/errors.h"
 #include "cli/flags.h"
 #include "fmt/format.h"
@@ -36,11 +37,14 @@ bool require_root(const http::HttpReply& reply, const server::Authenticator& use
                   api::Auditor* auditor) {
   server::Authenticator::Credentials credentials{.token = reply.request().field("authorization")};
   const tls::PeerInfo& peer = reply.exchange().peer();
-  if (tls.client_cert_auth && peer.certificate_verified) credentials.common_name = peer.common_name;
+  if (tls.client_cert_auth && peer.certificate_verified) credentials.certificate = peer.identity;
   const auto caller = users.identify(credentials);
-  const absl::Status status = caller.ok() ? users.permissions().require_admin(*caller) : caller.status();
+  const absl::Status status = caller.ok()
+                                  ? api::authorize("/debug/pprof/", {.caller = *caller, .client = &reply.exchange()},
+                                                   users.permissions(), auditor)
+                                  : caller.status();
   if (!status.ok() && auditor != nullptr)
-    auditor->on_refused({"/debug/pprof", caller.value_or(auth::Caller()).username, &reply.exchange(), status});
+    auditor->on_refused({"/debug/pprof/", caller.value_or(auth::Caller()).username, &reply.exchange(), status});
   if (!status.ok())
     refuse_profile(reply, absl::IsPermissionDenied(status) ? 403 : 401,
                    fmt::format("{}: profiles need a user with the role root", message(status)));

@@ -1,6 +1,5 @@
 #include "apps/holdfast/proxy_command.h"
 
-#include <openssl/ssl.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,12 +8,14 @@
 
 #include "apps/holdfast/client_ports.h"
 #include "apps/holdfast/limits.h"
+#include "apps/holdfast/loaded_tls.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/profile_endpoints.h"
 #include "apps/holdfast/tcp_gateway.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "cli/command_tree.h"
+#include "client_grpc/network_transport.h"
 #include "config/build_info.h"
 #include "config/flag_table.h"
 #include "config/validate.h"
@@ -26,7 +27,6 @@
 #include "os/system.h"
 #include "os/zap_logger.h"
 #include "proxy/grpc_proxy.h"
-#include "tls/certificate_names.h"
 
 namespace holdfast::app {
 
@@ -109,16 +109,6 @@ T required(absl::StatusOr<T> result) {
   return *std::move(result);
 }
 
-void check_cluster_certificate(const client::TlsOptions& tls) {
-  require(tls.certificate_file.empty() == tls.key_file.empty(), "--cert and --key must both be present");
-  if (tls.certificate_file.empty()) return;
-  const std::unique_ptr<SSL_CTX, decltype(&SSL_CTX_free)> context(SSL_CTX_new(TLS_client_method()), SSL_CTX_free);
-  require_ok(tls::load_pair(context.get(), tls.certificate_file, tls.key_file));
-  const std::string name = tls::common_name(SSL_CTX_get0_certificate(context.get()));
-  require(name.empty(), fmt::format("cert has non empty Common Name ({}): {}", name, tls.certificate_file),
-          "The cluster would give the rights of this user to every client without a token.");
-}
-
 void check_proxy_settings(const ProxySettings& s) {
   const bool registers = !s.proxy.resolver_prefix.empty();
   const int64_t ttl = s.proxy.resolver_ttl_seconds;
@@ -131,7 +121,8 @@ void check_proxy_settings(const ProxySettings& s) {
   // Otherwise clients that were meant to need a certificate would be served without one.
   const bool verifies_clients = !tls.trusted_ca_file.empty() || !tls.crl_file.empty();
   require(!verifies_clients || !tls.empty(), "--trusted-ca-file and --client-crl-file need --cert-file and --key-file");
-  check_cluster_certificate(s.cluster_tls);
+  require(s.cluster_tls.certificate_file.empty() == s.cluster_tls.key_file.empty(),
+          "--cert and --key must both be present");
 }
 
 proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& limits, Logger& log) {
@@ -172,13 +163,18 @@ void resolve_listen_address(std::string& host) {
   }
 }
 
-// Returns the port for clients, and then that for metrics.
-std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
+config::ServerConfig listener_config(const ProxySettings& s) {
   config::ServerConfig config = s.server;
   require_ok(split_host_port(s.listen_address).status());
   const bool secure = config.client_tls.auto_tls || !config.client_tls.empty();
   config.listen_client_urls = {{secure ? "https" : "http", s.listen_address}};
   if (!s.metrics_url.empty()) config.listen_metrics_urls = required(parse_urls(s.metrics_url));
+  return config;
+}
+
+// Returns the port for clients, and then that for metrics.
+std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, Logger& log) {
+  const config::ServerConfig config = listener_config(s);
   os::PosixFileSystem files;
   const config::TlsFiles tls = required(self_signed_files(
       files, log, config.client_tls, tls::SelfSignedUse::server, s.data_dir + "/fixtures/proxy",
@@ -195,8 +191,11 @@ std::vector<Port> proxy_ports(const ProxySettings& s, const env::Clock& clock, L
 // Owns the proxy, its thread and its ports. The destructor stops them.
 class RunningProxy final : http::HttpHandler {
  public:
-  RunningProxy(const limits::Limits& limits, const env::Clock& clock, Logger& log)
-      : log_(log), limits_(limits::with_metrics(limits, metrics_, limits::Rows::of_proxy)), io_(clock, 1) {
+  RunningProxy(const limits::Limits& limits, const LoadedTls& loaded_tls, const env::Clock& clock, Logger& log)
+      : log_(log),
+        loaded_tls_(loaded_tls),
+        limits_(limits::with_metrics(limits, metrics_, limits::Rows::of_proxy)),
+        io_(clock, 1) {
     metrics_.limit_series(limits_.metric_series);
     os::add_process_metrics(metrics_);
     io_.start();
@@ -222,6 +221,7 @@ class RunningProxy final : http::HttpHandler {
   void bind(std::vector<Port> ports) {
     for (Port& port : ports) {
       port.options.memory = &memory_;
+      if (port.options.tls) loaded_tls_.attach(*port.options.tls);
       require_ok(listeners_.emplace_back(std::make_unique<net::Listener>(io_, port.options, log_))->bind());
       log_.info(port.grpc ? "listening for gRPC proxy client requests" : "gRPC proxy listening for metrics",
                 {{"address", port.address}});
@@ -232,11 +232,10 @@ class RunningProxy final : http::HttpHandler {
   bool start(const proxy::GrpcProxy::Options& options, const sigset_t& signals) {
     std::future<absl::Status> ready = ready_.get_future();
     await([&](Task done) {
-      proxy_.emplace(proxy::GrpcProxy::Parts{.thread = io_.at(0),
-                                             .metrics = metrics_,
-                                             .log = log_,
-                                             .metrics_text = [this] { return metrics_.render(); }},
-                     options);
+      proxy_.emplace(
+          proxy::GrpcProxy::Parts{
+              .thread = io_.at(0), .metrics = metrics_, .log = log_, .metrics_text = [this] { return metrics_page(); }},
+          options);
       report_closed_connections(io_.at(0), memory_, "--limit-client-memory", log_);
       proxy_->start([this](const absl::Status& status) { ready_.set_value(status); });
       done();
@@ -254,6 +253,12 @@ class RunningProxy final : http::HttpHandler {
   }
 
  private:
+  std::string metrics_page() {
+    os::PrometheusMetrics certificates;
+    loaded_tls_.export_to(certificates);
+    return metrics_.render() + certificates.render();
+  }
+
   void handle(http::HttpExchangeRef exchange) override {
     const std::string path(exchange->request().path());
     if (!profiles_ || !path.starts_with("/debug/pprof")) return proxy_->http().handle(std::move(exchange));
@@ -270,6 +275,7 @@ class RunningProxy final : http::HttpHandler {
   }
 
   Logger& log_;
+  const LoadedTls& loaded_tls_;
   os::PrometheusMetrics metrics_;
   const limits::Limits limits_;
   limits::MemoryBudget memory_{{limits_.connection_memory, limits_.client_memory}, metrics_, "client"};
@@ -286,8 +292,15 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   const os::SystemClock clock;
   const auto log = required(os::open_zap_logger({.outputs = {"stderr"}},
                                                 {.level = settings.debug ? LogLevel::debug : LogLevel::info}, clock));
-  RunningProxy proxy(effective_limits(settings.server), clock, *log);
-  const proxy::GrpcProxy::Options options = proxy_options(settings, proxy.counted_limits(), *log);
+  LoadedTls loaded_tls(listener_config(settings), *log);
+  RunningProxy proxy(effective_limits(settings.server), loaded_tls, clock, *log);
+  proxy::GrpcProxy::Options options = proxy_options(settings, proxy.counted_limits(), *log);
+  if (options.cluster.tls) {
+    tls::CredentialFiles files = client::credential_files(options.cluster);
+    files.forbids_common_name = true;
+    options.credentials = loaded_tls.add(std::move(files), "cert", "cacert");
+    require_ok(options.credentials->load().status());
+  }
   if (settings.server.enable_pprof) proxy.enable_profiles();
   proxy.bind(proxy_ports(settings, clock, *log));
   if (!proxy.start(options, signals)) return;

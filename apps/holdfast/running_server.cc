@@ -112,8 +112,9 @@ struct SpanOutput {
 // All parts of the server. Members are destroyed in reverse order: ports, then the member, then its threads. See
 // stop().
 struct RunningServer::Parts {
-  Parts(const config::ServerConfig& config, const env::Clock& clock)
-      : limits(limits::with_metrics(effective_limits(config), metrics)),
+  Parts(const config::ServerConfig& config, const env::Clock& clock, Logger& log)
+      : loaded_tls(config, log),
+        limits(limits::with_metrics(effective_limits(config), metrics)),
         raft("raft", clock),
         wal("wal", clock),
         apply("apply", clock),
@@ -134,6 +135,16 @@ struct RunningServer::Parts {
     }
   }
 
+  // For the client and metrics ports.
+  void share_resources(net::ListenerOptions& port) {
+    port.memory = &client_memory;
+    port.connections = &client_connections;
+    port.on_refusal = audit_handshake;
+    if (port.tls) loaded_tls.attach(*port.tls);
+  }
+
+  const LoadedTls loaded_tls;
+  net::ListenerOptions::OnRefusal audit_handshake;  // empty without --audit-log
   const size_t cpus = os::available_cpus();
   os::PrometheusMetrics metrics;
   os::SystemRandom random;
@@ -173,6 +184,7 @@ struct RunningServer::Parts {
   std::unique_ptr<member::Boot> boot;
   member::Member* member = nullptr;            // owned by `boot`
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
+  std::unique_ptr<rpc::AuditLog> key_log;      // null without --audit-key-log
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
   std::unique_ptr<monitor::Traffic> traffic;
   std::unique_ptr<rpc::GrpcServices> services;
@@ -205,7 +217,7 @@ RunningServer::RunningServer(const config::ServerConfig& config, const env::Cloc
       process_(process),
       request_stop_(std::move(request_stop)),
       read_again_(std::move(read_again)),
-      parts_(std::make_unique<Parts>(config, clock)) {
+      parts_(std::make_unique<Parts>(config, clock, log)) {
   if (config.enable_pprof || config.resolved.log_level == LogLevel::debug)
     parts_->profiles = std::make_unique<ProfileEndpoints>(clock);
   std::vector<env::Executor*> threads;
@@ -227,12 +239,16 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   });
   RETURN_IF_ERROR(open_span_output());
   RETURN_IF_ERROR(find_names(interrupted));
+  RETURN_IF_ERROR(open_audit_log());
   RETURN_IF_ERROR(open_backup());
   RETURN_IF_ERROR(open_peer_server());
   RETURN_IF_ERROR(bind_client_ports());
   RETURN_IF_ERROR(bind_metrics_ports());
+  const LoadedTls::State certificates = parts_->loaded_tls.state();
+  RETURN_IF_ERROR(certificates.error);
+  if (const absl::Status& error = certificates.handshake_error; !error.ok())
+    log_.error("TLS handshakes will fail until a file is replaced", {{"error", message(error)}});
   parts_->io.start();
-  RETURN_IF_ERROR(open_audit_log());
   create_boot();
   RETURN_IF_ERROR(open_member(interrupted));
   open_findings();
@@ -255,7 +271,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
   w.settings.client_memory = &w.client_memory;
-  w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.files, clock_);
+  w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.loaded_tls, w.files, clock_);
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
   if (config_.discovery.srv_domain.empty()) return absl::OkStatus();
   // The SRV records stand in for --initial-cluster, which only a new member needs.
@@ -288,7 +304,9 @@ absl::Status RunningServer::open_peer_server() {
                                                            .connections = w.peer_connections,
                                                            .descriptors = w.client_connections,
                                                            .lease_connections = w.limits.lease_connections,
-                                                           .tls_helpers = w.io.size() / 2});
+                                                           .tls_helpers = w.io.size() / 2,
+                                                           .loaded_tls = w.loaded_tls,
+                                                           .on_refusal = w.audit_handshake});
   log_.info("configuring peer listeners", {{"listen-peer-urls", url_texts(config_.listen_peer_urls)}});
   absl::Status bound = w.peers->bind();
   if (!bound.ok()) log_.error("creating peer listener failed", {{"error", message(bound)}});
@@ -406,8 +424,7 @@ absl::Status RunningServer::bind_client_ports() {
   if (!ports.ok()) return ports.status();
   w.client_ports = *std::move(ports);
   for (Port& port : w.client_ports) {
-    port.options.memory = &w.client_memory;
-    port.options.connections = &w.client_connections;
+    w.share_resources(port.options);
     port.options.waits_at_limit = true;
     RETURN_IF_ERROR(remove_socket_file(w.files, port.options));
     w.listeners.push_back(std::make_unique<net::Listener>(w.io, port.options, log_));
@@ -417,24 +434,52 @@ absl::Status RunningServer::bind_client_ports() {
   return absl::OkStatus();
 }
 
-absl::Status RunningServer::open_audit_log() {
-  if (config_.audit_log.empty()) return absl::OkStatus();
-  Parts& w = *parts_;
-  auto opened = os::LogFile::open(config_.audit_log, rotation_settings(config_.resolved.audit_log_rotation), clock_);
+static absl::StatusOr<rpc::AuditLog::Write> open_audit_file(const std::string& path, const config::ServerConfig& config,
+                                                            const env::Clock& clock, Logger& log) {
+  auto opened = os::LogFile::open(path, rotation_settings(config.resolved.audit_log_rotation), clock);
   if (!opened.ok()) return opened.status();
   if (struct stat info{};
-      ::stat(config_.audit_log.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & (S_IRGRP | S_IROTH)))
-    log_.warn("other users can read the audit log; set its mode to 600", {{"path", config_.audit_log}});
-  const auto write = [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
+      ::stat(path.c_str(), &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & (S_IRGRP | S_IROTH)))
+    log.warn("other users can read the audit log; set its mode to 600", {{"path", path}});
+  return [file = std::shared_ptr(*std::move(opened))](std::string_view& lines) {  // owned by the function
     constexpr int kPipeTimeoutMs = 2000;
     absl::Status status = file->append(lines, kPipeTimeoutMs);
     status.Update(file->sync());
     return status;
   };
-  w.audit = std::make_unique<rpc::AuditLog>(
-      rpc::AuditLog::Parts{
-          .writer = w.audit_writer.emplace("audit", clock_), .write = write, .metrics = w.metrics, .log = log_},
-      w.limits.audit_refusals);
+}
+
+absl::Status RunningServer::open_audit_log() {
+  if (config_.audit_log.empty()) return absl::OkStatus();
+  Parts& w = *parts_;
+  env::Executor& writer = w.audit_writer.emplace("audit", clock_);
+  const auto open = [&](std::unique_ptr<rpc::AuditLog>& log, const std::string& path,
+                        rpc::AuditLog::Prefixes prefixes) {
+    const auto write = open_audit_file(path, config_, clock_, log_);
+    if (write.ok())
+      log = std::make_unique<rpc::AuditLog>(
+          rpc::AuditLog::Parts{
+              .writer = writer, .write = *write, .metrics = w.metrics, .log = log_, .key_log = w.key_log.get()},
+          w.limits.audit_refusals, std::move(prefixes));
+    return write.status();
+  };
+  if (!config_.audit_key_log.empty())
+    RETURN_IF_ERROR(
+        open(w.key_log, config_.audit_key_log, {config_.audit_read_prefixes, config_.audit_write_prefixes}));
+  RETURN_IF_ERROR(open(w.audit, config_.audit_log, {}));
+  if (const auto both = tls::stamps_of({config_.audit_log, config_.audit_key_log});
+      both[0].size >= 0 && both[0] == both[1])
+    return invalid_argument("--audit-log and --audit-key-log are the same file");
+  log_.set_audit_sink(w.audit.get());
+  // A signal handler can't write to the audit log.
+  const absl::StatusOr<bool> has_crashed = w.files.exists(backend::suspect_path(w.settings.backend_path()));
+  RETURN_IF_ERROR(has_crashed.status());
+  if (*has_crashed)
+    log_.audited(Audited::restart, LogLevel::warn,
+                 "the previous run crashed or found corruption while it used the database");
+  w.audit_handshake = [&w](const tls::PeerInfo& client, std::string_view error) {
+    w.audit->on_handshake_refused(client.address, client.id.host, error);
+  };
   w.settings.auditor = w.audit.get();
   return absl::OkStatus();
 }
@@ -453,7 +498,7 @@ absl::Status RunningServer::open_metrics_ports() {
       gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
                                     .metrics = w.metrics,
                                     .log = log_,
-                                    .metrics_text = [this] { return metrics_page(MetricsPort::separate); },
+                                    .metrics_text = [this](bool) { return metrics_page(MetricsPort::separate); },
                                     .debug_vars = {},
                                     .gateway = nullptr},
       gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
@@ -467,8 +512,7 @@ absl::Status RunningServer::bind_metrics_ports() {
   auto ports = metrics_ports(config_, w.client_tls);
   if (!ports.ok()) return ports.status();
   for (Port& port : *ports) {
-    port.options.memory = &w.client_memory;
-    port.options.connections = &w.client_connections;
+    w.share_resources(port.options);
     w.metrics_listeners.push_back(std::make_unique<net::Listener>(w.io, std::move(port.options), log_));
     RETURN_IF_ERROR(w.metrics_listeners.back()->bind());
     w.metrics_listeners.back()->start_early(w.probes.choose_protocol());
@@ -538,12 +582,14 @@ void RunningServer::open_services() {
         *w.grpc, log_,
         gateway::Gateway::Options{.max_json_bytes = json_bytes_max(config_), .readers = &w.member->readers()});
   w.http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
-                                    .metrics = w.metrics,
-                                    .log = log_,
-                                    .metrics_text = [this] { return metrics_page(MetricsPort::client); },
-                                    .debug_vars = {},
-                                    .gateway = w.gateway.get()},
+      gateway::HttpEndpoints::Parts{
+          .v3 = w.member->v3(),
+          .metrics = w.metrics,
+          .log = log_,
+          .metrics_text =
+              [this](bool is_proxied) { return metrics_page(is_proxied ? MetricsPort::proxy : MetricsPort::client); },
+          .debug_vars = {},
+          .gateway = w.gateway.get()},
       std::move(http));
 }
 
@@ -560,7 +606,9 @@ void RunningServer::open_findings() {
                                                                 .log = log_,
                                                                 .files = w.files,
                                                                 .clock = clock_,
-                                                                .describe_backup = describe_backup});
+                                                                .describe_backup = describe_backup,
+                                                                .loaded_tls = w.loaded_tls,
+                                                                .users = w.member->authenticator()});
   w.member->publish_health({.settings = w.settings_watch->shared_settings()});
   w.findings = std::make_unique<doctor::FindingMonitor>(doctor::FindingMonitor::Parts{
       .executor = w.timers,
@@ -581,7 +629,7 @@ void RunningServer::open_monitor() {
     for (const cluster::Finding& each : w.findings->check_locally(report))
       rpc::encode_finding(each, *response.add_findings());
     w.inspection->add_details(response);
-    response.set_protection(describe_security(config_, users_and_roles(w.member->authenticator()), w.files).text);
+    response.set_protection(describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls).text);
   };
   const auto durations = [&w](const std::string& name, const env::Labels& labels) {
     const auto [seconds, count] = w.metrics.total_of(name, labels);
@@ -645,11 +693,12 @@ std::string RunningServer::metrics_page(MetricsPort port) {
                                (config_.enable_grpc_gateway || config_.listen_client_http_urls.empty());
   if (w.boot->uploader() != nullptr) w.boot->uploader()->state();  // sets the age
   os::PrometheusMetrics traffic;
-  const bool names_prefixes =
-      config_.traffic_metrics == "always" || (config_.traffic_metrics == "auto" && keys_are_public);
+  const bool names_prefixes = (config_.traffic_metrics == "always" && port != MetricsPort::proxy) ||
+                              (config_.traffic_metrics == "auto" && keys_are_public);
   if (names_prefixes) rpc::export_traffic(w.traffic->report(), traffic);
   w.member->prefix_quotas().export_to(traffic, names_prefixes);
   w.findings->export_to(traffic);
+  w.loaded_tls.export_to(traffic);
   return w.metrics.render() + traffic.render();
 }
 
@@ -682,7 +731,8 @@ void RunningServer::on_ready() {
   log_console_address(config_, w.client_ports, log_);
   log_.info("ready to serve client requests");
   w.inspector.post([&w, this] {
-    const SecuritySummary protection = describe_security(config_, users_and_roles(w.member->authenticator()), w.files);
+    const SecuritySummary protection =
+        describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls);
     log_.write(protection.is_exposed ? LogLevel::warn : LogLevel::info, protection.text, {}, __FILE__, __LINE__);
   });
   os::notify_systemd("READY=1");
@@ -756,7 +806,9 @@ void RunningServer::stop() {
   w.services.reset();
   w.boot.reset();
   w.backup.reset();
+  log_.set_audit_sink(nullptr);
   w.audit.reset();  // writes the last lines
+  w.key_log.reset();
 }
 
 }  // namespace holdfast::app

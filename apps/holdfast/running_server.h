@@ -56,7 +56,7 @@ class RunningServer {
   void open_services();
   void open_findings();
   void open_monitor();
-  enum class MetricsPort : uint8_t { client, separate };
+  enum class MetricsPort : uint8_t { client, separate, proxy };
   std::string metrics_page(MetricsPort port);
   void on_ready();
 

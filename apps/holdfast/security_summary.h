@@ -3,10 +3,12 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
+#include "apps/holdfast/loaded_tls.h"
+#include "cluster/finding.h"
 #include "config/config.h"
-#include "env/file_system.h"
 
 namespace holdfast::app {
 
@@ -18,7 +20,9 @@ struct SecuritySummary {
   std::string text;         // "protected: ...; open: ..."
   bool is_exposed = false;  // an unauthenticated remote client may be able to access the data
 };
-// Builds the summary. Uses `files` to read the trusted CA files that `config` names.
-SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, env::FileSystem& files);
+SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, const LoadedTls& loaded);
+
+// For a member with auth on: returns a finding if others than members can use the peer port, even only local accounts.
+std::optional<cluster::Finding> check_peer_port(const config::ServerConfig& config, const LoadedTls& loaded);
 
 }  // namespace holdfast::app

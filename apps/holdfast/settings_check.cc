@@ -1,10 +1,8 @@
 #include "apps/holdfast/settings_check.h"
 
-#include <openssl/err.h>
-#include <openssl/pem.h>
+#include <openssl/x509.h>
 
 #include <algorithm>
-#include <ctime>
 #include <filesystem>
 #include <memory>
 #include <set>
@@ -60,8 +58,11 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
       {"--quota-backend-bytes", std::to_string(api::Quota(config.quota_backend_bytes).limit_bytes())},
       {"--auto-compaction-retention", describe_compaction(member.auto_compaction)},
       {"--backup-url", fingerprint(trim(config.backup_url, "/"))}};
-  for (const std::string flag : {"quota-like-etcd", "max-request-bytes", "max-txn-ops"})
+  for (const std::string flag : {"quota-like-etcd", "max-request-bytes", "max-txn-ops", "client-cert-user-uri-prefix"})
     settings["--" + flag] = flag_text(config, flag);
+  // Only the member that receives a request audits its keys.
+  for (const std::string flag : {"audit-read-prefixes", "audit-write-prefixes"})
+    settings["--" + flag] = fingerprint(flag_text(config, flag));
   if (!member.jwt.public_key.empty())
     settings["the pub-key of --auth-token"] = fingerprint(trim(member.jwt.public_key, "\n"));
   if (!member.jwt.private_key.empty()) settings["the priv-key of --auth-token"] = fingerprint(member.jwt.private_key);
@@ -91,40 +92,12 @@ std::vector<std::string> named_files(const config::ServerConfig& config) {
   return paths;
 }
 
-// Returns the files of the ports that use TLS, by the prefix of their flags. Startup ignores the others.
-std::map<std::string, config::TlsFiles> tls_in_use(const config::ServerConfig& config) {
-  std::map<std::string, config::TlsFiles> used;
-  for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls, &config.listen_metrics_urls})
-    if (std::ranges::any_of(*urls, &Url::is_tls)) used[""] = config.client_tls;
-  if (std::ranges::any_of(config.listen_peer_urls, &Url::is_tls)) used["peer-"] = config.peer_tls;
-  return used;
-}
-
-absl::Status load_key_pairs(const config::TlsFiles& tls) {
-  using Verify = tls::TlsClientOptions::Verify;
-  for (const auto& [certificate, key] :
-       {std::pair(tls.cert_file, tls.key_file), {tls.client_cert_file, tls.client_key_file}})
-    if (!certificate.empty())
-      RETURN_IF_ERROR(
-          tls::TlsContext::for_client({.trusted_ca_file = tls.trusted_ca_file,
-                                       .certificate_file = certificate,
-                                       .key_file = key,
-                                       .verify = tls.trusted_ca_file.empty() ? Verify::nothing : Verify::peer})
-              .status());
-  return absl::OkStatus();
-}
-
-std::string fingerprint(const Certificates& certificates) {
+std::string fingerprint(const tls::Certificates& certificates) {
   std::set<std::string> keys;
   for (const auto& certificate : certificates)
     if (const ASN1_BIT_STRING* key = X509_get0_pubkey_bitstr(certificate.get()))
       keys.emplace(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)), ASN1_STRING_length(key));
   return fingerprint(fmt::format("{}", fmt::join(keys, "")));
-}
-
-int64_t unix_time_of(const ASN1_TIME* time) {
-  std::tm parts{};
-  return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0;
 }
 
 }  // namespace
@@ -167,20 +140,11 @@ std::vector<PlannedListener> plan_listeners(const config::ServerConfig& config, 
   return listeners;
 }
 
-Certificates read_certificates(const std::string& path) {
-  Certificates certificates;
-  const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "r"), BIO_free);
-  while (X509* certificate = file ? PEM_read_bio_X509(file.get(), nullptr, nullptr, nullptr) : nullptr)
-    certificates.emplace_back(certificate, X509_free);
-  ERR_clear_error();
-  return certificates;
-}
-
 std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
                                              const std::vector<membership::MemberRecord>& members) {
   const auto own = std::ranges::find(members, self, &membership::MemberRecord::id);
   const std::vector<std::string> advertised = url_texts(config.initial_advertise_peer_urls);
-  if (own == members.end()) return std::nullopt;
+  if (own == members.end() || (config.listen_peer_urls.empty() && members.size() == 1)) return std::nullopt;
   const bool has_scheme = std::ranges::any_of(own->peer_urls, [&](const std::string& url) {
     return std::ranges::count(config.listen_peer_urls, split_url(url).is_tls(), &Url::is_tls) != 0;
   });
@@ -188,13 +152,12 @@ std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config,
   if (has_scheme && (is_advertised || !config.explicitly_set.contains("initial-advertise-peer-urls")))
     return std::nullopt;
   // Otherwise the flag may just be stale, or a proxy may terminate TLS.
-  const bool is_unreachable =
-      !has_scheme && members.size() > 1 && (!is_advertised || config.listen_peer_urls.front().is_tls());
+  const bool is_unreachable = !has_scheme && members.size() > 1 &&
+                              (!is_advertised || std::ranges::all_of(config.listen_peer_urls, &Url::is_tls));
   return Finding{
       is_unreachable ? Severity::critical : Severity::note, "peer-url-differs",
       fmt::format("The stored peer URL of {} is {}, but it advertises {} and listens on {}.", config.name,
-                  fmt::join(own->peer_urls, ","), fmt::join(advertised, ","),
-                  fmt::join(url_texts(config.listen_peer_urls), ",")),
+                  fmt::join(own->peer_urls, ","), fmt::join(advertised, ","), flag_text(config, "listen-peer-urls")),
       "Its peers use the stored URL. If that is wrong for all members, the cluster loses its quorum.",
       fmt::format("If the stored URL is right, correct the flags. Otherwise run `holdfastctl member update {:x} "
                   "--peer-urls=URL`, which needs a quorum, before you change another member.",
@@ -202,10 +165,11 @@ std::optional<Finding> check_stored_peer_url(const config::ServerConfig& config,
 }
 
 SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
-                             std::function<config::Outcome()> read_again, env::FileSystem& files,
-                             const env::Clock& clock)
+                             std::function<config::Outcome()> read_again, const LoadedTls& loaded_tls,
+                             env::FileSystem& files, const env::Clock& clock)
     : config_(config),
       read_again_(std::move(read_again)),
+      loaded_tls_(loaded_tls),
       files_(files),
       clock_(clock),
       shared_(fixed_settings(config, member)),
@@ -214,48 +178,23 @@ SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::
   check(0);
 }
 
-absl::Status SettingsWatch::load_certificates(const config::TlsFiles& tls, const std::string& prefix) {
-  RETURN_IF_ERROR(load_key_pairs(tls));
-  const Certificates chain = read_certificates(tls.cert_file);
-  if (chain.empty()) return absl::OkStatus();
-  const auto validities = [](const Certificates& certificates) {
-    std::set<Validity> all;
-    for (const auto& each : certificates)
-      all.insert({unix_time_of(X509_get0_notAfter(each.get())), unix_time_of(X509_get0_notBefore(each.get()))});
-    return all;
-  };
-  certificates_[prefix + "cert-file"] = *validities(chain).begin();
-  if (const auto all = validities(read_certificates(tls.client_cert_file)); !all.empty())
-    certificates_[prefix + "client-cert-file"] = *all.begin();
-  if (Certificates bundle = read_certificates(tls.trusted_ca_file); !bundle.empty()) {
-    shared_["--" + prefix + "trusted-ca-file"] = fingerprint(bundle);
-    // During a rotation, the bundle has two CAs. The one that has signed this member's certificate counts.
-    const auto is_other = [&](const auto& ca) {
-      return X509_verify(chain.back().get(), X509_get0_pubkey(ca.get())) != 1;
-    };
-    if (!std::ranges::all_of(bundle, is_other)) std::erase_if(bundle, is_other);
-    ERR_clear_error();
-    certificates_[prefix + "trusted-ca-file"] = *validities(bundle).rbegin();
-  }
-  // A wrong name in a peer certificate makes the status requests fail.
-  const auto is_accepted = [&](const Url& url) {
-    return !url.is_tls() || url.is_unix() || tls::carries_name(chain.front().get(), url.hostname());
-  };
-  if (prefix.empty()) is_misnamed_ = std::ranges::none_of(config_.advertise_client_urls, is_accepted);
-  return absl::OkStatus();
-}
-
 void SettingsWatch::check_handshakes(std::vector<Finding>& findings) const {
   const auto add = [&](Severity severity, std::string_view reason) {
     findings.push_back({severity, "tls-fails",
                         fmt::format("New TLS connections to {} may fail: {}.", config_.name, reason),
                         "Existing connections continue.", "Replace the file. That needs no restart."});
   };
-  for (const auto& [flag, validity] : certificates_)
-    if (validity.begin > clock_.unix_nanoseconds() / 1'000'000'000)
+  for (const auto& [flag, validity] : tls_.validities)
+    if (validity.not_before > clock_.unix_nanoseconds() / 1'000'000'000)
       add(Severity::critical, fmt::format("by its clock, the certificate in --{} isn't valid yet", flag));
-  if (!revocation_error_.ok()) add(Severity::critical, message(revocation_error_));
-  if (is_misnamed_) add(Severity::warning, "the certificate in --cert-file names none of its --advertise-client-urls");
+  if (!tls_.handshake_error.ok()) add(Severity::critical, message(tls_.handshake_error));
+  // A wrong name in a peer certificate makes the status requests fail.
+  const auto served = tls_.certificates.find("cert-file");
+  const auto is_accepted = [&](const Url& url) {
+    return !url.is_tls() || url.is_unix() || tls::carries_name(served->second.front().get(), url.hostname());
+  };
+  if (served != tls_.certificates.end() && std::ranges::none_of(config_.advertise_client_urls, is_accepted))
+    add(Severity::warning, "the certificate in --cert-file names none of its --advertise-client-urls");
 }
 
 absl::Status SettingsWatch::predict_restart() {
@@ -281,21 +220,18 @@ absl::Status SettingsWatch::predict_restart() {
   for (const auto& [name, value] : fixed_settings(next.config, *member))
     if (shared_.contains(name) && shared_[name] != value && std::ranges::count(pending_, name) == 0)
       pending_.push_back(name);
-  for (const auto& [prefix, tls] : tls_in_use(next.config)) RETURN_IF_ERROR(load_key_pairs(tls));
-  absl::Status status;
+  absl::Status status = LoadedTls(next.config, quiet).state().error;
   plan_listeners(next.config, quiet, [&](const absl::Status& error) { status.Update(error); });
   return status;
 }
 
 std::vector<Finding> SettingsWatch::check(size_t member_count) {
-  if (const auto stamps = tls::stamps_of(paths_); stamps != stamps_ || !error_.ok() || !revocation_error_.ok()) {
+  tls_ = loaded_tls_.state();
+  for (const auto& [flag, certificates] : tls_.certificates)
+    if (flag.ends_with("ca-file")) shared_["--" + flag] = fingerprint(certificates);
+  if (const auto stamps = tls::stamps_of(paths_); stamps != stamps_ || !error_.ok()) {
     stamps_ = stamps;
-    error_ = revocation_error_ = absl::OkStatus();
-    for (const auto& [prefix, files] : tls_in_use(config_)) {
-      if (has_pipe(named_files(files))) continue;
-      error_.Update(load_certificates(files, prefix));
-      if (files.requires_certificates()) revocation_error_.Update(tls::check_revocation_file(files.crl_file));
-    }
+    error_ = tls_.error;
     if (can_read_again_) error_.Update(predict_restart());
   }
   std::vector<Finding> findings;
@@ -329,11 +265,11 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
 }
 
 void SettingsWatch::add_certificates(holdfastpb::InspectResponse& response) const {
-  for (const auto& [flag, validity] : certificates_) {
+  for (const auto& [flag, validity] : tls_.validities) {
     auto& certificate = *response.add_certificates();
     certificate.set_flag(flag);
-    certificate.set_expires_in_s(validity.end - clock_.unix_nanoseconds() / 1'000'000'000);
-    certificate.set_lifetime_s(validity.end - validity.begin);
+    certificate.set_expires_in_s(validity.not_after - clock_.unix_nanoseconds() / 1'000'000'000);
+    certificate.set_lifetime_s(validity.not_after - validity.not_before);
   }
 }
 

@@ -2,8 +2,6 @@
 // SettingsWatch repeats that when one of those files changes, and keeps what is in effect (docs/decisions/0119).
 #pragma once
 
-#include <openssl/x509.h>
-
 #include <functional>
 #include <map>
 #include <memory>
@@ -12,12 +10,13 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "apps/holdfast/loaded_tls.h"
 #include "cluster/finding.h"
 #include "cluster/member_config.h"
 #include "config/command_line.h"
 #include "membership/cluster.h"
 #include "net/listener.h"
-#include "tls/tls_files.h"
+#include "tls/credentials.h"
 
 namespace holdfastpb {
 class InspectResponse;
@@ -42,10 +41,6 @@ struct PlannedListener {
 std::vector<PlannedListener> plan_listeners(const config::ServerConfig& config, Logger& log,
                                             const std::function<void(const absl::Status&)>& on_error);
 
-// Returns the certificates in a PEM file, or none if it can't be read.
-using Certificates = std::vector<std::unique_ptr<X509, decltype(&X509_free)>>;
-Certificates read_certificates(const std::string& path);
-
 // Returns a finding if the flags contradict the peer URLs that are stored for the member `self`.
 std::optional<cluster::Finding> check_stored_peer_url(const config::ServerConfig& config, MemberId self,
                                                       const std::vector<membership::MemberRecord>& members);
@@ -55,7 +50,8 @@ class SettingsWatch {
  public:
   // `read_again` reads the configuration as a restart would. `member` is what validate_settings() has just returned.
   SettingsWatch(const config::ServerConfig& config, const cluster::MemberConfig& member,
-                std::function<config::Outcome()> read_again, env::FileSystem& files, const env::Clock& clock);
+                std::function<config::Outcome()> read_again, const LoadedTls& loaded_tls, env::FileSystem& files,
+                const env::Clock& clock);
 
   // Looks for changed files, and returns the findings about them and about ignored settings. Blocks.
   std::vector<cluster::Finding> check(size_t member_count);
@@ -65,26 +61,21 @@ class SettingsWatch {
   void add_certificates(holdfastpb::InspectResponse& response) const;
 
  private:
-  struct Validity {
-    int64_t end, begin;  // Unix seconds
-    auto operator<=>(const Validity&) const = default;
-  };
-  absl::Status load_certificates(const config::TlsFiles& tls, const std::string& prefix);
   absl::Status predict_restart();
   void check_handshakes(std::vector<cluster::Finding>& findings) const;
 
   const config::ServerConfig& config_;
   const std::function<config::Outcome()> read_again_;
+  const LoadedTls& loaded_tls_;
   env::FileSystem& files_;
   const env::Clock& clock_;
   std::map<std::string, std::string> shared_;
-  std::map<std::string, Validity> certificates_;  // by flag
+  LoadedTls::State tls_;  // at the last check()
   std::vector<std::string> paths_;
   std::vector<tls::FileStamp> stamps_;
   const bool can_read_again_;
-  bool is_misnamed_ = false;
   bool forces_new_cluster_ = config_.force_new_cluster;  // at the next start
-  absl::Status error_, revocation_error_;
+  absl::Status error_;
   std::vector<std::string> ignored_ = config_.ignored_settings;
   std::vector<std::string> pending_;  // the flags that a restart would change
 };

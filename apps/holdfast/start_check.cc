@@ -1,5 +1,6 @@
 #include "apps/holdfast/start_check.h"
 
+#include <openssl/x509.h>
 #include <openssl/x509v3.h>
 #include <unistd.h>
 
@@ -77,7 +78,7 @@ class StartCheck {
     report_.begin("certificates");
     check_certificates();
     report_.begin("security");
-    const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, files_);
+    const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, LoadedTls(config_, report_));
     protection.is_exposed ? report_.warning(protection.text) : report_.note(protection.text);
     report_.begin("disk");
     check_disk(settings_.data_dir);
@@ -98,7 +99,8 @@ class StartCheck {
     report_.expect(check_descriptor_limit(config_.io_threads));
     if (config_.memory_mlock) report_.expect(lock_memory());
 
-    if (!config_.audit_log.empty()) report_.expect(check_writable(config_.audit_log));
+    for (const std::string& path : {config_.audit_log, config_.audit_key_log})
+      if (!path.empty()) report_.expect(check_writable(path));
     for (const std::string& output : config_.log_outputs)
       if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")
         report_.expect(check_writable(output));
@@ -130,26 +132,24 @@ class StartCheck {
   }
 
   void check_certificates() {
-    check_certificates("clients", client_tls_, config_.advertise_client_urls, config_.advertise_client_urls);
-    check_certificates("peers", peer_tls_, config_.initial_advertise_peer_urls, {});  // check_peers() tries the names
+    LoadedTls::State loaded = LoadedTls(config_, report_).state();
+    if (!report_.failed()) report_.expect(loaded.error);  // check_ports() reports the files of the listeners
+    report_.expect(loaded.handshake_error);
+    describe_port("clients", client_tls_, config_.advertise_client_urls);
+    check_certificate(client_tls_.cert_file, loaded.certificates["cert-file"], config_.advertise_client_urls);
+    describe_port("peers", peer_tls_, config_.initial_advertise_peer_urls);
+    // check_peers() tries the names.
+    check_certificate(peer_tls_.cert_file, loaded.certificates["peer-cert-file"], {});
+    check_certificate(peer_tls_.client_cert_file, loaded.certificates["peer-client-cert-file"], {});
   }
 
-  void check_certificates(std::string_view use, const config::TlsFiles& tls, const std::vector<Url>& urls,
-                          const std::vector<Url>& named) {
+  void describe_port(std::string_view use, const config::TlsFiles& tls, const std::vector<Url>& urls) {
     if (std::ranges::none_of(urls, &Url::is_tls)) return report_.good(fmt::format("{} don't use TLS", use));
-    if (tls.auto_tls) return report_.good(fmt::format("{} get a self-signed certificate", use));
-    check_certificate(tls.cert_file, named);
-    check_certificate(tls.client_cert_file, {});
-    if (!tls.client_cert_file.empty())
-      report_.expect(
-          tls::TlsContext::for_client({.certificate_file = tls.client_cert_file, .key_file = tls.client_key_file})
-              .status());
+    if (tls.auto_tls) report_.good(fmt::format("{} get a self-signed certificate", use));
   }
 
-  // Checks the dates, and that the certificate names the hosts of `urls`. Files that can't be read are reported where
-  // they are loaded.
-  void check_certificate(const std::string& path, const std::vector<Url>& urls) {
-    const Certificates chain = read_certificates(path);
+  // Checks the dates, and that the certificate names the hosts of `urls`.
+  void check_certificate(const std::string& path, const tls::Certificates& chain, const std::vector<Url>& urls) {
     if (chain.empty()) return;
     const auto& certificate = chain.front();
     int days = 0, seconds = 0;

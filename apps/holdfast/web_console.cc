@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "api/routes.h"
 #include "apps/console/console_files.h"
 #include "base/text.h"
 #include "base/url.h"
@@ -23,7 +24,8 @@ bool WebConsole::is_enabled_for(const http::HttpRequest& request) const {
 
 void WebConsole::handle(http::HttpExchangeRef exchange) {
   const std::string_view path = exchange->request().path();
-  if ((path != "/console" && !path.starts_with(kConsolePath)) || !is_enabled_for(exchange->request()))
+  if (api::find_route(api::kClientPort, path) != api::RouteRef("/console/").get() ||
+      !is_enabled_for(exchange->request()))
     return next_.handle(std::move(exchange));
   const http::HttpReply reply(std::move(exchange), {});
   if (!config_.enable_grpc_gateway) return reply.error(404, "The console needs --enable-grpc-gateway.");

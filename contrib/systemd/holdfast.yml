@@ -11,6 +11,9 @@ data-dir: /var/lib/holdfast/default
 listen-client-urls: http://localhost:2379
 advertise-client-urls: http://localhost:2379
 
+# Users and roles don't apply at the peer port, so a single member has none. For a cluster, use holdfast@.service.
+listen-peer-urls: none
+
 # TLS for clients, with a certificate required from each of them. The URLs above must then begin with https://, and the
 # user holdfast must be able to read the files.
 #client-transport-security:

@@ -265,7 +265,7 @@ class SimCall final : public client::TransportCall, public std::enable_shared_fr
     env::Executor& executor = machine().rpc();
     const server::Authenticator& authenticator = machine().member().authenticator();
     const auto token = metadata("token");
-    const auto caller = authenticator.identify({.token = token, .common_name = {}});
+    const auto caller = authenticator.identify({.token = token, .certificate = {}});
     if (!caller.ok() && authenticator.is_early(*token)) {
       ++token_waits_;
       if (token_waits_ <= kTokenWaitsMax) {

@@ -493,7 +493,7 @@ void Machine::inspect(const SimExecutor& executor) {
 }
 
 api::CallContext Machine::root_context() {
-  return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .common_name = auth::kRoot})};
+  return {.reply_on = rpc_, .caller = *member_->authenticator().identify({.token = {}, .certificate = auth::kRoot})};
 }
 
 const std::shared_ptr<watch::WatchHub>& Machine::watch_hub() {

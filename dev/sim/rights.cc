@@ -292,7 +292,7 @@ void PermissionChanger::try_old_token() {
   // The key doesn't exist, so the other checkers needn't know the request.
   const KvOp op{.kind = random_.chance(1, 2) ? KvKind::range : KvKind::delete_range, .key = "none"};
   machine.rpc().post([this, &machine, op, token = old_tokens_[random_.below(old_tokens_.size())]] {
-    const auto caller = machine.member().authenticator().identify({.token = token, .common_name = {}});
+    const auto caller = machine.member().authenticator().identify({.token = token, .certificate = {}});
     if (!caller.ok()) return;
     const EncodedRequest request = request_of(op, 0);
     serve_call(machine, {.reply_on = &machine.rpc(), .caller = *caller}, request.path, request.message,

@@ -4,6 +4,8 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
+#include <string>
 #include <string_view>
 
 #include "absl/status/status.h"
@@ -28,6 +30,7 @@ class Auditor {
     const google::protobuf::Message* request = nullptr;  // may contain secrets; may be null
     MemberId member;                                     // the member that a membership change affects
     uint64_t id = 0;                                     // the request id, as passed to on_proposed()
+    std::string_view detail = {};                        // for a route without a protobuf request: what was requested
   };
   virtual ~Auditor() = default;
 
@@ -44,13 +47,18 @@ class Auditor {
   virtual void on_snapshot_installed(Index applied, Index snapshot) = 0;
   // An action that doesn't go through the Raft log begins, such as the download of the database.
   virtual void on_allowed(const Event& event) = 0;
+  // Like on_proposed() and on_applied(), for the revocation of a lease, which deletes `keys`.
+  virtual void on_revocation_proposed(uint64_t id, const CallContext& context) = 0;
+  virtual void on_lease_revoked(uint64_t id, std::span<const std::string> keys) = 0;
+  // Called when a user gets a token.
+  virtual void on_login(const Event& event) = 0;
   // Called when a request fails authentication or a permission check.
   virtual void on_refused(const Event& event) = 0;
 };
 
 // Returns the gRPC method that proposes the command, for Event::method; "" if the command isn't audited.
 std::string_view method_of(Command command);
-// True if the command can change users, roles, alarms or the cluster's settings.
+// True if the command can change users, roles, alarms or the cluster's settings, or discards history.
 bool is_audited_change(Command command);
 // True if `member` probably generated the request id `id`. It isn't certain, because a request id contains only the low
 // 16 bits of the member's id.

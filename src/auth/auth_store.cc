@@ -257,7 +257,9 @@ absl::Status corrupted(std::string_view what) {
 // --- checks ---
 
 absl::Status AuthState::require_user(const Caller& caller) const {
-  return !enabled || caller.revision != 0 ? absl::OkStatus() : error(EtcdError::user_empty);
+  if (!enabled) return absl::OkStatus();
+  if (caller.revision == 0) return error(EtcdError::user_empty);
+  return users.find(caller.username) != nullptr ? absl::OkStatus() : error(EtcdError::permission_denied);
 }
 
 absl::Status AuthState::require_admin(const Caller& caller) const {
@@ -284,6 +286,15 @@ absl::Status AuthStore::require_user(const Caller& caller) const {
 
 absl::Status AuthStore::require_admin(const Caller& caller) const {
   return enabled() ? state()->require_admin(caller) : absl::OkStatus();
+}
+
+absl::Status AuthStore::require_role(const Caller& caller, std::string_view role) const {
+  const auto stored = state();
+  absl::Status as_admin = stored->require_admin(caller);
+  const auto& user = stored->users.find(caller.username);
+  if (as_admin.ok() || user == nullptr || std::ranges::count(user->user().roles, role) == 0) return as_admin;
+  // As for keys, a JSON web token doesn't outlast a change of the password.
+  return caller.revision < stored->revision ? error(EtcdError::auth_old_revision) : absl::OkStatus();
 }
 
 absl::Status AuthStore::may_range(const Caller& caller, std::string_view key, std::string_view end) const {

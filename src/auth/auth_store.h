@@ -303,6 +303,7 @@ class AuthStore : public Permissions {
 
   absl::Status require_user(const Caller& caller) const override;
   absl::Status require_admin(const Caller& caller) const override;
+  absl::Status require_role(const Caller& caller, std::string_view role) const override;
   absl::Status may_range(const Caller& caller, std::string_view key, std::string_view end) const override;
   absl::Status may_put(const Caller& caller, std::string_view key) const override;
   absl::Status may_delete(const Caller& caller, std::string_view key, std::string_view end) const override;

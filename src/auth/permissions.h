@@ -16,7 +16,12 @@ struct Caller {
   std::string username;
   // Revision of the auth store at which the user was identified.
   uint64_t revision = 0;
+  bool is_from_certificate = false;  // not stored in the Raft log
 };
+
+// Roles whose names grant rights on Holdfast members; see api/routes.h. Apply must never check them, because etcd
+// members would decide differently.
+inline constexpr std::string_view kMonitorRole = "holdfast:monitor", kBackupRole = "holdfast:backup";
 
 enum class Access : uint8_t { read, write };
 
@@ -26,8 +31,10 @@ class Permissions {
  public:
   virtual ~Permissions() = default;
 
-  virtual absl::Status require_user(const Caller& caller) const = 0;   // any authenticated user
+  virtual absl::Status require_user(const Caller& caller) const = 0;   // any existing user
   virtual absl::Status require_admin(const Caller& caller) const = 0;  // a user with the root role (IsAdminPermitted)
+  // A user with `role` or with the root role.
+  virtual absl::Status require_role(const Caller& caller, std::string_view role) const { return require_admin(caller); }
 
   // Permissions for the keys in [key, end), or for one key if `end` is empty.
   virtual absl::Status may_range(const Caller& caller, std::string_view key, std::string_view end) const = 0;

@@ -121,10 +121,15 @@ void BackendMaintenance::defragment_if_due(env::Instant now) {
   const bool is_steady = space.available_bytes >= space.low_bytes() / 4 && now - shrunk_at_ >= kSteadyTime;
   if (is_steady && space.available_bytes < 2 * space.low_bytes() && free >= space.low_bytes() / 4 &&
       (space.available_bytes + free >= 2 * space.low_bytes() ||
-       static_cast<uint64_t>(sizes.file_bytes) > space.total_bytes / 4))
+       static_cast<uint64_t>(sizes.file_bytes) > space.total_bytes / 4)) {
+    environment_.log.audited(Audited::defragmentation, LogLevel::info,
+                             "the disk is nearly full, and the database has free pages");
     return begin_defragmentation(Holes::allowed);
-  if (spare_since_ && now - *spare_since_ >= std::chrono::milliseconds(thresholds.spare_ms))
+  }
+  if (spare_since_ && now - *spare_since_ >= std::chrono::milliseconds(thresholds.spare_ms)) {
+    environment_.log.audited(Audited::defragmentation, LogLevel::info, "much of the database file has stayed unused");
     begin_defragmentation(Holes::forbidden);
+  }
 }
 
 // They may also have been compacted.

@@ -260,7 +260,8 @@ absl::Status RepositoryWriter::maintain(const StoredTimeline& timeline, Timestam
   if (manifest == before && !repository_.is_unsettled) return absl::OkStatus();
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
   if (manifest.key != before.key)
-    parts_.environment.log.info("rotated the key of the backup", {{"key", fmt::format("{:016x}", manifest.key)}});
+    parts_.environment.log.audited(Audited::backup, LogLevel::info, "rotated the key of the backup",
+                                   {{"key", fmt::format("{:016x}", manifest.key)}});
   return absl::OkStatus();
 }
 
@@ -360,10 +361,11 @@ absl::Status RepositoryWriter::upload_snapshot(const ObjectInfo& object, const R
   parts_.health.count_upload(writer->stored_bytes());
   absl::Status status = read_back(parts_.bulk.store, keys, object.name);
   if (status.ok())
-    parts_.environment.log.info("uploaded a snapshot to the backup", {{"object", object.name},
-                                                                      {"bytes", snapshot.bytes()},
-                                                                      {"stored-bytes", writer->stored_bytes()},
-                                                                      {"took", env::in_seconds(now() - began)}});
+    parts_.environment.log.audited(Audited::backup, LogLevel::info, "uploaded a snapshot to the backup",
+                                   {{"object", object.name},
+                                    {"bytes", snapshot.bytes()},
+                                    {"stored-bytes", writer->stored_bytes()},
+                                    {"took", env::in_seconds(now() - began)}});
   return status;
 }
 
@@ -425,8 +427,8 @@ absl::Status RepositoryWriter::publish_timeline(const OwnershipDecision& decisio
   RETURN_IF_ERROR(update_repository(parts_.log.store, repository_, parts_.inputs.keys, parts_.environment.secrets));
   record.confirm(manifest.id, child.name, parts_.config.advertise_peer_urls);
   lacks_entries_ = false;
-  parts_.environment.log.warn("began a new timeline of the backup",
-                              {{"timeline", child.name}, {"parent", child.parent}, {"cause", child.cause}});
+  parts_.environment.log.audited(Audited::backup, LogLevel::warn, "began a new timeline of the backup",
+                                 {{"timeline", child.name}, {"parent", child.parent}, {"cause", child.cause}});
   return absl::OkStatus();
 }
 

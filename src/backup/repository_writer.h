@@ -91,7 +91,7 @@ class RepositoryWriter {
   absl::Status publish_timeline(const OwnershipDecision& decision, const ObjectInfo& snapshot);
 
   const Parts parts_;
-  TimelineAudit audit_{parts_.bulk.store, parts_.environment.random};  // used on the bulk lane
+  TimelineAudit audit_{parts_.bulk.store, parts_.environment.random, parts_.environment.log};  // used on the bulk lane
 
   // From the last listing.
   Repository repository_;  // its generation is 0 if it isn't stored yet

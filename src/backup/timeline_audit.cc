@@ -126,7 +126,10 @@ absl::Status TimelineAudit::remove_up_to(const RepositoryKeys& keys, const std::
   for (const Objects* objects : {&listing->objects, &listing->partial})
     for (const ObjectInfo& each : *objects)
       if (each.end.index <= last) names.push_back(each.name);
-  if (!names.empty()) coverage_probe<"backup.object_expired">();
+  if (names.empty()) return absl::OkStatus();
+  coverage_probe<"backup.object_expired">();
+  log_.audited(Audited::deletion, LogLevel::info, "deleting backup objects that are older than the retention",
+               {{"directory", directory}, {"objects", names.size()}});
   return store_.remove(names);
 }
 

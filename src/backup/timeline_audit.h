@@ -5,12 +5,14 @@
 #include <set>
 
 #include "backup/catalog.h"
+#include "base/log.h"
 
 namespace holdfast::backup {
 
 class TimelineAudit {
  public:
-  TimelineAudit(ObjectStore& store, env::RandomSource& random) : store_(store), random_(random) {}
+  TimelineAudit(ObjectStore& store, env::RandomSource& random, Logger& log)
+      : store_(store), random_(random), log_(log) {}
 
   struct Job {
     Repository repository;    // both as they were just listed
@@ -34,6 +36,7 @@ class TimelineAudit {
 
   ObjectStore& store_;
   env::RandomSource& random_;
+  Logger& log_;
   std::string base_;  // the snapshot whose chain is being reread
   Objects unread_;    // of this pass, the next one last
   int64_t reads_ = 0;

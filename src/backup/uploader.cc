@@ -184,6 +184,8 @@ void Uploader::reload_keys() {
   if (!keys.ok()) return;
   for (const std::string& earlier : inputs_.keys)
     if (std::ranges::count(*keys, earlier) == 0) keys->push_back(earlier);
+  if (*keys != inputs_.keys)
+    parts_.environment.log.audited(Audited::setting, LogLevel::info, "reloaded --backup-key-file");
   inputs_.keys = *std::move(keys);
 }
 

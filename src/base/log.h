@@ -42,6 +42,35 @@ struct LogField {
 // Returns the id in lower-case hex without leading zeros, as etcd prints it (RAFT-02).
 std::string hex_id(uint64_t id);
 
+// What a member does by itself, and must record in the audit log with its reason. `setting` is a reloaded file.
+enum class Audited : uint8_t {
+  alarm,
+  backup,
+  compaction,
+  defragmentation,
+  deletion,
+  fence,
+  leadership,
+  membership,
+  repair,
+  restart,
+  restore,
+  setting,
+  snapshot,
+  version,
+};
+
+// Receives the messages of Logger::audited(). Thread-safe.
+class AuditSink {
+ public:
+  virtual void on_automatic(Audited action, std::string_view reason, const std::vector<LogField>& fields) = 0;
+  // Waits for a limited time until all lines so far are written, because the process is about to end.
+  virtual void wait_until_written() = 0;
+
+ protected:
+  ~AuditSink() = default;
+};
+
 class Logger {
  public:
   virtual ~Logger() = default;
@@ -63,7 +92,14 @@ class Logger {
   // Only writes the line. The caller must terminate the process itself (env/process.h).
   void fatal(std::string_view m, Fields f = {}, Location l = Location::here()) { put(LogLevel::fatal, m, f, l); }
 
+  // Writes a line to the audit log too, whatever the log level. The message and fields must give the reason.
+  void audited(Audited action, LogLevel level, std::string_view m, Fields f = {}, Location l = Location::here()) {
+    if (AuditSink* sink = audit_sink()) sink->on_automatic(action, m, f);
+    put(level, m, f, l);
+  }
+
  private:
+  virtual AuditSink* audit_sink() const { return nullptr; }
   void put(LogLevel level, std::string_view m, Fields f, Location l) {
     if (enabled(level)) write(level, m, f, l.file, l.line);
   }

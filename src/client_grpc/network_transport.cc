@@ -76,23 +76,25 @@ class NetworkCall final : public TransportCall {
 
 class NetworkChannel final : public Channel {
  public:
-  NetworkChannel(net::IoThread& thread, grpc::GrpcClientOptions options) : client_(thread, std::move(options)) {}
+  NetworkChannel(net::IoThread& thread, grpc::GrpcClientOptions options, std::string marker)
+      : client_(thread, std::move(options)), marker_(std::move(marker)) {}
   void connect(UniqueFunction<void(const absl::Status&)> done) override { client_.connect(std::move(done)); }
   bool connected() const override { return client_.connected(); }
   std::shared_ptr<TransportCall> start(CallHead head, std::shared_ptr<CallEvents> events) override {
+    if (!marker_.empty()) head.metadata.emplace_back(marker_, "true");
     return NetworkCall::start(client_, std::move(head), std::move(events));
   }
 
  private:
   grpc::GrpcClient client_;
+  const std::string marker_;
 };
 
-std::vector<std::string> files_of(const Options& options) {
-  if (!options.tls) return {};
-  return {options.tls->ca_file, options.tls->certificate_file, options.tls->key_file};
-}
-
 }  // namespace
+
+tls::CredentialFiles credential_files(const Options& options) {
+  return tls_options(options.tls.value_or(TlsOptions())).files();
+}
 
 absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoint, const Options& options) {
   const Url url = split_url(endpoint);
@@ -135,17 +137,21 @@ absl::StatusOr<grpc::GrpcClientOptions> parse_endpoint(const std::string& endpoi
   return client;
 }
 
-NetworkTransport::NetworkTransport(net::IoThread& thread, const Options& options)
-    : thread_(thread), options_(options), tls_files_(std::make_shared<tls::TlsFileCache>(files_of(options))) {}
+NetworkTransport::NetworkTransport(net::IoThread& thread, const Options& options,
+                                   std::shared_ptr<tls::CredentialLoader> loader, std::string marker)
+    : thread_(thread),
+      options_(options),
+      loader_(loader ? std::move(loader) : std::make_shared<tls::CredentialLoader>(credential_files(options))),
+      marker_(std::move(marker)) {}
 
 absl::StatusOr<std::unique_ptr<Channel>> NetworkTransport::open(const std::string& endpoint) {
   auto client = parse_endpoint(endpoint, options_);
   if (!client.ok()) return client.status();
   if (client->tls) {
-    client->tls->cache = tls_files_;
+    client->tls->loader = loader_;
     if (const auto tls = tls::TlsContext::for_client(*client->tls); !tls.ok()) return tls.status();
   }
-  return std::make_unique<NetworkChannel>(thread_, *std::move(client));
+  return std::make_unique<NetworkChannel>(thread_, *std::move(client), marker_);
 }
 
 }  // namespace holdfast::client

@@ -69,6 +69,7 @@ struct MemberConfig {
   std::vector<std::string> advertise_peer_urls;
   std::vector<std::string> advertise_client_urls;
   bool strict_reconfig_check = true;
+  bool has_peer_port = true;  // false with --listen-peer-urls=none
   bool force_new_cluster = false;
   int max_learners = 1;
   bool learner_serves_clients = false;

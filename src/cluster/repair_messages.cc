@@ -96,6 +96,17 @@ bool decode_log_field(const wire::Field& field, RepairResponse& response) {
 
 }  // namespace
 
+std::string_view name(RepairRequest::Kind kind) {
+  constexpr std::string_view kNames[] = {"records", "snapshot", "snapshot piece", "records", "summary", "entries"};
+  return kNames[static_cast<size_t>(kind)];
+}
+
+absl::Status check_requester(RepairRequest::Kind kind, RepairRequester requester) {
+  if (kind == RepairRequest::Kind::summary || (!requester.is_donor && (requester.is_member || requester.may_be_new)))
+    return absl::OkStatus();
+  return absl::PermissionDeniedError("repair data is sent only to the other members of the cluster");
+}
+
 std::string encode(const RepairRequest& request) {
   std::string bytes;
   wire::Writer writer(bytes);

@@ -61,6 +61,18 @@ struct RepairResponse {
   wal::LogFragments fragments = {};  // for Kind::entries
 };
 
+std::string_view name(RepairRequest::Kind kind);
+
+// What a donor knows about the member that a request names.
+struct RepairRequester {
+  bool is_donor;   // it has the donor's own ID
+  bool is_member;  // in the donor's configuration
+  // The donor has peers but no leader. It may lack the entry that added the requester, and have the only intact copy.
+  bool may_be_new;
+};
+// Returns PermissionDenied unless the donor may serve the request (docs/decisions/0124). A summary contains no data.
+absl::Status check_requester(RepairRequest::Kind kind, RepairRequester requester);
+
 std::string encode(const RepairRequest& request);
 std::string encode(const RepairResponse& response);
 // Both return nothing for a malformed message.

@@ -52,6 +52,11 @@ std::optional<Rank> rank_of(const SuccessorCandidate& candidate, StepDownReason 
 
 }  // namespace
 
+std::string_view name(StepDownReason reason) {
+  constexpr std::string_view kNames[] = {"shutdown", "slow disk", "full disk", "corruption", "priority 0", "removal"};
+  return kNames[static_cast<size_t>(reason)];
+}
+
 MemberId choose_successor(StepDownReason reason, Index applied, std::span<const SuccessorCandidate> candidates) {
   MemberId best;
   std::optional<Rank> best_rank;

@@ -23,6 +23,7 @@ enum class StepDownReason : uint8_t {
   zero_priority,  // --leader-priority=0
   removal,        // --members-file no longer lists the leader
 };
+std::string_view name(StepDownReason reason);
 
 // A voter that is connected to the leader.
 struct SuccessorCandidate {

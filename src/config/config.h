@@ -37,6 +37,8 @@ struct TlsFiles {
   std::string crl_file;
   std::vector<std::string> allowed_cns;
   std::vector<std::string> allowed_hostnames;
+  std::vector<std::string> allowed_uris;  // peer side only
+  std::string user_uri_prefix;            // client side only
   bool client_cert_auth = false;
   bool skip_client_san_verification = false;  // peer side only
   bool auto_tls = false;
@@ -97,7 +99,7 @@ struct ServerConfig {
   uint64_t heartbeat_interval_ms = 0;
   uint64_t election_timeout_ms = 0;
   bool initial_election_tick_advance = false;
-  std::vector<Url> listen_peer_urls;
+  std::vector<Url> listen_peer_urls;  // empty for "none"
   std::vector<Url> listen_client_urls;
   std::vector<Url> listen_client_http_urls;
   std::vector<Url> listen_metrics_urls;
@@ -157,7 +159,8 @@ struct ServerConfig {
   std::string auth_token;
   uint64_t bcrypt_cost = 0;
   uint64_t auth_token_ttl_seconds = 0;
-  std::string audit_log;
+  std::string audit_log, audit_key_log;
+  std::vector<std::string> audit_read_prefixes, audit_write_prefixes;
   std::string audit_log_rotation_json;
 
   // Monitoring and logging

@@ -60,7 +60,7 @@ const ServerFlag kFlags[] = {
     {"initial-election-tick-advance", at<&C::initial_election_tick_advance>, "true", "", built, member, "",
      "Shorten the wait for the first election after a start."},
     {"listen-peer-urls", at<&C::listen_peer_urls>, "http://localhost:2380", "", built, member, "",
-     "URLs on which to listen for other members."},
+     "URLs on which to listen for other members. With none, a single member has no peer port; etcd has no such value."},
     {"listen-client-urls", at<&C::listen_client_urls>, "http://localhost:2379", "", built, member, "",
      "URLs on which to listen for clients: gRPC, and also HTTP unless --listen-client-http-urls is set."},
     {"listen-client-http-urls", at<&C::listen_client_http_urls>, "", "", built, member, "",
@@ -220,6 +220,10 @@ const ServerFlag kFlags[] = {
     {"client-cert-allowed-hostname", OrderedTexts{at<&C::client_tls, &T::allowed_hostnames>}, "", "", built, security,
      "client-transport-security/allowed-hostname",
      "Accept only client certificates that contain one of these host names."},
+    {"client-cert-user-uri-prefix", at<&C::client_tls, &T::user_uri_prefix>, "", "", built, security,
+     "client-transport-security/user-uri-prefix",
+     "Use a client certificate's URI SAN as its user name if it has this prefix, such as spiffe://example.org/. A "
+     "certificate with another URI names no user. etcd has no such flag."},
     {"auto-tls", at<&C::client_tls, &T::auto_tls>, "false", "", built, security, "client-transport-security/auto-tls",
      "Use a generated, self-signed certificate on the client port."},
     {"peer-cert-file", at<&C::peer_tls, &T::cert_file>, "", "", built, security, "peer-transport-security/cert-file",
@@ -242,6 +246,10 @@ const ServerFlag kFlags[] = {
     {"peer-cert-allowed-hostname", OrderedTexts{at<&C::peer_tls, &T::allowed_hostnames>}, "", "", built, security,
      "peer-transport-security/allowed-hostname",
      "Accept only member certificates that contain one of these host names."},
+    {"peer-cert-allowed-uri", OrderedTexts{at<&C::peer_tls, &T::allowed_uris>}, "", "", built, security,
+     "peer-transport-security/allowed-uri",
+     "Accept only member certificates whose URI SAN is one of these, such as a SPIFFE ID. They then need no host name. "
+     "etcd has no such flag."},
     {"peer-auto-tls", at<&C::peer_tls, &T::auto_tls>, "false", "", built, security, "peer-transport-security/auto-tls",
      "Use a generated, self-signed certificate on the peer port."},
     {"peer-skip-client-san-verification", at<&C::peer_tls, &T::skip_client_san_verification>, "false", "", built,
@@ -266,8 +274,15 @@ const ServerFlag kFlags[] = {
     {"bcrypt-cost", at<&C::bcrypt_cost>, "10", "", built, auth, "", "Cost of hashing a password, 4 to 31."},
     {"auth-token-ttl", at<&C::auth_token_ttl_seconds>, "300", "s", built, auth, "", "Lifetime of a simple token."},
     {"audit-log", at<&C::audit_log>, "", "", built, auth, "",
-     "File for one JSON line about each change of users, roles, members and alarms, each download of the database and "
-     "each refused request. etcd has no such flag."},
+     "File that records logins, refusals, administrative changes, downloads of the database and automatic actions, as "
+     "JSON lines. etcd has no such flag."},
+    {"audit-key-log", at<&C::audit_key_log>, "", "", built, auth, "",
+     "File that records who accessed keys under the audited prefixes. It needs --audit-log, and rotates like it. etcd "
+     "has no such flag."},
+    {"audit-read-prefixes", SortedTexts{at<&C::audit_read_prefixes>}, "", "", built, auth, "",
+     "Key prefixes whose reads and watches --audit-key-log records, without values. etcd has no such flag."},
+    {"audit-write-prefixes", SortedTexts{at<&C::audit_write_prefixes>}, "", "", built, auth, "",
+     "Key prefixes whose writes and deletions --audit-key-log records, without values. etcd has no such flag."},
     {"audit-log-rotation-json", at<&C::audit_log_rotation_json>, R"({"maxsize": 100, "maxbackups": 10})", "", built,
      auth, "", "Rotation of the audit log, in the form of --log-rotation-config-json. etcd has no such flag."},
 

@@ -249,6 +249,10 @@ const ServerFlag* find_flag(std::string_view name) {
 }
 
 absl::Status set_from_text(const ServerFlag& flag, std::string_view text, ServerConfig& config) {
+  if (flag.name == "listen-peer-urls" && text == "none") {
+    config.listen_peer_urls.clear();
+    return absl::OkStatus();
+  }
   return std::visit(
       Overloaded{[&](bool& (*get)(ServerConfig&)) { return assign(get(config), parse_go_bool(text)); },
                  [&](uint32_t& (*get)(ServerConfig&)) { return set_uint32(get(config), text); },
@@ -276,6 +280,7 @@ absl::Status set_from_text(const ServerFlag& flag, std::string_view text, Server
 }
 
 std::string value_text(const ServerFlag& flag, const ServerConfig& config) {
+  if (flag.name == "listen-peer-urls" && config.listen_peer_urls.empty()) return "none";
   ServerConfig& c =
       const_cast<ServerConfig&>(config);  // the accessors need a non-const ServerConfig; nothing is written
   return std::visit(

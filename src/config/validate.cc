@@ -150,6 +150,9 @@ absl::Status check_bootstrap(ServerConfig& config) {
     return refuse("--members-file needs --initial-cluster-state=auto");
   if (!config.members_file.empty() && config.explicitly_set.contains("initial-cluster"))
     return refuse("--members-file and --initial-cluster can't both be set");
+  if (config.listen_peer_urls.empty() && (state != "new" || config.initial_cluster.find(',') != std::string::npos ||
+                                          !discovery.srv_domain.empty() || !discovery.endpoints.empty()))
+    return refuse("--listen-peer-urls=none is only for a single member with --initial-cluster-state=new");
   const int ways = static_cast<int>(!config.initial_cluster.empty()) + static_cast<int>(!discovery.srv_domain.empty()) +
                    static_cast<int>(!discovery.endpoints.empty());
   if (ways > 1)
@@ -165,6 +168,27 @@ absl::Status check_bootstrap(ServerConfig& config) {
       }))
     return refuse("--discovery-endpoints must not contain a user; use --discovery-user and --discovery-password");
   return absl::OkStatus();
+}
+
+// A setting that protects or records something must not be silently ineffective.
+absl::Status check_access(ServerConfig& config) {
+  for (auto* list : {&config.audit_read_prefixes, &config.audit_write_prefixes, &config.peer_tls.allowed_uris})
+    std::erase(*list, "");
+  if (config.audit_key_log.empty() != (config.audit_read_prefixes.empty() && config.audit_write_prefixes.empty()))
+    return refuse("set --audit-key-log together with --audit-read-prefixes or --audit-write-prefixes");
+  if (!config.audit_key_log.empty() && (config.audit_log.empty() || config.audit_log == config.audit_key_log))
+    return refuse("--audit-key-log needs --audit-log, with another file");
+  if (const TlsFiles& peer = config.peer_tls;
+      !peer.allowed_uris.empty() &&
+      (peer.empty() || peer.trusted_ca_file.empty() || !std::ranges::all_of(config.listen_peer_urls, &Url::is_tls)))
+    return refuse(
+        "--peer-cert-allowed-uri needs --peer-cert-file, --peer-trusted-ca-file and https in --listen-peer-urls");
+  const std::string& prefix = config.client_tls.user_uri_prefix;
+  if (prefix.empty()) return absl::OkStatus();
+  if (split_url(prefix).scheme.empty() || !prefix.ends_with('/'))
+    return refuse("--client-cert-user-uri-prefix must have a scheme and end with a slash, as in spiffe://example.org/");
+  return config.client_tls.client_cert_auth ? absl::OkStatus()
+                                            : refuse("--client-cert-user-uri-prefix needs --client-cert-auth");
 }
 
 absl::Status check_timing(const ServerConfig& config) {
@@ -335,6 +359,7 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   if (config.io_threads > kIoThreadsMax)
     return refuse(fmt::format("--io-threads must be at most {} (set to {})", kIoThreadsMax, config.io_threads));
   RETURN_IF_ERROR(check_backup(config));
+  RETURN_IF_ERROR(check_access(config));
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
   if (auto status = validate_tls(config); !status.ok()) return status;

@@ -184,8 +184,8 @@ void ApplyOwner::apply_normal(const raft::Entry& entry) {
     return;
   }
   coverage_probe<"consensus.quota_exceeded_in_apply">();
-  parts_.log.warn("message exceeded backend quota; raising alarm",
-                  {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
+  parts_.log.audited(Audited::alarm, LogLevel::warn, "message exceeded backend quota; raising alarm",
+                     {{"quota-size-bytes", parts_.machine.quota().limit_bytes()}});
   unanswered_.push_back(id);
   raise_no_space_(
       [waits = &parts_.waits, id, result = std::move(result)]() mutable { waits->trigger(id, std::move(result)); });

@@ -38,8 +38,13 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
   if (cluster->is_removed(request->member)) return on_response(error(EtcdError::member_not_found));
   if (const Fence fence = parts_.member.fence(); fence != Fence::none && fence != Fence::lost_entries)
     return on_response(make_status(absl::StatusCode::kUnavailable, describe(fence)));
+  const cluster::RepairRequester requester{.is_donor = request->member == parts_.member.member_id(),
+                                           .is_member = cluster->find(request->member) != nullptr,
+                                           .may_be_new = cluster->members().size() != 1 && !parts_.member.leader()};
+  if (absl::Status status = cluster::check_requester(request->kind, requester); !status.ok())
+    return on_response(std::move(status));
   // This member may lag. Those that it doesn't know yet share one request and one snapshot.
-  if (cluster->find(request->member) == nullptr) request->member = {};
+  if (!requester.is_member) request->member = {};
   if (!begin_request(request->member))
     return on_response(absl::UnavailableError("an earlier request isn't answered yet"));
   Done done = [this, member = request->member,

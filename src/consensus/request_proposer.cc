@@ -59,6 +59,8 @@ template <class Announce>
   }
   metrics_.on_proposed();
   if (options_.auditor != nullptr && api::is_audited_change(command)) options_.auditor->on_proposed(id, context);
+  if (options_.auditor != nullptr && command == api::Command::lease_revoke)
+    options_.auditor->on_revocation_proposed(id, context);
   waits_.add(id, std::move(waiter));
   announce(id);
   raft_.post_proposal(id, std::move(data), context.only_as_leader, context.reply_on);

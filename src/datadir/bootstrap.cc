@@ -235,10 +235,10 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
   const auto uncommitted = std::find_if(entries.begin(), entries.end(),
                                         [&](const raft::Entry& entry) { return entry.index > state.commit; });
   if (uncommitted != entries.end())
-    logger.info("discarding uncommitted WAL entries",
-                {{"entry-index", uncommitted->index},
-                 {"commit-index-from-wal", state.commit},
-                 {"number-of-discarded-entries", static_cast<int64_t>(entries.end() - uncommitted)}});
+    logger.audited(Audited::deletion, LogLevel::info, "discarding uncommitted WAL entries",
+                   {{"entry-index", uncommitted->index},
+                    {"commit-index-from-wal", state.commit},
+                    {"number-of-discarded-entries", static_cast<int64_t>(entries.end() - uncommitted)}});
   entries.erase(uncommitted, entries.end());
 
   const std::set<MemberId> ids = members_of(conf_state, entries);
@@ -260,10 +260,11 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
     entries.insert(entries.end(), forced.begin(), forced.end());
     state.commit = entries.back().index;
   }
-  logger.info("forcing restart member", {{"cluster-id", log.cluster},
-                                         {"local-member-id", log.member},
-                                         {"wal-commit-index", commit_by_log},
-                                         {"commit-index", state.commit}});
+  logger.audited(Audited::membership, LogLevel::info, "forcing restart member",
+                 {{"cluster-id", log.cluster},
+                  {"local-member-id", log.member},
+                  {"wal-commit-index", commit_by_log},
+                  {"commit-index", state.commit}});
   return absl::OkStatus();
 }
 
@@ -335,8 +336,8 @@ absl::Status defragment_at_start(backend::Engine& engine, uint64_t threshold_byt
   const backend::EngineSizes sizes = engine.sizes();
   const auto freeable = static_cast<uint64_t>(sizes.file_bytes - sizes.in_use_bytes);
   if (freeable >= threshold_bytes) {
-    log.info("defragmenting",
-             {{"current-db-size-bytes", sizes.file_bytes}, {"current-db-size-in-use-bytes", sizes.in_use_bytes}});
+    log.audited(Audited::defragmentation, LogLevel::info, "defragmenting",
+                {{"current-db-size-bytes", sizes.file_bytes}, {"current-db-size-in-use-bytes", sizes.in_use_bytes}});
     absl::Status status = engine.defragment();
     if (!absl::IsResourceExhausted(status)) return status;
     log.warn("failed to defragment", {{"error", message(status)}});

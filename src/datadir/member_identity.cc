@@ -178,7 +178,7 @@ absl::Status discard_unfinished_restore(const wal::WalEnvironment& environment, 
         fmt::format("a restore was interrupted ({}), but the data there may not be its own; move it away",
                     marker_path(config, Marker::restoring)));
   coverage_probe<"datadir.unfinished_restore_deleted">();
-  environment.logger.warn("deleting what an interrupted restore has left");
+  environment.logger.audited(Audited::deletion, LogLevel::warn, "deleting what an interrupted restore has left");
   for (const std::string& directory : {config.wal_path(), config.snap_dir()})
     RETURN_IF_ERROR(remove_member_files(files, directory));
   RETURN_IF_ERROR(set_marker(files, config, Marker::restored_alone, false));

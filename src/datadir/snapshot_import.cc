@@ -156,7 +156,8 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   const absl::Status imported =
       import_received_snapshot(files, path, *whole, **successor, [] { return false; }, log, config.thresholds);
   if (backend::is_corruption(imported)) {
-    log.error("deleting a received snapshot that is corrupt", {{"path", path}, {"error", message(imported)}});
+    log.audited(Audited::deletion, LogLevel::error, "deleting a received snapshot that is corrupt",
+                {{"path", path}, {"error", message(imported)}});
     files.remove(path).IgnoreError();  // the next start tries again
     successor->reset();
     backend::remove_imports(files, config.backend_path());

@@ -163,8 +163,8 @@ absl::Status check_space(env::FileSystem& files, const std::string& directory, u
 // Step 1.
 absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                      backend::Engine& engine) {
-  environment.logger.info("taking over a data directory of etcd",
-                          {{"data-dir", config.data_dir}, {"path", data.source}});
+  environment.logger.audited(Audited::restore, LogLevel::info, "taking over a data directory of etcd",
+                             {{"data-dir", config.data_dir}, {"path", data.source}});
   const auto successor = engine.make_successor();
   if (!successor.ok()) return successor.status();
   // Members before 3.5 don't store the term.
@@ -189,8 +189,9 @@ absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, 
   if (*applied != Index(0)) return false;
   const std::string aside = config.backend_path() + ".empty";
   RETURN_IF_ERROR(env::rename_durably(environment.files, config.backend_path(), aside));
-  environment.logger.warn("an etcd was started on this data directory and left an empty database, which is not used",
-                          {{"data-dir", config.data_dir}, {"renamed-to", aside}});
+  environment.logger.audited(Audited::deletion, LogLevel::warn,
+                             "an etcd was started on this data directory and left an empty database, which is not used",
+                             {{"data-dir", config.data_dir}, {"renamed-to", aside}});
   return true;
 }
 

@@ -282,7 +282,7 @@ class ClusterChecks {
       });
       const bool was_queried = member->hash || !member->hash_error.ok();  // not by the console
       if (was_queried && comparable.size() < 2)
-        add(Severity::unknown, "not-examined",
+        add(is_only_monitored(*member) ? Severity::note : Severity::unknown, "not-examined",
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
                         member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
             "A difference between members may have gone unnoticed.",
@@ -302,11 +302,17 @@ class ClusterChecks {
           fmt::format("The members have different hashes of passwords: {}.", list_groups(state.passwords)),
           "That is harmless for passwords that were set under etcd 3.4. Otherwise, logins depend on the member.",
           fmt::format("Set the password of each user again, with the command `{} user passwd`.", command_.program));
+    if (std::ranges::any_of(cluster_.members, is_only_monitored)) return;  // noted above
     if (!state.left_out.empty() || !state.unsettled.empty())
       add(Severity::unknown, "not-examined",
           "Users, roles, leases, members and alarms couldn't be compared on all members.",
           "A difference between members may have gone unnoticed.",
           fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare")));
+  }
+
+  // True if the doctor runs with the role holdfast:monitor, which deliberately excludes hashes.
+  static bool is_only_monitored(const MemberReport& member) {
+    return absl::IsPermissionDenied(member.hash_error) && !member.inspection.version().empty();
   }
 
   void check_old_etcds() {
@@ -593,7 +599,7 @@ class ClusterChecks {
         fmt::format("{} wasn't examined completely: {}.", member.name(), cause_of(member.inspection_error)),
         fmt::format("Its data, disk, clients and peer certificates weren't checked.{}",
                     hangs ? " Its disk may hang." : ""),
-        refused ? "Run the doctor again with --user=root."
+        refused ? "Run the doctor again with --user=root, or as a user with the role holdfast:monitor."
                 : fmt::format("Run {}.", command_("doctor --command-timeout=1m")));
   }
 

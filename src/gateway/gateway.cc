@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "absl/strings/str_split.h"
+#include "api/routes.h"
 #include "base/check.h"
 #include "base/errors.h"
 #include "fmt/format.h"
@@ -15,72 +17,6 @@
 #include "v3lock.pb.h"
 
 namespace holdfast::gateway {
-
-// Maps the JSON gateway's paths to gRPC methods, with the same paths as etcd (GW-02..05).
-struct GatewayPath {
-  const char* path;  // below /v3/
-  const char* service;
-  const char* method;
-};
-
-inline constexpr GatewayPath kGatewayPaths[] = {
-    {"kv/range", "etcdserverpb.KV", "Range"},
-    {"kv/put", "etcdserverpb.KV", "Put"},
-    {"kv/deleterange", "etcdserverpb.KV", "DeleteRange"},
-    {"kv/txn", "etcdserverpb.KV", "Txn"},
-    {"kv/compaction", "etcdserverpb.KV", "Compact"},
-    {"watch", "etcdserverpb.Watch", "Watch"},
-    {"lease/grant", "etcdserverpb.Lease", "LeaseGrant"},
-    {"lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"},
-    {"kv/lease/revoke", "etcdserverpb.Lease", "LeaseRevoke"},
-    {"lease/keepalive", "etcdserverpb.Lease", "LeaseKeepAlive"},
-    {"lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"},
-    {"kv/lease/timetolive", "etcdserverpb.Lease", "LeaseTimeToLive"},
-    {"lease/leases", "etcdserverpb.Lease", "LeaseLeases"},
-    {"kv/lease/leases", "etcdserverpb.Lease", "LeaseLeases"},
-    {"cluster/member/add", "etcdserverpb.Cluster", "MemberAdd"},
-    {"cluster/member/remove", "etcdserverpb.Cluster", "MemberRemove"},
-    {"cluster/member/update", "etcdserverpb.Cluster", "MemberUpdate"},
-    {"cluster/member/list", "etcdserverpb.Cluster", "MemberList"},
-    {"cluster/member/promote", "etcdserverpb.Cluster", "MemberPromote"},
-    {"maintenance/alarm", "etcdserverpb.Maintenance", "Alarm"},
-    {"maintenance/status", "etcdserverpb.Maintenance", "Status"},
-    {"maintenance/defragment", "etcdserverpb.Maintenance", "Defragment"},
-    {"maintenance/hash", "etcdserverpb.Maintenance", "Hash"},
-    {"maintenance/hashkv", "etcdserverpb.Maintenance", "HashKV"},
-    {"maintenance/snapshot", "etcdserverpb.Maintenance", "Snapshot"},
-    {"maintenance/transfer-leadership", "etcdserverpb.Maintenance", "MoveLeader"},
-    {"maintenance/downgrade", "etcdserverpb.Maintenance", "Downgrade"},
-    {"auth/enable", "etcdserverpb.Auth", "AuthEnable"},
-    {"auth/disable", "etcdserverpb.Auth", "AuthDisable"},
-    {"auth/status", "etcdserverpb.Auth", "AuthStatus"},
-    {"auth/authenticate", "etcdserverpb.Auth", "Authenticate"},
-    {"auth/user/add", "etcdserverpb.Auth", "UserAdd"},
-    {"auth/user/get", "etcdserverpb.Auth", "UserGet"},
-    {"auth/user/list", "etcdserverpb.Auth", "UserList"},
-    {"auth/user/delete", "etcdserverpb.Auth", "UserDelete"},
-    {"auth/user/changepw", "etcdserverpb.Auth", "UserChangePassword"},
-    {"auth/user/grant", "etcdserverpb.Auth", "UserGrantRole"},
-    {"auth/user/revoke", "etcdserverpb.Auth", "UserRevokeRole"},
-    {"auth/role/add", "etcdserverpb.Auth", "RoleAdd"},
-    {"auth/role/get", "etcdserverpb.Auth", "RoleGet"},
-    {"auth/role/list", "etcdserverpb.Auth", "RoleList"},
-    {"auth/role/delete", "etcdserverpb.Auth", "RoleDelete"},
-    {"auth/role/grant", "etcdserverpb.Auth", "RoleGrantPermission"},
-    {"auth/role/revoke", "etcdserverpb.Auth", "RoleRevokePermission"},
-    {"lock/lock", "v3lockpb.Lock", "Lock"},
-    {"lock/unlock", "v3lockpb.Lock", "Unlock"},
-    {"election/campaign", "v3electionpb.Election", "Campaign"},
-    {"election/proclaim", "v3electionpb.Election", "Proclaim"},
-    {"election/leader", "v3electionpb.Election", "Leader"},
-    {"election/observe", "v3electionpb.Election", "Observe"},
-    {"election/resign", "v3electionpb.Election", "Resign"},
-    {"holdfast/overview", "holdfastpb.Monitor", "Overview"},
-    {"holdfast/top", "holdfastpb.Monitor", "Top"},
-    {"holdfast/usage", "holdfastpb.Monitor", "Usage"},
-    {"holdfast/history", "holdfastpb.Monitor", "History"},
-    {"holdfast/decode", "holdfastpb.Monitor", "Decode"},
-};
 
 namespace {
 
@@ -103,7 +39,12 @@ Gateway::Gateway(const grpc::GrpcServer& server, Logger& log, Options options)
   (void)holdfastpb::TopRequest::descriptor();
   (void)v3lockpb::LockRequest::descriptor();
   (void)v3electionpb::LeaderRequest::descriptor();
-  for (const GatewayPath& path : kGatewayPaths) add(fmt::format("/v3/{}", path.path), path.service, path.method);
+  for (const api::Route& route : api::kRoutes) {
+    if (route.json_paths.empty()) continue;
+    const size_t slash = route.path.rfind('/');
+    for (const std::string& path : std::vector<std::string>(absl::StrSplit(std::string(route.json_paths), ' ')))
+      add(fmt::format("/v3/{}", path), route.path.substr(1, slash - 1), route.path.substr(slash + 1));
+  }
 }
 
 Gateway::~Gateway() = default;

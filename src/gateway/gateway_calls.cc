@@ -74,7 +74,6 @@ absl::StatusOr<grpc::LocalCall::Request> local_request(const Gateway::Route& rou
   auto caller = std::make_shared<tls::PeerInfo>(peer);  // only the call shares it
   // The gateway calls with its own identity: a client's certificate isn't passed on (GW-12, TRP-31).
   caller->certificate_verified = false;
-  caller->common_name.clear();
   call.peer = std::move(caller);
   return call;
 }

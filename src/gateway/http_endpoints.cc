@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "api/routes.h"
 #include "base/text.h"
 #include "fmt/format.h"
 #include "grpc/grpc_request_head.h"
@@ -9,6 +10,7 @@
 #include "http/http_replies.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
+#include "rpc/call_gate.h"
 
 namespace holdfast::gateway {
 
@@ -71,7 +73,7 @@ bool HttpEndpoints::host_is_allowed(const http::HttpExchange& exchange) const {
 
 bool HttpEndpoints::expects_common_name(const std::string& path, const http::HttpExchange& exchange) const {
   return path.starts_with("/v3/") && parts_.gateway != nullptr && exchange.peer().certificate_verified &&
-         !exchange.peer().common_name.empty() && options_.common_names_are_users && options_.common_names_are_users();
+         !exchange.peer().identity.empty() && options_.common_names_are_users && options_.common_names_are_users();
 }
 
 http::HttpFields HttpEndpoints::cors_fields(const http::HttpRequest& request) const {
@@ -126,11 +128,12 @@ void HttpEndpoints::route(const std::string& path, http::HttpExchangeRef exchang
                                     : reply.error(refusal->status, refusal->text);
   // Like Go's mux, redirect to the path with a trailing slash.
   if (on_client_port && parts_.gateway != nullptr && path == "/v3") return http::redirect(reply, "/v3/");
+  if (api::find_route(on_client_port ? api::kClientPort : api::kMetricsPort, path) == nullptr) return reply.not_found();
   if (path == "/metrics") return serve_metrics(reply);
   if (options_.profiles && (path + "/").starts_with("/debug/pprof/")) return options_.profiles(path, reply);
   if (health_.handle(path, reply)) return;
-  if (on_client_port && path == "/version") return serve_version(reply);
-  if (on_client_port && path == "/debug/vars") return serve_debug_vars(reply);
+  if (path == "/version") return serve_version(reply);
+  if (path == "/debug/vars") return serve_debug_vars(reply);
   reply.not_found();
 }
 
@@ -146,7 +149,8 @@ void HttpEndpoints::serve_version(const http::HttpReply& reply) {
 
 void HttpEndpoints::serve_metrics(const http::HttpReply& reply) {
   scrapes_in_flight_.add(1);
-  std::string text = parts_.metrics_text ? parts_.metrics_text() : std::string();
+  const bool is_proxied = reply.request().field(rpc::kProxiedField).has_value();
+  std::string text = parts_.metrics_text ? parts_.metrics_text(is_proxied) : std::string();
   scrapes_in_flight_.add(-1);
   scrapes_.increment();
   http::HttpFields fields = {{"Content-Type", "text/plain; version=0.0.4; charset=utf-8; escaping=underscores"}};

@@ -46,9 +46,10 @@ class HttpEndpoints : public http::HttpHandler {
     server::V3Server& v3;
     env::Metrics& metrics;
     Logger& log;
-    std::function<std::string()> metrics_text;  // Prometheus text; called on I/O threads
-    std::vector<DebugVar> debug_vars;           // in addition to raft.status
-    const Gateway* gateway = nullptr;           // null: paths below /v3/ get 404
+    // Returns Prometheus text; called on I/O threads. `is_proxied`: the gRPC proxy passes it on to unknown readers.
+    std::function<std::string(bool is_proxied)> metrics_text;
+    std::vector<DebugVar> debug_vars;  // in addition to raft.status
+    const Gateway* gateway = nullptr;  // null: paths below /v3/ get 404
   };
   HttpEndpoints(Parts parts, Options options);
 

@@ -134,6 +134,7 @@ class Call : public limits::Requester {
   limits::StopReason stop_reason() const final;
   limits::ClientId client_id() const final { return peer_->id; }
   std::string_view address() const final { return peer_->address; }
+  std::string_view certificate_name() const final { return peer_->identity; }
   size_t request_bytes() const override { return fields_.text.size(); }
 
   // Why the call was cancelled: CANCELLED "context canceled" or DEADLINE_EXCEEDED "context deadline exceeded"; OK if it

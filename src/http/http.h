@@ -63,6 +63,7 @@ class HttpExchange final : public limits::Requester {
   }
   limits::ClientId client_id() const override { return peer_->id; }
   std::string_view address() const override { return peer_->address; }
+  std::string_view certificate_name() const override { return peer_->identity; }
   size_t request_bytes() const override;
   // `hook` runs once if the client disconnects before the response is complete.
   void on_cancel(Task hook);

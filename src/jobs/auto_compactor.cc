@@ -53,8 +53,8 @@ void AutoCompactor::step_periodic() {
   const Revision revision = samples_.front();
   if (parts_.executor.now() - last_success_ < wait_ || revision == last_) return;
   wait_ = compact_interval_;
-  parts_.log.info("starting auto periodic compaction",
-                  {{"revision", revision}, {"compact-period", env::in_seconds(options_.period)}});
+  parts_.log.audited(Audited::compaction, LogLevel::info, "starting auto periodic compaction",
+                     {{"revision", revision}, {"compact-period", env::in_seconds(options_.period)}});
   compact(revision);
 }
 
@@ -62,8 +62,8 @@ void AutoCompactor::step_revision() {
   if (compacting_ || !parts_.is_leader()) return;
   const Revision revision(parts_.current_revision().value - options_.revisions);
   if (revision <= Revision(0) || revision == last_) return;
-  parts_.log.info("starting auto revision compaction",
-                  {{"revision", revision}, {"revision-compaction-retention", options_.revisions}});
+  parts_.log.audited(Audited::compaction, LogLevel::info, "starting auto revision compaction",
+                     {{"revision", revision}, {"revision-compaction-retention", options_.revisions}});
   compact(revision);
 }
 

@@ -253,7 +253,8 @@ void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
   measure_learners(input);
   const cluster::MembershipStep step = cluster::plan_next_step(std::move(input));
   if (step.action == cluster::MembershipStep::Action::none) return;
-  parts_.environment.log.info("asking for leadership, to change the members", {{"reason", step.reason}});
+  parts_.environment.log.audited(Audited::leadership, LogLevel::info, "asking for leadership, to change the members",
+                                 {{"reason", step.reason}});
   next_takeover_ = parts_.executor.now() + kTakeoverPause;
   parts_.request_leadership();
 }
@@ -261,8 +262,8 @@ void AutoMembership::take_over_if_needed(cluster::PlanInput input) {
 void AutoMembership::take(const cluster::MembershipStep& step) {
   is_busy_ = true;
   probe_.reset();
-  parts_.environment.log.info(
-      log_text(step.action),
+  parts_.environment.log.audited(
+      Audited::membership, LogLevel::info, log_text(step.action),
       {{"member-id", step.member.id}, {"peer-urls", step.member.peer_urls}, {"reason", step.reason}});
   const auto done = [this, action = step.action](const absl::Status& status) {
     is_busy_ = false;

@@ -237,10 +237,11 @@ void CorruptionMonitor::compare_data(const mvcc::HashResult& before, const PeerH
     for (const PeerHash& other : others) checked += other.hash.ok() ? 1 : 0;
     const std::vector<MemberId> off = members_off_the_log(parts_.member.member_id(), before, after, others);
     for (MemberId member : off)
-      parts_.log.warn("found hash mismatch", {{"member-id", member},
-                                              {"leader-revision", after.current_revision},
-                                              {"leader-compact-revision", after.compact_revision},
-                                              {"leader-hash", static_cast<uint64_t>(before.hash)}});
+      parts_.log.audited(Audited::alarm, LogLevel::warn, "found hash mismatch",
+                         {{"member-id", member},
+                          {"leader-revision", after.current_revision},
+                          {"leader-compact-revision", after.compact_revision},
+                          {"leader-hash", static_cast<uint64_t>(before.hash)}});
     // One alarm is enough to stop writes. The next check finds the other members.
     if (!off.empty()) report(off.front());
     parts_.log.info("finished peer corruption check", {{"number-of-peers-checked", checked}});
@@ -268,7 +269,9 @@ void CorruptionMonitor::check_orphaned_alarm() {
       if (verdict.kind != CompactionVerdict::Kind::equal)
         return parts_.log.warn("keeping the CORRUPT alarm of a former member until all members report the same hash",
                                about);
-      parts_.log.warn("clearing the CORRUPT alarm of a former member, because all members report the same hash", about);
+      parts_.log.audited(Audited::alarm, LogLevel::warn,
+                         "clearing the CORRUPT alarm of a former member, because all members report the same hash",
+                         about);
       clear_alarm(parts_.proposer, parts_.executor, owner, etcdserverpb::CORRUPT,
                   [](const absl::Status&) {});  // the next check retries
     });
@@ -322,11 +325,12 @@ bool CorruptionMonitor::check_compaction_hash(const mvcc::CompactionHash& own, c
       break;
   }
   for (MemberId member : verdict.corrupt) {
-    parts_.log.error("Detected compaction hash mismatch", {{"member-id", member},
-                                                           {"leader-id", parts_.member.member_id()},
-                                                           {"leader-revision", own.revision},
-                                                           {"leader-compact-revision", own.compact_revision},
-                                                           {"leader-hash", static_cast<uint64_t>(own.hash)}});
+    parts_.log.audited(Audited::alarm, LogLevel::error, "Detected compaction hash mismatch",
+                       {{"member-id", member},
+                        {"leader-id", parts_.member.member_id()},
+                        {"leader-revision", own.revision},
+                        {"leader-compact-revision", own.compact_revision},
+                        {"leader-hash", static_cast<uint64_t>(own.hash)}});
     report(member);
   }
   return true;

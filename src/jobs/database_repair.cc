@@ -176,7 +176,8 @@ void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records) {
   backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key] {
     if (!corruption.has_record(key)) {
       repaired_records_.add(static_cast<double>(count));
-      parts_.log.warn("repaired damaged records from another member", {{"records", static_cast<uint64_t>(count)}});
+      parts_.log.audited(Audited::repair, LogLevel::warn, "repaired damaged records from another member",
+                         {{"records", static_cast<uint64_t>(count)}});
     }
     parts_.executor.post([this] { fetch_records(); });
   });
@@ -205,7 +206,7 @@ void DatabaseRepair::on_rebuild_step(absl::StatusOr<backend::RebuildProgress> pr
   if (is_copying_) {
     if (!progress->is_done) return rebuild({});
     coverage_probe<"jobs.database_rebuilt">();
-    parts_.log.warn("rebuilt the corrupt database");
+    parts_.log.audited(Audited::repair, LogLevel::warn, "rebuilt the corrupt database");
     rebuilds_.increment();
     ++repetitions_;
     rebuilt_at_ = now;

@@ -116,7 +116,8 @@ void EmergencyCompactor::decide() {
   const env::Duration pause = has_space_again(largest_size(report), quota) ? kDiskStepInterval : kStepInterval;
   const int64_t revision = current - (current - oldest) / 2;
   logged_reason_ = kIsNotFull;  // the expected end
-  parts_.log.warn(
+  parts_.log.audited(
+      Audited::compaction, LogLevel::warn,
       "compacting, because history fills the database and Kubernetes can't compact during the NOSPACE alarm",
       {{"revision", revision},
        {"current-revision", current},

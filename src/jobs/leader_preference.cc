@@ -86,8 +86,9 @@ void LeaderPreference::take_over(const cluster::MemberStatus& self) {
     backoff_ = is_again ? std::min(2 * backoff_, kBackoffMax * options_.election_timeout) : least;
     last_request_ = now;
     coverage_probe<"jobs.preferred_member_takes_over">();
-    parts_.log.info("asking for leadership, because of a higher --leader-priority",
-                    {{"current-leader-member-id", self.leader}});
+    parts_.log.audited(Audited::leadership, LogLevel::info,
+                       "asking for leadership, because of a higher --leader-priority",
+                       {{"current-leader-member-id", self.leader}});
     parts_.request_leadership();
     pause(backoff_);
   });

@@ -76,12 +76,13 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   const MutexLock lock(mutex_);
   state_.file_error = message(parsed.status());
   if (!parsed.ok())
-    return parts_.log.error("--prefix-quotas-file can't be used; its last valid rules stay",
-                            {{"error", state_.file_error}});
+    return parts_.log.audited(Audited::setting, LogLevel::error,
+                              "--prefix-quotas-file can't be used; its last valid rules stay",
+                              {{"error", state_.file_error}});
   const auto former = std::exchange(state_.rules, std::make_shared<limits::PrefixRules>(*std::move(parsed)));
   if (former->digest() == state_.rules->digest()) return;
-  parts_.log.info("read the rules for prefixes",
-                  {{"rules", state_.rules->all().size()}, {"digest", state_.rules->digest()}});
+  parts_.log.audited(Audited::setting, LogLevel::info, "read the rules for prefixes",
+                     {{"rules", state_.rules->all().size()}, {"digest", state_.rules->digest()}});
   auto before = std::exchange(state_.by_pattern, {});
   for (const limits::PrefixRule& rule : state_.rules->all())
     state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;

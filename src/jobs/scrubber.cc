@@ -162,7 +162,8 @@ void Scrubber::find_wal_end() {
 }
 
 void Scrubber::on_corrupt_segment(uint64_t sequence, std::string_view error) {
-  parts_.environment.log.error("the WAL is corrupt; replacing the segment with a snapshot", {{"error", error}});
+  parts_.environment.log.audited(Audited::repair, LogLevel::error,
+                                 "the WAL is corrupt; replacing the segment with a snapshot", {{"error", error}});
   corrupt_segment_ = std::max(corrupt_segment_.value_or(0), sequence);
   corrupt_wal_.set(1);
 }

@@ -100,6 +100,7 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
 
 void SpaceMonitor::raise() {
   busy_ = true;
+  parts_.log.audited(Audited::alarm, LogLevel::warn, "a disk is full; raising the NOSPACE alarm");
   raise_alarm(parts_.proposer, parts_.executor, parts_.member.member_id(), etcdserverpb::NOSPACE,
               [this](const absl::Status&) { busy_ = false; });  // after an error, the next check tries again
 }
@@ -183,7 +184,8 @@ void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {
       if (alarm.type == apply::AlarmType::nospace && statuses.contains(alarm.member) && !statuses.at(alarm.member).ok())
         silent_owner_ = alarm.member;
     if (!silent_owner_ || silent_owner_ != before) return;
-    parts_.log.info("the member that has raised the NOSPACE alarm doesn't respond", {{"member-id", before}});
+    parts_.log.audited(Audited::alarm, LogLevel::info, "the member that has raised the NOSPACE alarm doesn't respond",
+                       {{"member-id", before}});
     clear_alarm(std::exchange(silent_owner_, {}));
   });
 }
@@ -194,7 +196,9 @@ void SpaceMonitor::clear_alarm(MemberId owner) {
   holdfast::jobs::clear_alarm(
       parts_.proposer, parts_.executor, owner, etcdserverpb::NOSPACE, [this, owner](const absl::Status& status) {
         busy_ = false;
-        if (status.ok()) parts_.log.info("cleared the NOSPACE alarm: there is room again", {{"member-id", owner}});
+        if (status.ok())
+          parts_.log.audited(Audited::alarm, LogLevel::info, "cleared the NOSPACE alarm: there is room again",
+                             {{"member-id", owner}});
       });
 }
 

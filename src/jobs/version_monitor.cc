@@ -94,8 +94,8 @@ void VersionMonitor::decide(const cluster::MemberVersions& versions) {
   const std::optional<Version>& version = *next;
   if (!version) return;
   if (const std::optional<Version> current = cluster->version())
-    parts_.log.info("updating cluster version using v3 API",
-                    {{"from", current->major_minor()}, {"to", version->major_minor()}});
+    parts_.log.audited(Audited::version, LogLevel::info, "updating cluster version using v3 API",
+                       {{"from", current->major_minor()}, {"to", version->major_minor()}});
   else
     parts_.log.info("setting up initial cluster version using v3 API", {{"cluster-version", version->major_minor()}});
   propose(*version);
@@ -157,7 +157,8 @@ void DowngradeMonitor::run() {
   parts_.query([this, target = *target](const cluster::MemberVersions& versions) {
     busy_ = false;
     if (stopped() || !all_run(versions, target)) return;
-    parts_.log.info("the cluster has been downgraded", {{"cluster-version", target.to_string()}});
+    parts_.log.audited(Audited::version, LogLevel::info, "the cluster has been downgraded",
+                       {{"cluster-version", target.to_string()}});
     end();
   });
 }

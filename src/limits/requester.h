@@ -30,6 +30,8 @@ class Requester {
   virtual ClientId client_id() const = 0;
   // For logs: "10.0.0.1:40312".
   virtual std::string_view address() const = 0;
+  // For the audit log: the name in the client's certificate, if any.
+  virtual std::string_view certificate_name() const { return {}; }
   // Returns the size of the request, which stays in memory until it completes, even if the client has disconnected. May
   // return 0 for a small request.
   virtual size_t request_bytes() const { return 0; }

@@ -64,14 +64,15 @@ absl::Status BackupRestore::prepare(backup::ShowProgress progress) {
   if (is_empty || repository.ok())
     RETURN_IF_ERROR(check_for_leftover_flags(is_empty ? backup::Manifest() : repository->manifest));
   if (is_empty && source_.choice == "if-any") {
-    log.warn("there is no backup; starting an empty cluster");
+    log.audited(Audited::restore, LogLevel::warn, "there is no backup; starting an empty cluster");
     return absl::OkStatus();
   }
   RETURN_IF_ERROR(repository.status());
   const backup::Catalog catalog = backup::read_catalog(source_.store, *repository);
   const auto timeline = backup::choose_timeline(catalog, choice->timeline, choice->target);
   RETURN_IF_ERROR(timeline.status());
-  log.warn("all members are empty; restoring the backup", {{"timeline", (*timeline)->info.name}});
+  log.audited(Audited::restore, LogLevel::warn, "all members are empty; restoring the backup",
+              {{"timeline", (*timeline)->info.name}});
 
   RETURN_IF_ERROR(files.create_directories(place_.directory));
   auto restored =
@@ -106,8 +107,8 @@ absl::Status BackupRestore::install(const membership::MemberRecord& self) {
   RETURN_IF_ERROR(recovery::create_cluster(place_.environment, config_, **engine, first_revision_, {self}));
   RETURN_IF_ERROR(datadir::set_marker(files, config_, datadir::Marker::restoring, false));
   coverage_probe<"member.backup_restored">();
-  place_.environment.logger.warn("restored the backup",
-                                 {{"restore-point", restored_->text()}, {"new-revision", first_revision_}});
+  place_.environment.logger.audited(Audited::restore, LogLevel::warn, "restored the backup",
+                                    {{"restore-point", restored_->text()}, {"new-revision", first_revision_}});
   return absl::OkStatus();
 }
 

@@ -84,9 +84,9 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                                                   .clock = dependencies.environment.clock,
                                                   .metrics = dependencies.environment.metrics,
                                                   .log = dependencies.environment.log},
-                 server::MembershipChanges::Options{dependencies.config.strict_reconfig_check,
-                                                    dependencies.config.request_timeout(),
-                                                    dependencies.config.election_timeout()}),
+                 server::MembershipChanges::Options{
+                     dependencies.config.strict_reconfig_check, dependencies.config.request_timeout(),
+                     dependencies.config.election_timeout(), dependencies.config.has_peer_port}),
       transfer(server::LeaderTransfer::Parts{.raft = *consensus.raft,
                                              .member = shared.view,
                                              .permissions = state.auth,

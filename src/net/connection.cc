@@ -166,7 +166,7 @@ void Connection::arm_handshake_timer() {
     if (!self) return;
     self->timer_ = 0;
     if (self->tls_) {
-      self->refuse(self->read_error("i/o timeout"));
+      self->refuse(self->read_error("i/o timeout"), TlsRefusal::Cause::network);
     } else {
       self->count_refused();
     }
@@ -178,7 +178,8 @@ void Connection::arm_handshake_timer() {
 void Connection::refuse(std::string error, TlsRefusal::Cause cause) {
   count_refused();
   tls_error_ = std::move(error);
-  if (on_refused_) on_refused_({peer_->address, tls_->server_name(), tls_->peer_names(), tls_error_, cause});
+  if (on_refused_)
+    on_refused_({peer_->address, tls_->server_name(), tls_->peer_names(), tls_error_, cause, peer_->id.host});
 }
 
 void Connection::replace_protocol(std::unique_ptr<Protocol> next, std::string bytes) {
@@ -218,7 +219,8 @@ void Connection::on_readable() {
     }
     if (size < 0) {
       if (in_handshake() && !failed_)
-        refuse(read_error("read: " + boost::system::error_code(errno, boost::system::system_category()).message()));
+        refuse(read_error("read: " + boost::system::error_code(errno, boost::system::system_category()).message()),
+               TlsRefusal::Cause::network);
       close_now();
       return;
     }

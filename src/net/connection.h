@@ -56,12 +56,17 @@ class Protocol {
 
 // Describes a connection that failed in the TLS handshake or in the certificate checks after it.
 struct TlsRefusal {
-  std::string peer;                                    // as PeerInfo::address
-  std::string server_name;                             // requested by the client
-  std::optional<tls::AlternativeNames> certificate;    // of the peer, if its chain was verified
-  std::string error;                                   // with Go's text
-  enum class Cause : uint8_t { end_of_input, other };  // the peer closed the connection, or a real error
+  std::string peer;                                  // as PeerInfo::address
+  std::string server_name;                           // requested by the client
+  std::optional<tls::AlternativeNames> certificate;  // of the peer, if its chain was verified
+  std::string error;                                 // with Go's text
+  enum class Cause : uint8_t {
+    end_of_input,
+    network,
+    other
+  };  // the peer closed the connection; a reset or timeout; TLS
   Cause cause = Cause::other;
+  limits::HostId host = {};
 };
 
 using StreamSocket = boost::asio::generic::stream_protocol::socket;

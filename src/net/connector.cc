@@ -24,9 +24,9 @@ void ClientLink::open(std::shared_ptr<void> owner, UniqueFunction<void(const abs
   });
 }
 
-// Creates the TLS context. With a file cache it does so for each connection, to notice replaced files.
+// Creates the TLS context. With a shared loader it does so for each connection, to notice replaced files.
 absl::Status ClientLink::prepare_tls() {
-  if (!server_.tls || (tls_ && !server_.tls->cache)) return absl::OkStatus();
+  if (!server_.tls || (tls_ && !server_.tls->loader)) return absl::OkStatus();
   auto tls = tls::TlsContext::for_client(*server_.tls);
   if (tls.ok()) tls_ = *std::move(tls);
   return tls.status();

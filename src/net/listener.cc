@@ -395,6 +395,8 @@ void Listener::Core::serve(size_t thread_index, StreamSocket socket,
 // The same fields as in etcd's embed/config_logging.go. Clients that only disconnect are logged at debug level.
 void Listener::Core::log_refusal(const TlsRefusal& refusal) {
   const LogLevel level = refusal.cause == TlsRefusal::Cause::end_of_input ? LogLevel::debug : LogLevel::warn;
+  if (options_.on_refusal && refusal.cause == TlsRefusal::Cause::other)
+    options_.on_refusal({.address = refusal.peer, .id = {refusal.host}}, refusal.error);
   if (options_.refusal_message.empty() || !log_.enabled(level)) return;
   std::vector<LogField> fields = {{"remote-addr", refusal.peer}, {"server-name", refusal.server_name}};
   if (refusal.certificate) {

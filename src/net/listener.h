@@ -49,7 +49,10 @@ struct ListenerOptions {
   // Limit for this listener's open connections. Further ones wait in the kernel's backlog. If 0, only the `connections`
   // quota applies or, without a quota, the process's file limit minus kReservedFiles.
   size_t max_connections = 0;
-  std::string refusal_message;                                     // log message when TLS rejects a client; empty: none
+  std::string refusal_message;  // log message when TLS rejects a client; empty: none
+  // Called on an I/O thread when TLS rejects a client. May be empty.
+  using OnRefusal = std::function<void(const tls::PeerInfo& client, std::string_view error)>;
+  OnRefusal on_refusal = {};
   env::Duration tls_handshake_timeout = std::chrono::seconds(10);  // TLS-08
   env::Duration tcp_keepalive = std::chrono::seconds(30);          // TLS-10
   // Closes a connection whose client accepts no output for this long (0: never).

@@ -60,7 +60,7 @@ void ProcessExit::die(std::string_view message) {
 
 void ProcessExit::restart(std::string_view message) {
   if (!start_again_) die(message);
-  logger_.error(message);
+  logger_.audited(Audited::restart, LogLevel::error, message);
   if (flush_) flush_();
   start_again_();
   _exit(1);

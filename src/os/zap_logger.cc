@@ -177,6 +177,7 @@ void ZapLogger::append(std::string line) {
 }
 
 void ZapLogger::flush() {
+  if (AuditSink* sink = audit_sink_) sink->wait_until_written();
   MutexLock lock(mutex_);
   const uint64_t goal = appended_;
   has_written_.wait_for(lock, kFlushTimeout, [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return written_ >= goal; });

@@ -72,7 +72,9 @@ class ZapLogger final : public Logger {
              int line) override;
   bool enabled(LogLevel level) const override { return level >= options_.level; }
 
-  // Waits until all lines logged so far are written, at most kFlushTimeout.
+  // `sink` gets the messages of audited(); null: nobody. It must exist while other threads log.
+  void set_audit_sink(AuditSink* sink) { audit_sink_ = sink; }
+  // Waits until all lines logged so far are written, at most kFlushTimeout. Also waits for the audit sink.
   void flush();
   // Returns the last whole lines that were written, at most kTailBytes.
   static constexpr size_t kTailBytes = 64 * 1024;
@@ -85,6 +87,7 @@ class ZapLogger final : public Logger {
   };
   static constexpr size_t kSampleSlots = 4096;
 
+  AuditSink* audit_sink() const override { return audit_sink_; }
   bool sampled_out(LogLevel level, std::string_view message, int64_t now_nanoseconds);
   std::string encode(LogLevel level, std::string_view message, const std::vector<LogField>& fields, const char* file,
                      int line, int64_t now_nanoseconds) const;
@@ -95,6 +98,7 @@ class ZapLogger final : public Logger {
   const env::Clock& clock_;
   const std::vector<std::unique_ptr<LogOutput>> outputs_;  // used by thread_ only
   const std::unique_ptr<std::array<SampleSlot, kSampleSlots>> samples_;
+  std::atomic<AuditSink*> audit_sink_ = nullptr;
 
   Mutex mutex_;
   CondVar has_lines_;

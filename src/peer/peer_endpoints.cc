@@ -6,6 +6,7 @@
 #include <utility>
 #include <vector>
 
+#include "api/routes.h"
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "http/http1_session.h"
@@ -84,9 +85,8 @@ constexpr env::Duration kDowngradeResponseMax = std::chrono::milliseconds(500);
 PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t posted_bytes_max)
     : transport_(transport), log_(log), raft_(transport, posted_bytes_max) {
   const auto raft = [this](http::HttpExchangeRef exchange) { raft_.handle(std::move(exchange)); };
-  add("/raft", raft);
-  add("/raft/", raft);
-  add(std::string(kStreamPrefix), raft);  // so that "/raft/stream" is redirected to it
+  for (const char* path : {"/raft", "/raft/probing", "/raft/snapshot"}) add(path, raft);
+  add(std::string(kStreamPrefix), raft);
   add("/members", [this](const http::HttpExchangeRef& e) { serve_members(e); });
   add("/version", [this](const http::HttpExchangeRef& e) { serve_version(e); });
   add("/downgrade/enabled", [this](http::HttpExchangeRef e) { serve_downgrade_enabled(std::move(e)); });
@@ -95,7 +95,10 @@ PeerEndpoints::PeerEndpoints(RaftTransport& transport, Logger& log, size_t poste
 
 void PeerEndpoints::use(const Parts& parts) { parts_.emplace(parts); }
 
-void PeerEndpoints::add(std::string path, Handler handler) { handlers_[std::move(path)] = std::move(handler); }
+void PeerEndpoints::add(std::string path, Handler handler) {
+  CHECK(api::find_route(api::kPeerPort, path) != nullptr, "{} has no row in api/routes.h", path);
+  handlers_[std::move(path)] = std::move(handler);
+}
 
 void PeerEndpoints::handle(http::HttpExchangeRef exchange) {
   const http::HttpRequest& request = exchange->request();
@@ -115,7 +118,7 @@ void PeerEndpoints::handle(http::HttpExchangeRef exchange) {
 }
 
 std::unique_ptr<http::HttpBodySink> PeerEndpoints::receive(const http::HttpExchangeRef& exchange) {
-  return raft_.receive(exchange);
+  return handlers_.contains(exchange->request().path()) ? raft_.receive(exchange) : nullptr;
 }
 
 void PeerEndpoints::serve_members(const http::HttpExchangeRef& exchange) {
@@ -222,7 +225,8 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
     if (token.starts_with(kBearer)) token.erase(0, kBearer.size());  // from etcd members
     const absl::StatusOr<auth::Caller> caller = identify(token);
     if (!caller.ok()) return refuse(*exchange, self, caller.status());
-    membership.promote({.reply_on = &exchange->executor(), .caller = *caller}, MemberId(id), std::move(token),
+    membership.promote({.reply_on = &exchange->executor(), .caller = *caller, .client = exchange.get()}, MemberId(id),
+                       std::move(token),
                        [&self, &log, exchange, id](const absl::StatusOr<server::MembershipChanges::Members>& members) {
                          if (members.ok())
                            return exchange->respond(200, {{"Content-Type", "application/json"}, cluster_field(self)},
@@ -242,10 +246,22 @@ PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> st
 }
 
 namespace {
-void serve_repair(auto& source, const http::HttpExchangeRef& exchange) {
+void audit_repair(api::Auditor& auditor, const http::HttpExchange& exchange, const absl::Status& status) {
+  const auto request = cluster::decode_repair_request(exchange.request().body);
+  if (!request || request->kind == cluster::RepairRequest::Kind::summary) return;
+  const api::Auditor::Event event{.method = kRepairPath,
+                                  .client = &exchange,
+                                  .status = status,
+                                  .member = request->member,
+                                  .detail = name(request->kind)};
+  status.ok() ? auditor.on_allowed(event) : auditor.on_refused(event);
+}
+
+void serve_repair(auto& source, api::Auditor* auditor, const http::HttpExchangeRef& exchange) {
   if (!http::HttpReply(exchange, {}).require_method("POST")) return;
   const std::string_view request = exchange->request().body;
-  source.respond(request, [exchange = exchange](absl::StatusOr<std::string> response) mutable {
+  source.respond(request, [auditor, exchange = exchange](absl::StatusOr<std::string> response) mutable {
+    if (auditor != nullptr) audit_repair(*auditor, *exchange, response.status());
     env::Executor& thread = exchange->executor();
     thread.post([exchange = std::move(exchange), response = std::move(response)]() mutable {
       if (!response.ok()) return reply_plain_error(*exchange, 503, message(response.status()));
@@ -267,7 +283,7 @@ net::ChooseProtocol WaitingEndpoints::choose_protocol() {
 
 void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
   if (startup::DataRepair* repair = repair_; repair != nullptr && exchange->request().path() == kRepairPath)
-    return serve_repair(*repair, exchange);
+    return serve_repair(*repair, auditor_, exchange);
   startup::AutoFinder* const finder = finder_;
   if (const auto urls = membership::parse_urls(peer_urls_of(exchange->request())); urls.ok() && finder != nullptr)
     finder->on_call_from(*urls);
@@ -277,8 +293,8 @@ void WaitingEndpoints::handle(http::HttpExchangeRef exchange) {
   exchange->respond(200, {{"Content-Type", std::string(kJson)}}, cluster::to_json(status) + "\n");
 }
 
-PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source) {
-  return [&source](const http::HttpExchangeRef& exchange) { serve_repair(source, exchange); };
+PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source, api::Auditor* auditor) {
+  return [&source, auditor](const http::HttpExchangeRef& exchange) { serve_repair(source, auditor, exchange); };
 }
 
 }  // namespace holdfast::peer

@@ -59,8 +59,7 @@ class PeerEndpoints final : public http::HttpHandler {
   // Sets the member that serves the requests. Must be called before the port is served, and after
   // RaftTransport::start().
   void use(const Parts& parts);
-  // Adds a handler for `path`, and for all paths below it if it ends with '/'. Must be called before the port is
-  // served.
+  // Adds a handler for `path`, and for all paths below it if it ends with '/'. The path must be in api::kRoutes. Must be called before the port is served.
   void add(std::string path, Handler handler);
 
   void handle(http::HttpExchangeRef exchange) override;
@@ -106,7 +105,8 @@ PeerEndpoints::Handler status_endpoint(std::function<cluster::MemberStatus()> st
 // While startup::DataRepair runs, it serves kRepairPath. Thread-safe.
 class WaitingEndpoints final : public http::HttpHandler {
  public:
-  explicit WaitingEndpoints(http::HttpOptions options) : options_(options) {
+  // `auditor` may be null.
+  WaitingEndpoints(http::HttpOptions options, api::Auditor* auditor) : options_(options), auditor_(auditor) {
     options_.keep_alive = false;  // the next request may be for the member
   }
   // Both may be null, and must outlive the listeners.
@@ -124,12 +124,13 @@ class WaitingEndpoints final : public http::HttpHandler {
   std::atomic<startup::AutoFinder*> finder_ = nullptr;
   std::atomic<startup::DataRepair*> repair_ = nullptr;
   http::HttpOptions options_;
+  api::Auditor* const auditor_;
 };
 
 // Holdfast members use this path to request the data with which they repair their WALs and databases
 // (cluster/repair_messages.h).
 inline constexpr const char* kRepairPath = "/holdfast/repair";
-// Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it.
-PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source);
+// Returns the handler for PeerEndpoints::add(kRepairPath, ...). `source` must outlive it. `auditor` may be null.
+PeerEndpoints::Handler repair_endpoint(consensus::RepairSource& source, api::Auditor* auditor);
 
 }  // namespace holdfast::peer

@@ -170,8 +170,8 @@ void SnapshotUpload::send(consensus::OutgoingSnapshot snapshot) {
   auto transfer = std::make_shared<Transfer>(*this, environment_, std::move(snapshot));
   transfers_.insert(transfer);
   snapshots_.inflights.add(1);
-  environment_.log.info(
-      "sending database snapshot",
+  environment_.log.audited(
+      Audited::snapshot, LogLevel::info, "sending database snapshot",
       {{"snapshot-index", transfer->index()}, {"remote-peer-id", remote_}, {"bytes", transfer->total_bytes()}});
   const auto address = picker_.pick();
   if (!address) {

@@ -12,6 +12,7 @@
 #include "proxy/status_pages.h"
 #include "proxy/watch_proxy.h"
 #include "rpc/grpc_metrics.h"
+#include "rpc/rpc.h"
 
 namespace holdfast::proxy {
 
@@ -48,9 +49,9 @@ struct GrpcProxy::Services {
   Services(const Parts& parts, const Options& options)
       : call_metrics(parts.metrics, rpc::Histograms::off),
         server(options.server, &call_metrics),
-        transport(parts.thread, options.cluster),
+        transport(parts.thread, options.cluster, options.credentials, rpc::kProxiedField),
         client(transport, options.cluster),
-        upstream{client, parts.metrics, parts.log, options.key_prefix, options.log_messages},
+        upstream{client, parts.metrics, parts.log, options.key_prefix, options.log_messages, options.credentials},
         leasing(open_leasing(client, options)),
         forwarder(upstream, {leasing.get(), options.cluster.monotonic_reads}),
         watches(upstream, server),
@@ -81,6 +82,7 @@ GrpcProxy::GrpcProxy(const Parts& parts, const Options& options)
     server.register_unary("/etcdserverpb.Cluster/MemberList",
                           [this](const grpc::UnaryCallRef& call) { list_members(call); });
   services_->forwarder.register_on(server);
+  rpc::check_routes(server, api::kProxyPort);
   services_->call_metrics.prepare(server);
 }
 

@@ -15,6 +15,7 @@
 #include "env/metrics.h"
 #include "grpc/grpc_server.h"
 #include "http/http.h"
+#include "tls/credentials.h"
 
 namespace holdfast::proxy {
 
@@ -30,6 +31,7 @@ class GrpcProxy {
   struct Options {
     // The connection to the cluster. Don't set a user: each forwarded call carries its own client's auth token.
     client::Options cluster{.connect_timeout = {}, .keep_alive_time = {}};
+    std::shared_ptr<tls::CredentialLoader> credentials;  // for `cluster`; shared with its connections; may be null
     grpc::GrpcOptions server;
     // --namespace: prepended to all keys, invisibly to clients.
     std::string key_prefix;

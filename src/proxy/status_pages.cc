@@ -4,11 +4,13 @@
 
 #include "absl/strings/match.h"
 #include "absl/strings/str_split.h"
+#include "api/routes.h"
 #include "base/errors.h"
 #include "client/steps.h"
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
 #include "gateway/health_endpoints.h"
+#include "rpc/call_gate.h"
 
 namespace holdfast::proxy {
 
@@ -19,8 +21,8 @@ constexpr env::Duration kHealthWatchTimeout = std::chrono::seconds(3);
 constexpr env::Duration kMemberMetricsTimeout = std::chrono::seconds(10);  // Prometheus waits no longer
 constexpr size_t kWaitingRepliesMax = 256;  // for one page; far more than there are probes
 
-// The member shows its key prefixes and clients to the proxy. The proxy's readers may be limited to a namespace, or
-// have no certificate.
+// The proxy's readers may be limited to a namespace, so members omit key prefixes and clients from a page for the proxy.
+// Holdfast 0.1.0 doesn't.
 std::string without_prefixes_and_clients(const std::string& page) {
   std::string rest;
   for (const absl::string_view line : absl::StrSplit(page, '\n', absl::SkipEmpty()))
@@ -107,6 +109,7 @@ StatusPages::~StatusPages() { proxy_health_->cancel(); }
 void StatusPages::handle(http::HttpExchangeRef exchange) {
   const http::HttpReply reply(std::move(exchange), {});
   const std::string_view path = reply.request().path();
+  if (api::find_route(api::kProxyPort, path) == nullptr) return reply.not_found();
   if (path == "/health") return health_->serve(reply);
   if (path == "/proxy/health") return proxy_health_->serve(reply);
   if (path == "/metrics") return get_member_metrics(reply);
@@ -119,14 +122,17 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   const std::vector<std::string>& endpoints = upstream_.client.endpoints();
   auto member = client::parse_endpoint(endpoints[member_index_ % endpoints.size()], cluster_);
   if (!member.ok()) return respond_with_member_metrics(member.status(), {});
-  if (member->tls) member->tls->protocols = tls::TlsClientOptions::Protocols::http1;
+  if (member->tls) {
+    member->tls->protocols = tls::TlsClientOptions::Protocols::http1;
+    member->tls->loader = upstream_.credentials;
+  }
   http::HttpClientOptions options{.address = member->address,
                                   .port = member->port,
                                   .unix_path = member->unix_path,
                                   .host = member->authority,
                                   .tls = member->tls};
   member_ = std::make_unique<http::HttpClient>(reply.exchange().executor(), std::move(options));
-  member_->send({.target = "/metrics", .timeout = kMemberMetricsTimeout},
+  member_->send({.target = "/metrics", .fields = {{rpc::kProxiedField, "true"}}, .timeout = kMemberMetricsTimeout},
                 [this](const absl::Status& status, const http::HttpResponse& response) {
                   respond_with_member_metrics(status, response);
                 });

@@ -12,6 +12,7 @@
 #include "client/async_client.h"
 #include "env/metrics.h"
 #include "grpc/grpc_call.h"
+#include "tls/credentials.h"
 
 namespace holdfast::proxy {
 
@@ -45,8 +46,9 @@ struct Upstream {
   client::AsyncClient& client;
   env::Metrics& metrics;
   Logger& log;
-  const std::string key_prefix;  // --namespace
-  const bool logs_messages;      // as JSON, without passwords and tokens
+  const std::string key_prefix;                                   // --namespace
+  const bool logs_messages;                                       // as JSON, without passwords and tokens
+  const std::shared_ptr<tls::CredentialLoader> credentials = {};  // shared with the connections; may be null
 };
 
 }  // namespace holdfast::proxy

@@ -13,8 +13,8 @@ namespace {
 
 // Registers a method that needs no special treatment.
 template <class Request>
-void register_command(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Command command) {
-  register_unary<Request>(server, rpc, path, OnLearner::refused,
+void register_command(grpc::GrpcServer& server, const Rpc& rpc, api::RouteRef route, Command command) {
+  register_unary<Request>(server, rpc, route, OnLearner::refused,
                           [&rpc, command](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
                             const std::string_view bytes = call->request();
                             rpc.services.auth.execute(context, command, bytes, rpc.replies.of_bytes(std::move(call)));

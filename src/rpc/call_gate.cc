@@ -109,10 +109,10 @@ api::CallContext CallGate::anonymous_context(const grpc::Call& call) const {
 absl::StatusOr<api::CallContext> CallGate::context(const grpc::Call& call) const {
   api::CallContext context = anonymous_context(call);
   if (authenticator_ == nullptr || !authenticator_->enabled()) return context;
-  server::Authenticator::Credentials credentials{.token = token_of(call), .common_name = {}};
+  server::Authenticator::Credentials credentials{.token = token_of(call), .certificate = {}};
   // A gateway in front of the server has a certificate of its own, which doesn't belong to the user (GEN-16).
   if (common_name_ == CommonName::is_user && call.peer().certificate_verified && !call.metadata("grpcgateway-accept"))
-    credentials.common_name = call.peer().common_name;
+    credentials.certificate = call.metadata(kProxiedField) ? std::string_view() : call.peer().identity;
   auto caller = authenticator_->identify(credentials);
   if (!caller.ok()) return caller.status();
   context.caller = *std::move(caller);

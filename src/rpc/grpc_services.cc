@@ -10,8 +10,11 @@ GrpcServices::GrpcServices(Parts parts, Options options)
       replies_(parts.log, {.warning_unary_request_duration = options.warning_unary_request_duration}),
       leader_(parts.member, parts.executor, options.election_timeout),
       stream_failures_(parts.metrics, parts.log),
-      rpc_{parts.services,   gate_,          replies_, leader_, health_, options.during_defragment,
-           stream_failures_, audit_refusal_, metrics_} {
+      key_audit_(options.audit != nullptr && options.audit->key_log() != nullptr
+                     ? std::make_unique<KeyAudit>(*options.audit->key_log(), parts.authenticator->permissions())
+                     : nullptr),
+      rpc_{parts.services,   gate_,          replies_, leader_,         health_, options.during_defragment,
+           stream_failures_, audit_refusal_, metrics_, key_audit_.get()} {
   const auto user_of = [this](const grpc::Call& call) {
     const auto context = gate_.context(call);
     return context.ok() ? context->caller.username : std::string();
@@ -27,6 +30,13 @@ GrpcServices::GrpcServices(Parts parts, Options options)
   };
 }
 
+void check_routes(const grpc::GrpcServer& server, uint8_t port) {
+  for (size_t i = 0; i < server.method_count(); ++i) {
+    const std::string& path = server.method_at(i).path;
+    CHECK(api::find_route(port, path) != nullptr, "{} has no row in api/routes.h", path);
+  }
+}
+
 void GrpcServices::register_all(grpc::GrpcServer& server) {
   register_kv(server, rpc_);
   register_lease(server, rpc_);
@@ -36,6 +46,7 @@ void GrpcServices::register_all(grpc::GrpcServer& server) {
   register_election(server, rpc_);
   register_auth(server, rpc_);
   register_health(server, rpc_);
+  check_routes(server, api::kClientPort);
   metrics_.prepare(server);
   server.set_error_hook(audit_refusal_);
 }

@@ -41,7 +41,7 @@ class GrpcServices {
     Histograms histograms = Histograms::off;
     HealthDuringDefragment during_defragment = HealthDuringDefragment::serving;
     CommonName common_name = CommonName::ignored;
-    AuditLog* audit = nullptr;            // null: none
+    AuditLog* audit = nullptr;            // null: none; needs an authenticator
     monitor::Traffic* traffic = nullptr;  // null: nothing is counted by prefix and client
   };
   GrpcServices(Parts parts, Options options);
@@ -66,6 +66,7 @@ class GrpcServices {
   GrpcHealth health_;
   const StreamFailures stream_failures_;
   grpc::ErrorHook audit_refusal_;  // empty without an audit log
+  const std::unique_ptr<KeyAudit> key_audit_;
   const Rpc rpc_;
 };
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "api/request_views.h"
+#include "base/errors.h"
 #include "grpc/grpc_call.h"
 #include "rpc.pb.h"
 #include "rpc/rpc.h"
@@ -62,6 +63,9 @@ class RangeStreamSession : public grpc::StreamSession {
     const auto request = api::parse_range(exchange_->request);
     if (!request) return exchange_->call->finish(malformed_stream_message());
     rpc_.metrics.count_message(*exchange_->call, monitor::RequestKind::read, request->key, message.size());
+    if (rpc_.key_audit != nullptr &&
+        !rpc_.key_audit->on_read(*exchange_->call, context_.caller, request->key, request->range_end))
+      return exchange_->call->finish(error(EtcdError::too_many_requests));
     rpc_.services.kv.range_stream(context_, *request, *exchange_->call,
                                   [exchange = exchange_](absl::StatusOr<std::unique_ptr<api::ResponseStream>> stream) {
                                     if (!stream.ok()) return exchange->call->finish(to_wire(stream.status()));
@@ -109,6 +113,8 @@ void range(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef ca
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
   const limits::Requester& client = *call;
+  if (rpc.key_audit != nullptr && !rpc.key_audit->on_read(*call, context->caller, request->key, request->range_end))
+    return rpc.replies.refuse(*call, error(EtcdError::too_many_requests));
   rpc.services.kv.range(*context, *request, client, rpc.replies.of_response(std::move(call)));
 }
 
@@ -119,6 +125,8 @@ void put(const grpc::GrpcServer& server, const Rpc& rpc, grpc::UnaryCallRef call
     return rpc.replies.refuse(*call, status);
   const auto context = rpc.gate.context(*call);
   if (!context.ok()) return rpc.gate.refuse_or_retry(server, rpc.replies, std::move(call), context.status());
+  if (rpc.key_audit != nullptr && !rpc.key_audit->on_put(*call, context->caller, *request))
+    return rpc.replies.refuse(*call, error(EtcdError::too_many_requests));
   rpc.services.kv.put(*context, *request, rpc.replies.of_response(std::move(call)));
 }
 
@@ -135,15 +143,19 @@ void register_kv(grpc::GrpcServer& server, const Rpc& rpc) {
       server, rpc, "/etcdserverpb.KV/DeleteRange", OnLearner::refused,
       [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
         const std::string_view bytes = call->request();
+        if (rpc.key_audit != nullptr && !rpc.key_audit->on_delete(*call, context.caller, *request))
+          return rpc.replies.refuse(*call, error(EtcdError::too_many_requests));
         rpc.services.kv.delete_range(context, *request, bytes, rpc.replies.of_response(std::move(call)));
       });
-  register_unary<pb::TxnRequest>(server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
-                                 [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-                                   const std::string_view bytes = call->request();
-                                   const limits::Requester& client = *call;
-                                   rpc.services.kv.txn(context, std::move(request), bytes, client,
-                                                       rpc.replies.of_response(std::move(call)));
-                                 });
+  register_unary<pb::TxnRequest>(
+      server, rpc, "/etcdserverpb.KV/Txn", OnLearner::refused,
+      [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+        const std::string_view bytes = call->request();
+        const limits::Requester& client = *call;
+        if (rpc.key_audit != nullptr && !rpc.key_audit->on_txn(*call, context.caller, *request))
+          return rpc.replies.refuse(*call, error(EtcdError::too_many_requests));
+        rpc.services.kv.txn(context, std::move(request), bytes, client, rpc.replies.of_response(std::move(call)));
+      });
   register_unary<pb::CompactionRequest>(server, rpc, "/etcdserverpb.KV/Compact", OnLearner::refused,
                                         [&rpc](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                           const std::string_view bytes = call->request();

@@ -246,9 +246,9 @@ class ObserverSession final : public grpc::StreamSession {
 };
 
 template <class Request>
-void register_on_library(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path) {
+void register_on_library(grpc::GrpcServer& server, const Rpc& rpc, api::RouteRef route) {
   register_unary<Request>(
-      server, rpc, path, OnLearner::refused,
+      server, rpc, route, OnLearner::refused,
       [&rpc, &server](grpc::UnaryCallRef call, auto request, const api::CallContext&) {
         std::make_shared<LockOrElectionCall>(server, rpc, std::move(call))->start(*request);
       },

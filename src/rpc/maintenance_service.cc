@@ -192,9 +192,9 @@ void defragment(const Rpc& rpc, grpc::UnaryCallRef call, const api::CallContext&
 // Registers a method whose calls wait for a server::SingleFlight. They keep their requests even if they are cancelled,
 // so those must be small. Only padding can make them large.
 template <class Request, class Run>
-void register_single_flight(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, Run run) {
+void register_single_flight(grpc::GrpcServer& server, const Rpc& rpc, api::RouteRef route, Run run) {
   constexpr size_t kRequestBytesMax = 4096;
-  register_unary<Request>(server, rpc, path, OnLearner::refused,
+  register_unary<Request>(server, rpc, route, OnLearner::refused,
                           [&rpc, run](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                             if (call->request().size() > kRequestBytesMax)
                               return rpc.replies.refuse(*call, error(EtcdError::request_too_large));

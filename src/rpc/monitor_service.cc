@@ -24,7 +24,6 @@ constexpr int kInspectionsMax = 4;
 constexpr env::Duration kContactInterval = std::chrono::seconds(1);
 constexpr env::Duration kContactTimeout = std::chrono::seconds(2);
 constexpr env::Duration kContactAgeMax = std::chrono::seconds(10);
-constexpr char kScrubMethod[] = "/holdfastpb.Monitor/Scrub", kBackupMethod[] = "/holdfastpb.Monitor/Backup";
 constexpr int kTimesMax = 10'000;
 
 uint32_t whole_us(env::Duration time) { return static_cast<uint32_t>(time / std::chrono::microseconds(1)); }
@@ -172,15 +171,31 @@ void MonitorService::respond_via_reader(const grpc::UnaryCallRef& call, const ap
       });
 }
 
+// Responds with the error and returns false if the caller may not use the route.
+bool MonitorService::authorize(api::RouteRef route, grpc::UnaryCall& call, const api::CallContext& context) const {
+  const absl::Status status = api::authorize(route, context, parts_.permissions, parts_.auditor);
+  if (!status.ok()) parts_.rpc.replies.respond(call, status);
+  return status.ok();
+}
+
+template <class Request, class Run>
+void MonitorService::add(grpc::GrpcServer& server, api::RouteRef route, Run run) {
+  register_unary<Request>(server, parts_.rpc, route, OnLearner::served,
+                          [this, route, run](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+                            if (authorize(route, *call, context)) run(std::move(call), std::move(request), context);
+                          });
+}
+
 void MonitorService::register_readers(grpc::GrpcServer& server) {
-  register_unary<holdfastpb::UsageRequest>(
-      server, parts_.rpc, "/holdfastpb.Monitor/Usage", OnLearner::served,
+  add<holdfastpb::UsageRequest>(
+      server, "/holdfastpb.Monitor/Usage",
       [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         const std::string first = std::max(request->prefix(), std::string(1, '\0'));
-        if (const absl::Status status =
-                parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
-            !status.ok())
-          return parts_.rpc.replies.respond(*call, status);
+        const absl::Status readable =
+            parts_.permissions.may_range(context.caller, first, mvcc::prefix_end(request->prefix()));
+        if (!readable.ok() &&
+            !api::authorize("/holdfastpb.Monitor/Usage (unreadable prefix)", context, parts_.permissions).ok())
+          return parts_.rpc.replies.respond(*call, readable);
         respond_via_reader(call, context, std::move(request), [this](const auto& asked, limits::StopToken& stop) {
           const jobs::PrefixQuotas::State quotas = parts_.quotas.state();
           auto usage = monitor::build_usage_response(parts_.member.store()->index(), *quotas.rules, asked, stop);
@@ -191,28 +206,25 @@ void MonitorService::register_readers(grpc::GrpcServer& server) {
           return usage;
         });
       });
-  register_unary<holdfastpb::DecodeRequest>(
-      server, parts_.rpc, "/holdfastpb.Monitor/Decode", OnLearner::served,
-      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
-        if (const absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
-          return parts_.rpc.replies.respond(*call, status);
-        respond_via_reader(call, context, std::move(request), handle_decode);
-      });
+  add<holdfastpb::DecodeRequest>(server, "/holdfastpb.Monitor/Decode",
+                                 [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
+                                   respond_via_reader(call, context, std::move(request), handle_decode);
+                                 });
 }
 
 void MonitorService::register_actions(grpc::GrpcServer& server) {
-  register_unary<holdfastpb::ScrubRequest>(
-      server, parts_.rpc, kScrubMethod, OnLearner::served,
+  add<holdfastpb::ScrubRequest>(server, "/holdfastpb.Monitor/Scrub",
+                                [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
+                                  scrub(*call, request->start(), context);
+                                });
+  add<holdfastpb::BackupRequest>(
+      server, "/holdfastpb.Monitor/Backup",
       [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
-        scrub(*call, request->start(), context);
-      });
-  register_unary<holdfastpb::BackupRequest>(
-      server, parts_.rpc, kBackupMethod, OnLearner::served,
-      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
-        if (const absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
-          return parts_.rpc.replies.respond(*call, status);
-        if (request->action() != holdfastpb::BackupRequest::STATUS && parts_.auditor != nullptr)
-          parts_.auditor->on_allowed({kBackupMethod, context.caller.username, context.client});
+        constexpr api::RouteRef kSnapshot = "/holdfastpb.Monitor/Backup (snapshot)",
+                                kAdopt = "/holdfastpb.Monitor/Backup (adopt)";
+        if (request->action() != holdfastpb::BackupRequest::STATUS &&
+            !authorize(request->action() == holdfastpb::BackupRequest::SNAPSHOT ? kSnapshot : kAdopt, *call, context))
+          return;
         auto state = parts_.backup(request->action());
         state.ok() ? parts_.rpc.replies.respond(*call, *state) : parts_.rpc.replies.respond(*call, state.status());
       });
@@ -221,48 +233,30 @@ void MonitorService::register_actions(grpc::GrpcServer& server) {
 void MonitorService::register_on(grpc::GrpcServer& server) {
   register_readers(server);
   register_actions(server);
-  const Rpc& rpc = parts_.rpc;
-  const auth::Permissions& permissions = parts_.permissions;
-  const auto permitted = [&rpc](grpc::UnaryCall& call, const absl::Status& status) {
-    if (!status.ok()) rpc.replies.respond(call, status);
-    return status.ok();
-  };
-  register_unary<holdfastpb::OverviewRequest>(
-      server, rpc, "/holdfastpb.Monitor/Overview", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-        if (permitted(*call, permissions.require_user(context.caller))) overview(*call, context);
-      });
-  register_unary<holdfastpb::HistoryRequest>(
-      server, rpc, "/holdfastpb.Monitor/History", OnLearner::served,
-      [this, permitted, &permissions](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) {
-        if (!permitted(*call, permissions.require_user(context.caller))) return;
-        holdfastpb::HistoryResponse response;
-        parts_.history.describe(response);
-        parts_.rpc.replies.respond(*call, response);
-      });
-  register_unary<holdfastpb::TopRequest>(
-      server, rpc, "/holdfastpb.Monitor/Top", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-        if (permitted(*call, permissions.require_admin(context.caller))) top(*call);
-      });
-  register_unary<holdfastpb::InspectRequest>(
-      server, rpc, "/holdfastpb.Monitor/Inspect", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-        if (!permitted(*call, permissions.require_admin(context.caller))) return;
-        if (!request->clock_only()) return inspect(std::move(call));
-        holdfastpb::InspectResponse response;
-        response.set_unix_time_ns(call->executor().clock().unix_nanoseconds());
-        parts_.rpc.replies.respond(*call, response);
-      });
-  register_unary<holdfastpb::HashStateRequest>(
-      server, rpc, "/holdfastpb.Monitor/HashState", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-        if (permitted(*call, permissions.require_admin(context.caller))) hash_state(std::move(call), context);
-      });
-  register_unary<holdfastpb::RevisionAtRequest>(
-      server, rpc, "/holdfastpb.Monitor/RevisionAt", OnLearner::served,
-      [this, permitted, &permissions](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
-        if (!permitted(*call, permissions.require_user(context.caller))) return;
+  add<holdfastpb::OverviewRequest>(
+      server, "/holdfastpb.Monitor/Overview",
+      [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) { overview(*call, context); });
+  add<holdfastpb::HistoryRequest>(server, "/holdfastpb.Monitor/History",
+                                  [this](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) {
+                                    holdfastpb::HistoryResponse response;
+                                    parts_.history.describe(response);
+                                    parts_.rpc.replies.respond(*call, response);
+                                  });
+  add<holdfastpb::TopRequest>(server, "/holdfastpb.Monitor/Top",
+                              [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) { top(*call); });
+  add<holdfastpb::InspectRequest>(server, "/holdfastpb.Monitor/Inspect",
+                                  [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
+                                    if (!request->clock_only()) return inspect(std::move(call), context);
+                                    holdfastpb::InspectResponse response;
+                                    response.set_unix_time_ns(call->executor().clock().unix_nanoseconds());
+                                    parts_.rpc.replies.respond(*call, response);
+                                  });
+  add<holdfastpb::HashStateRequest>(
+      server, "/holdfastpb.Monitor/HashState",
+      [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) { hash_state(std::move(call), context); });
+  add<holdfastpb::RevisionAtRequest>(
+      server, "/holdfastpb.Monitor/RevisionAt",
+      [this](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
         holdfastpb::RevisionAtResponse response;
         const auto [earliest, latest, is_certain] = parts_.time_keeper.revision_at(request->unix_time_ns());
         response.set_revision(is_certain ? earliest.value : 0);
@@ -274,10 +268,8 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
           response.set_backup_timeline(state->timeline());
         parts_.rpc.replies.respond(*call, response);
       });
-  register_unary<holdfastpb::PeersRequest>(
-      server, rpc, "/holdfastpb.Monitor/Peers", OnLearner::served,
-      [this, permitted, &permissions](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
-        if (!permitted(*call, permissions.require_user(context.caller))) return;
+  add<holdfastpb::PeersRequest>(
+      server, "/holdfastpb.Monitor/Peers", [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) {
         const limits::Requester& client = *call;
         peers_.join(0, context, client, [this, call = std::move(call)](const auto& encoded) mutable {
           if (!encoded.ok()) return parts_.rpc.replies.respond(*call, encoded.status());
@@ -324,9 +316,9 @@ void MonitorService::hash_state(grpc::UnaryCallRef call, const api::CallContext&
 
 void MonitorService::overview(grpc::UnaryCall& call, const api::CallContext& context) {
   holdfastpb::OverviewResponse response;
-  const bool is_root = parts_.permissions.require_admin(context.caller).ok();
+  const bool sees_details = parts_.permissions.require_role(context.caller, auth::kMonitorRole).ok();
   for (const cluster::Finding& each : parts_.findings())
-    encode_finding(is_root ? each : cluster::redacted_finding(each.severity, each.id, each.member),
+    encode_finding(sees_details ? each : cluster::redacted_finding(each.severity, each.id, each.member),
                    *response.add_findings());
   add_members(response);
   response.set_metrics(parts_.console_metrics());
@@ -407,12 +399,9 @@ void MonitorService::refresh_contacts() {
 }
 
 void MonitorService::scrub(grpc::UnaryCall& call, bool start, const api::CallContext& context) {
-  if (const absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
-    return parts_.rpc.replies.respond(call, status);
   jobs::Scrubber* const scrubber = parts_.scrubber();
   if (scrubber == nullptr) return parts_.rpc.replies.respond(call, absl::UnavailableError("this member is starting"));
-  if (start && parts_.auditor != nullptr)
-    parts_.auditor->on_allowed({kScrubMethod, context.caller.username, context.client});
+  if (start && !authorize("/holdfastpb.Monitor/Scrub (start)", call, context)) return;
   const jobs::Scrubber::State state = scrubber->state();
   const auto repairs = [this](const std::string& kind) {
     return parts_.read_metric("holdfast_backend_repairs_total{kind=\"" + kind + "\"}");
@@ -441,15 +430,16 @@ void MonitorService::top(grpc::UnaryCall& call) {
   parts_.rpc.replies.respond(call, response);
 }
 
-void MonitorService::inspect(grpc::UnaryCallRef call) {
+void MonitorService::inspect(grpc::UnaryCallRef call, const api::CallContext& context) {
   if (++inspections_ > kInspectionsMax) {
     --inspections_;
     return parts_.rpc.replies.respond(*call, error(EtcdError::too_many_requests));
   }
-  parts_.inspector.post([this, call = std::move(call)]() mutable {
+  const bool is_root = parts_.permissions.require_admin(context.caller).ok();
+  parts_.inspector.post([this, is_root, call = std::move(call)]() mutable {
     holdfastpb::InspectResponse response;
     if (!call->cancelled()) parts_.inspect(response);
-
+    if (!is_root) response.clear_log();  // it contains hashes of values
     response.set_unix_time_ns(parts_.inspector.clock().unix_nanoseconds());
     --inspections_;
     grpc::finish_on_own_thread(std::move(call), grpc::OutMessage{apply::serialize_small(response), {}});

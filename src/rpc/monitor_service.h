@@ -88,6 +88,10 @@ class MonitorService {
     Index committed;                        // the local commit index before they were queried
   };
 
+  bool authorize(api::RouteRef route, grpc::UnaryCall& call, const api::CallContext& context) const;
+  // Registers a method whose `run` is called only for the callers that its route allows.
+  template <class Request, class Run>
+  void add(grpc::GrpcServer& server, api::RouteRef route, Run run);
   void register_actions(grpc::GrpcServer& server);
   void register_readers(grpc::GrpcServer& server);
   template <class Request, class Read>
@@ -100,7 +104,7 @@ class MonitorService {
   void refresh_contacts();
   void scrub(grpc::UnaryCall& call, bool start, const api::CallContext& context);
   void top(grpc::UnaryCall& call);
-  void inspect(grpc::UnaryCallRef call);
+  void inspect(grpc::UnaryCallRef call, const api::CallContext& context);
   void hash_state(grpc::UnaryCallRef call, const api::CallContext& context);
 
   void query_peers(env::Executor& thread, UniqueFunction<void(absl::StatusOr<std::string>)> done);

@@ -6,12 +6,14 @@
 #include <string_view>
 #include <utility>
 
+#include "api/routes.h"
 #include "api/services.h"
 #include "grpc/grpc_server.h"
 #include "rpc.pb.h"
 #include "rpc/call_gate.h"
 #include "rpc/grpc_health.h"
 #include "rpc/grpc_metrics.h"
+#include "rpc/key_audit.h"
 #include "rpc/leader_monitor.h"
 #include "rpc/replies.h"
 
@@ -33,6 +35,7 @@ struct Rpc {
   // empty.
   const grpc::ErrorHook& on_error;
   const GrpcMetrics& metrics;
+  const KeyAudit* key_audit;  // null unless prefixes are audited
 };
 
 // Whether a method needs to know its caller. Logins don't, and neither do Lock and Election: the methods that they call
@@ -51,9 +54,9 @@ inline MayQueue may_queue(const etcdserverpb::MemberListRequest& request) {
 // Registers a method. `run(grpc::UnaryCallRef, std::unique_ptr<Request>, const api::CallContext&)` is called for each
 // accepted call. Like all handlers here it keeps a reference to `rpc`, which must outlive the server.
 template <class Request, class Run>
-void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view path, OnLearner on_learner, Run run,
+void register_unary(grpc::GrpcServer& server, const Rpc& rpc, api::RouteRef route, OnLearner on_learner, Run run,
                     User user = User::identified) {
-  server.register_unary(path, [&server, &rpc, on_learner, user, run = std::move(run)](grpc::UnaryCallRef call) {
+  server.register_unary(route->path, [&server, &rpc, on_learner, user, run = std::move(run)](grpc::UnaryCallRef call) {
     auto request = std::make_unique<Request>();
     if (const std::string_view why = parse_request(call->request(), *request); !why.empty())
       return rpc.replies.refuse(*call, malformed_request(why));
@@ -65,6 +68,9 @@ void register_unary(grpc::GrpcServer& server, const Rpc& rpc, std::string_view p
     run(std::move(call), std::move(request), *context);
   });
 }
+
+// Fails a CHECK if a method of `server` has no row for `port` in api::kRoutes.
+void check_routes(const grpc::GrpcServer& server, uint8_t port);
 
 // Each of these functions registers the methods of one gRPC service on `server`.
 void register_kv(grpc::GrpcServer& server, const Rpc& rpc);

@@ -114,6 +114,8 @@ class WatchSession : public grpc::StreamSession, public watch::WatchSink {
       return call_->finish(malformed);
     }
     rpc_.metrics.count_message(*call_, monitor::RequestKind::other, request.create_request().key(), message.size());
+    if (rpc_.key_audit != nullptr && request.has_create_request() && !audit(request.create_request()))
+      return call_->finish(absl::UnavailableError("the audit log is behind"));  // clients resume after this code
     const absl::Status permission = requests_->handle(request);
     if (!permission.ok() && rpc_.on_error) rpc_.on_error(*call_, permission);
   }
@@ -137,6 +139,11 @@ class WatchSession : public grpc::StreamSession, public watch::WatchSink {
   const limits::Requester& client() const override { return *call_; }
 
  private:
+  bool audit(const pb::WatchCreateRequest& request) const {
+    const auth::Caller caller = rpc_.gate.context(*call_).value_or(api::CallContext()).caller;
+    return rpc_.key_audit->on_read(*call_, caller, request.key().empty() ? kSmallestKey : request.key(),
+                                   request.range_end());
+  }
   void count_failure(const absl::Status& reason) const { rpc_.stream_failures.on_receive("watch", "watch", reason); }
 
   const Rpc& rpc_;

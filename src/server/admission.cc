@@ -13,7 +13,7 @@ void recheck(consensus::LinearizableReader& reader, const auth::Permissions& per
              const api::CallContext& context, absl::Status first, UniqueFunction<absl::Status()> check,
              UniqueFunction<void(absl::Status)> done) {
   if (!first.ok() && context.client->request_bytes() > kUnauthenticatedRecheckBytesMax &&
-      is(permissions.require_user(context.caller), EtcdError::user_empty))
+      !permissions.require_user(context.caller).ok())
     return context.reply_on->post(
         [first = std::move(first), done = std::move(done)]() mutable { done(std::move(first)); });
   reader.wait_read(context, [check = std::move(check), done = std::move(done)](absl::Status status) mutable {

@@ -12,7 +12,14 @@ absl::Status AuthPrecheck::check_caller(const auth::Caller& caller, api::Command
                                         std::string_view request) const {
   // The only alarm that gets here is the member's own, when a request finds the quota exceeded.
   if (!auth_.enabled() || command == api::Command::alarm) return absl::OkStatus();
-  if (is_unauthenticated(caller)) return error(EtcdError::user_empty);
+  if (absl::Status status = auth_.require_user(caller); !status.ok()) {
+    if (command == api::Command::auth_status) return error(EtcdError::user_empty);  // see Admission
+    // AUT-18: the error depends on the check that apply would make.
+    absl::Status at_apply =
+        command >= api::Command::auth_enable ? auth_.require_admin(caller) : auth_.may_put(caller, {});
+    at_apply.Update(std::move(status));
+    return at_apply;
+  }
   if (!checks_permissions_) return absl::OkStatus();
   if (command == api::Command::put) return auth_.may_put(caller, api::parse_put(request).value_or(api::PutView()).key);
   if (command == api::Command::delete_range)

@@ -1,4 +1,4 @@
-// AuthPrecheck rejects unauthenticated writes before they are proposed. etcd writes them to every member's WAL, and
+// AuthPrecheck rejects the writes of callers that aren't existing users before they are proposed. etcd writes them to every member's WAL, and
 // rejects them only when it applies them.
 //
 // While prefix quotas are configured, it also checks a user's permission for the keys. Otherwise a forbidden write
@@ -31,7 +31,9 @@ class AuthPrecheck {
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:
-  bool is_unauthenticated(const auth::Caller& caller) const { return auth_.enabled() && caller.revision == 0; }
+  bool is_unauthenticated(const auth::Caller& caller) const {
+    return auth_.enabled() && !auth_.require_user(caller).ok();
+  }
   absl::Status check_caller(const auth::Caller& caller, api::Command command, std::string_view request) const;
 
   const auth::AuthStore& auth_;

@@ -111,7 +111,7 @@ absl::StatusOr<auth::Caller> Authenticator::identify(const Credentials& credenti
     if (!caller) return error(EtcdError::invalid_auth_token);
     return *std::move(caller);
   }
-  if (credentials.common_name) return auth::Caller{std::string(*credentials.common_name), revision};
+  if (credentials.certificate) return auth::Caller{std::string(*credentials.certificate), revision, true};
   return auth::Caller();
 }
 

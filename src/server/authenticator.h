@@ -50,9 +50,9 @@ class Authenticator {
   // How a client identifies itself. The token takes precedence (TRP-31).
   struct Credentials {
     std::optional<std::string_view> token;
-    // The common name (CN) of the verified client certificate, if --client-cert-auth is set and the call didn't come
-    // through the gateway.
-    std::optional<std::string_view> common_name;
+    // The name in the verified client certificate (tls::PeerInfo::identity), if --client-cert-auth is set and the call
+    // didn't come through the gateway.
+    std::optional<std::string_view> certificate;
   };
   bool enabled() const { return parts_.users.enabled(); }
   // Returns the user, or an empty Caller if there are no credentials or auth is off. Errors: invalid_auth_token.

@@ -151,6 +151,8 @@ void LeaderTransfer::select(Selection selection) {
 // Raft abandons a transfer after an election timeout. A leader that is stopping has no later chance to try another voter.
 void LeaderTransfer::try_candidate(MemberId to, Selection selection) {
   env::Executor& executor = selection.executor;
+  parts_.log.audited(Audited::leadership, LogLevel::info, "giving up leadership",
+                     {{"reason", name(selection.reason)}, {"transferee-member-id", to}});
   std::erase_if(selection.candidates, [to](const auto& candidate) { return candidate.id == to; });
   if (selection.reason != cluster::StepDownReason::shutdown ||
       !cluster::choose_successor(selection.reason, selection.applied, selection.candidates))

@@ -107,6 +107,10 @@ void MembershipChanges::add(const consensus::CallContext& context, const std::ve
   if (!urls.ok()) return done(error(EtcdError::member_bad_urls));
   if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
     return done(std::move(status));
+  if (!options_.has_peer_port)
+    return done(
+        failed_precondition("this member has no peer port. Set listen-peer-urls, restart it, and store its peer URL "
+                            "with `member update` before you add a member"));
   membership::MemberRecord member{.peer_urls = *std::move(urls), .is_learner = role == Role::learner};
   member.id = membership::member_id(member.peer_urls, "", parts_.clock.unix_nanoseconds() / 1'000'000'000);
   raft::ConfChange change;

@@ -48,6 +48,7 @@ class MembershipChanges {
     bool strict_reconfig_check = true;
     env::Duration request_timeout;
     env::Duration election_timeout;
+    bool has_peer_port = true;
   };
   MembershipChanges(Parts parts, Options options);
 

@@ -83,7 +83,10 @@ void V3Server::refuse_with_no_space(const api::CallContext& context, consensus::
   raise.set_alarm(pb::NOSPACE);
   parts_.proposer.propose({.reply_on = context.reply_on, .deadline = context.deadline, .client = context.client},
                           api::Command::alarm, apply::serialize_small(raise),
-                          [done = std::move(done)](std::unique_ptr<apply::Result>) mutable {
+                          [this, done = std::move(done)](std::unique_ptr<apply::Result> raised) mutable {
+                            if (raised->status.ok())
+                              parts_.log.audited(Audited::alarm, LogLevel::warn,
+                                                 "a request exceeded the backend quota; raised the NOSPACE alarm");
                             // Return no_space even if the alarm couldn't be raised.
                             fail(done, error(EtcdError::no_space));
                           });
@@ -121,7 +124,7 @@ void V3Server::delete_range(const api::CallContext& context, const pb::DeleteRan
 
 void V3Server::compact(const api::CallContext& context, const pb::CompactionRequest& request, std::string_view bytes,
                        api::Done done) {
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+  if (absl::Status status = authorize("/etcdserverpb.KV/Compact", context); !status.ok())
     return done(std::move(status));
   consensus::ProposalDone finish = [this, done = std::move(done)](std::unique_ptr<apply::Result> result) mutable {
     if (result->status.ok())  // KV-31

@@ -21,6 +21,7 @@
 #include "api/call.h"
 #include "api/quota.h"
 #include "api/request_views.h"
+#include "api/routes.h"
 #include "api/services.h"
 #include "auth/password.h"
 #include "auth/permissions.h"
@@ -194,7 +195,8 @@ class V3Server final : public api::Kv,
   absl::Status check_auth_size(api::Command command, size_t request_bytes) const;
 
   bool has_capacity(int64_t cost_bytes) const { return quota_.has_capacity(parts_.member.quota_size(), cost_bytes); }
-  void audit_action(const api::CallContext& context, std::string_view method) const;
+  absl::Status authorize(api::RouteRef route, const api::CallContext& context) const;
+  void list_alarms_locally(const api::CallContext& context, etcdserverpb::AlarmType type, api::Done done);
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
   void refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done);
 

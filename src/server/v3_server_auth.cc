@@ -14,9 +14,12 @@ namespace pb = etcdserverpb;
 
 void V3Server::authenticate(const api::CallContext& context, std::unique_ptr<pb::AuthenticateRequest> request,
                             api::Done done) {
-  parts_.authenticator.log_in(context, {std::move(*request->mutable_name()), std::move(*request->mutable_password())},
-                              [this, done = std::move(done)](absl::StatusOr<std::string> token) mutable {
+  parts_.authenticator.log_in(context, {request->name(), std::move(*request->mutable_password())},
+                              [this, user = request->name(), client = context.client,
+                               done = std::move(done)](absl::StatusOr<std::string> token) mutable {
                                 if (!token.ok()) return done(token.status());
+                                if (parts_.auditor != nullptr)
+                                  parts_.auditor->on_login({"/etcdserverpb.Auth/Authenticate", user, client});
                                 pb::AuthenticateResponse response;
                                 fill_header(*response.mutable_header(), member());
                                 response.set_token(*std::move(token));

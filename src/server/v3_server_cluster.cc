@@ -24,7 +24,8 @@ MembershipChanges::MembersDone V3Server::respond_with_members(api::Done done) co
 
 void V3Server::member_list(const api::CallContext& context, api::Consistency consistency, api::Done done) {
   const auto list = [this](const auth::Caller& who, api::Done& done) {
-    if (absl::Status status = parts_.permissions.require_user(who); !status.ok()) return done(std::move(status));
+    if (absl::Status status = authorize("/etcdserverpb.Cluster/MemberList", {.caller = who}); !status.ok())
+      return done(std::move(status));
     pb::MemberListResponse response;
     fill_identity(*response.mutable_header(), parts_.member);  // GEN-06: no revision
     const auto cluster = parts_.member.cluster();

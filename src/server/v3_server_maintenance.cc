@@ -86,9 +86,12 @@ std::string alarm_text(const apply::Alarm& alarm) {
 
 void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& request, std::string_view bytes,
                      api::Done done) {
-  absl::Status status = request.action() == pb::AlarmRequest::GET ? parts_.permissions.require_user(context.caller)
-                                                                  : parts_.permissions.require_admin(context.caller);
+  absl::Status status = request.action() == pb::AlarmRequest::GET
+                            ? authorize("/etcdserverpb.Maintenance/Alarm (list)", context)
+                            : authorize("/etcdserverpb.Maintenance/Alarm", context);
   if (!status.ok()) return done(std::move(status));
+  if (request.action() == pb::AlarmRequest::GET && !parts_.permissions.require_user(context.caller).ok())
+    return list_alarms_locally(context, request.alarm(), std::move(done));
   // A client can name any member and type.
   if (request.action() == pb::AlarmRequest::ACTIVATE &&
       !options_.limits.alarms.allows(parts_.member.alarms().size() + 1))
@@ -96,8 +99,24 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
   parts_.proposer.propose(context, api::Command::alarm, bytes, respond(std::move(done)));
 }
 
+// For a caller whose requests must stay out of the Raft log.
+void V3Server::list_alarms_locally(const api::CallContext& context, pb::AlarmType type, api::Done done) {
+  parts_.reader.wait_read(context, [this, type, done = std::move(done)](absl::Status status) mutable {
+    if (!status.ok()) return done(std::move(status));
+    pb::AlarmResponse response;
+    fill_header(*response.mutable_header(), parts_.member);
+    for (const apply::Alarm& alarm : parts_.member.alarms()) {
+      if (type != pb::NONE && type != static_cast<pb::AlarmType>(alarm.type)) continue;
+      pb::AlarmMember& listed = *response.add_alarms();
+      listed.set_memberid(alarm.member.value);
+      listed.set_alarm(static_cast<pb::AlarmType>(alarm.type));
+    }
+    done(apply::serialize(response));
+  });
+}
+
 void V3Server::status(const api::CallContext& context, api::Done done) {
-  if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
+  if (absl::Status status = authorize("/etcdserverpb.Maintenance/Status", context); !status.ok())
     return done(std::move(status));
   const consensus::MemberInfo& member = parts_.member;
   pb::StatusResponse response;
@@ -120,15 +139,15 @@ void V3Server::status(const api::CallContext& context, api::Done done) {
   done(apply::serialize(response));
 }
 
-void V3Server::audit_action(const api::CallContext& context, std::string_view method) const {
-  if (parts_.auditor != nullptr) parts_.auditor->on_allowed({method, context.caller.username, context.client});
+absl::Status V3Server::authorize(api::RouteRef route, const api::CallContext& context) const {
+  return api::authorize(route, context, parts_.permissions, parts_.auditor);
 }
 
 // The runs of hash(), defragment() and snapshot() are all equal.
 constexpr int64_t kSameRun = 0;
 
 void V3Server::hash(const api::CallContext& context, const limits::Requester& client, api::Done done) {
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+  if (absl::Status status = authorize("/etcdserverpb.Maintenance/Hash", context); !status.ok())
     return done(std::move(status));
   hashes_.join(kSameRun, context, client,
                [this, done = std::move(done)](absl::StatusOr<consensus::MemberOperations::BackendHash> hash) mutable {
@@ -143,7 +162,7 @@ void V3Server::hash(const api::CallContext& context, const limits::Requester& cl
 
 void V3Server::hash_kv(const api::CallContext& context, const limits::Requester& client, Revision revision,
                        api::Done done) {
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+  if (absl::Status status = authorize("/etcdserverpb.Maintenance/HashKV", context); !status.ok())
     return done(std::move(status));
   kv_hashes_.join(revision.value, context, client,
                   [this, done = std::move(done)](absl::StatusOr<mvcc::HashResult> hash) mutable {
@@ -159,9 +178,8 @@ void V3Server::hash_kv(const api::CallContext& context, const limits::Requester&
 }
 
 void V3Server::defragment(const api::CallContext& context, const limits::Requester& client, api::Done done) {
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+  if (absl::Status status = authorize("/etcdserverpb.Maintenance/Defragment", context); !status.ok())
     return done(std::move(status));
-  audit_action(context, "/etcdserverpb.Maintenance/Defragment");
   defragmentations_.join(kSameRun, context, client, respond_without_fields(std::move(done)));
 }
 
@@ -177,11 +195,12 @@ void V3Server::start_defragmentation(env::Executor& reply_on, consensus::MemberO
 }
 
 void V3Server::snapshot(const api::CallContext& context, const limits::Requester& client, SnapshotOpened done) {
-  if (absl::Status status = parts_.permissions.require_admin(context.caller); !status.ok())
+  constexpr api::RouteRef kRoute = "/etcdserverpb.Maintenance/Snapshot";
+  if (absl::Status status = api::authorize(kRoute, context, parts_.permissions); !status.ok())
     return done(std::move(status));
   auto ticket = snapshots_.take(client.client_id().host);
   if (!ticket) return done(error(EtcdError::too_many_requests));
-  audit_action(context, "/etcdserverpb.Maintenance/Snapshot");
+  if (parts_.auditor != nullptr) parts_.auditor->on_allowed({kRoute->path, context.caller.username, context.client});
   opened_snapshots_.join(
       kSameRun, context, client,
       [this, ticket = std::move(ticket),

@@ -348,12 +348,14 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
       return done_(make_status(directory.status().code(),
                                fmt::format("the unusable data in {} can't be set aside; move it away: {}",
                                            config_.member_dir(), message(directory.status()))));
-    parts_.log.warn(
+    parts_.log.audited(
+        Audited::deletion, LogLevel::warn,
         "set the unusable data aside; it can be deleted when this member is healthy, unless clients wrote to it after "
         "a rollback",
         {{"folder", *directory}, {"error", message(unusable_)}});
   }
-  parts_.log.info(
+  parts_.log.audited(
+      Audited::membership, LogLevel::info,
       origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "founding a cluster" : "joining the cluster",
       {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
   done_(std::move(origin));

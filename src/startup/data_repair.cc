@@ -102,7 +102,8 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
                                ? "the last write to the WAL was interrupted; comparing it with the other members"
                                : "the WAL is corrupt; repairing it";
   parts_.on_progress(task);
-  parts_.environment.logger.warn(task, {{"error", message(error_)}, {"peer-urls", local_.peer_urls}});
+  parts_.environment.logger.audited(Audited::repair, LogLevel::warn, task,
+                                    {{"error", message(error_)}, {"peer-urls", local_.peer_urls}});
   bases_ = {{.metadata = {log.snapshot.conf_state.value_or(raft::ConfState()), log.snapshot.index, log.snapshot.term}}};
   if (local_.applied.metadata.index > log.snapshot.index) bases_.push_back(local_.applied);
   begin_round();
@@ -298,12 +299,14 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
                                     state, entries));
   coverage_probe<"startup.wal_repaired">();
   if (plan_.is_uncertain)
-    environment.logger.error(
+    environment.logger.audited(
+        Audited::repair, LogLevel::error,
         "a quorum has lost the end of its WALs. All entries up to the witnesses are recovered, but after a power "
         "failure later ones may be lost",
         {{"last-index", last}});
   cluster::repairs_counter(environment.metrics, "wal").increment();
-  environment.logger.warn("repaired the WAL", {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});
+  environment.logger.audited(Audited::repair, LogLevel::warn, "repaired the WAL",
+                             {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});
   return absl::OkStatus();
 }
 
@@ -340,7 +343,7 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
     coverage_probe<"startup.database_rebuilt">();
     has_rebuilt_ = true;
     cluster::repairs_counter(environment.metrics, "page").increment();
-    environment.logger.warn("rebuilt the corrupt database");
+    environment.logger.audited(Audited::repair, LogLevel::warn, "rebuilt the corrupt database");
     return finish(absl::OkStatus());
   }
   if (progress->gaps.empty()) return parts_.executor.post([this, donor] { rebuild_database(donor, {}); });
@@ -388,6 +391,9 @@ absl::StatusOr<cluster::RepairResponse> DataRepair::donate(const cluster::Repair
     return absl::UnavailableError("this member is starting");
   if (request.cluster != local_.self.cluster_id) return error(EtcdError::cluster_id_mismatch);
   if (local_.removed.contains(request.member)) return error(EtcdError::member_not_found);
+  RETURN_IF_ERROR(cluster::check_requester(request.kind, {.is_donor = request.member == local_.summary.member,
+                                                          .is_member = local_.summary.voters.contains(request.member),
+                                                          .may_be_new = !local_.peer_urls.empty()}));
   env::FileSystem& files = parts_.environment.files;
   if (request.kind == Kind::summary) {
     cluster::RepairResponse response{.summary = local_.summary};

@@ -50,7 +50,8 @@ uint64_t DatabaseFetcher::make_space(uint64_t bytes) {
   absl::StatusOr<env::DiskSpace> space = files.disk_space(config_.snap_dir());
   if (!space.ok() || space->available_bytes >= bytes + 2 * space->low_bytes()) return 0;
   if (files.remove(config_.corrupt_backend_path()).ok())
-    environment_.logger.warn("deleted a damaged database to make room", {{"path", config_.corrupt_backend_path()}});
+    environment_.logger.audited(Audited::deletion, LogLevel::warn, "deleted a damaged database to make room",
+                                {{"path", config_.corrupt_backend_path()}});
   space = files.disk_space(config_.snap_dir());
   return space.ok() ? bytes - std::min(bytes, space->available_bytes) : 0;
 }
@@ -125,10 +126,10 @@ absl::Status DatabaseFetcher::replace_database() {
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
   coverage_probe<"startup.database_fetched">();
   cluster::repairs_counter(environment.metrics, "database").increment();
-  environment.logger.warn("replaced the damaged database by another member's",
-                          {{"peer-url", url_},
-                           {"snapshot-index", at.index},
-                           {"kept-path", kept.ok() ? config_.corrupt_backend_path() : ""}});
+  environment.logger.audited(Audited::repair, LogLevel::warn, "replaced the damaged database by another member's",
+                             {{"peer-url", url_},
+                              {"snapshot-index", at.index},
+                              {"kept-path", kept.ok() ? config_.corrupt_backend_path() : ""}});
   return absl::OkStatus();
 }
 

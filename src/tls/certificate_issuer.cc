@@ -6,7 +6,6 @@
 #include <openssl/x509v3.h>
 
 #include <algorithm>
-#include <ctime>
 #include <memory>
 
 #include "base/check.h"
@@ -103,25 +102,12 @@ Memory reader_of(const std::string& pem) {
   return {BIO_new_mem_buf(pem.data(), static_cast<int>(pem.size())), BIO_free};
 }
 
-std::vector<Certificate> parse_bundle(const std::string& pem) {
-  const Memory text = reader_of(pem);
-  std::vector<Certificate> certificates;
-  while (X509* certificate = PEM_read_bio_X509(text.get(), nullptr, nullptr, const_cast<char*>("")))
-    certificates.emplace_back(certificate, X509_free);
-  return certificates;
-}
-
 // Both return null if the text has no such block. An empty password keeps OpenSSL from prompting for one.
 Certificate parse_certificate(const std::string& pem) {
   return {PEM_read_bio_X509(reader_of(pem).get(), nullptr, nullptr, const_cast<char*>("")), X509_free};
 }
 Key parse_key(const std::string& pem) {
   return {PEM_read_bio_PrivateKey(reader_of(pem).get(), nullptr, nullptr, const_cast<char*>("")), EVP_PKEY_free};
-}
-
-int64_t unix_seconds_of(const ASN1_TIME* time) {
-  std::tm parts{};
-  return ASN1_TIME_to_tm(time, &parts) == 1 ? timegm(&parts) : 0;
 }
 
 absl::Status bad_common_name(const std::string& name) {
@@ -156,7 +142,7 @@ absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemP
   if (!is_issued_by(authority, authority.certificate))
     return invalid_argument("the CA's certificate or key is damaged");
   const Certificate issuer = parse_certificate(authority.certificate);
-  content.not_after = std::min(content.not_after, unix_seconds_of(X509_get0_notAfter(issuer.get())));
+  content.not_after = std::min(content.not_after, validity_of(issuer.get()).not_after);
   const Key key(EVP_EC_gen("P-256"), EVP_PKEY_free);
   const Certificate certificate = begin_certificate("Holdfast", content, key.get());
   if (!certificate) return bad_common_name(content.common_name);
@@ -174,8 +160,7 @@ absl::StatusOr<CertificateContent> read_certificate(const std::string& pem) {
   AlternativeNames names = alternative_names(certificate.get());
   names.hosts.insert(names.hosts.end(), names.addresses.begin(), names.addresses.end());
   return CertificateContent{common_name(certificate.get()), std::move(names.hosts),
-                            unix_seconds_of(X509_get0_notBefore(certificate.get())),
-                            unix_seconds_of(X509_get0_notAfter(certificate.get()))};
+                            validity_of(certificate.get()).not_before, validity_of(certificate.get()).not_after};
 }
 
 bool is_issued_by(const PemPair& pair, const std::string& authority_pem) {
@@ -187,11 +172,31 @@ bool is_issued_by(const PemPair& pair, const std::string& authority_pem) {
   return is_issued;
 }
 
-bool is_any_trusted_by(const std::string& authorities, const std::string& trusted) {
-  const std::vector<Certificate> roots = parse_bundle(trusted);
-  const bool is_trusted = std::ranges::any_of(parse_bundle(authorities), [&](const Certificate& authority) {
+std::string issue_revocation_list(const Certificates& revoked, const PemPair& authority, int64_t unix_seconds) {
+  const Certificate issuer = parse_certificate(authority.certificate);
+  CHECK(issuer != nullptr);
+  const std::unique_ptr<X509_CRL, decltype(&X509_CRL_free)> list(X509_CRL_new(), X509_CRL_free);
+  const std::unique_ptr<ASN1_TIME, decltype(&ASN1_TIME_free)> now(ASN1_TIME_set(nullptr, unix_seconds), ASN1_TIME_free);
+  X509_CRL_set_version(list.get(), X509_CRL_VERSION_2);
+  X509_CRL_set_issuer_name(list.get(), X509_get_subject_name(issuer.get()));
+  X509_CRL_set1_lastUpdate(list.get(), now.get());
+  X509_CRL_set1_nextUpdate(list.get(), X509_get0_notAfter(issuer.get()));
+  for (const auto& certificate : revoked) {
+    X509_REVOKED* const entry = X509_REVOKED_new();
+    X509_REVOKED_set_serialNumber(entry, X509_get_serialNumber(certificate.get()));
+    X509_REVOKED_set_revocationDate(entry, now.get());
+    CHECK(X509_CRL_add0_revoked(list.get(), entry) == 1);
+  }
+  const Memory der = memory();
+  CHECK(X509_CRL_sign(list.get(), parse_key(authority.key).get(), EVP_sha256()) > 0 &&
+        i2d_X509_CRL_bio(der.get(), list.get()) == 1);
+  return text_of_bio(der.get());
+}
+
+bool is_any_trusted_by(const Certificates& authorities, const Certificates& trusted) {
+  const bool is_trusted = std::ranges::any_of(authorities, [&](const auto& authority) {
     const EVP_PKEY* key = X509_get0_pubkey(authority.get());
-    return key != nullptr && std::ranges::any_of(roots, [&](const Certificate& root) {
+    return key != nullptr && std::ranges::any_of(trusted, [&](const auto& root) {
              EVP_PKEY* root_key = X509_get0_pubkey(root.get());
              return root_key != nullptr &&
                     (EVP_PKEY_eq(key, root_key) == 1 || (X509_check_issued(root.get(), authority.get()) == X509_V_OK &&

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "tls/credentials.h"
 
 namespace holdfast::tls {
 
@@ -34,12 +35,15 @@ struct CertificateContent {
 absl::StatusOr<PemPair> make_authority(const CertificateContent& content);
 absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemPair& authority);
 
+// Returns a CRL in DER, the only format that etcd reads. It is valid as long as `authority`, which must be usable.
+std::string issue_revocation_list(const Certificates& revoked, const PemPair& authority, int64_t unix_seconds);
+
 // Reads the first certificate in `pem`. Errors: InvalidArgument if there is none.
 absl::StatusOr<CertificateContent> read_certificate(const std::string& pem);
 // True if the key belongs to the certificate, and the CA has signed the certificate.
 bool is_issued_by(const PemPair& pair, const std::string& authority_pem);
-// True if a certificate in the PEM bundle `authorities` has the key of one in `trusted`, or is signed by one. Whoever
+// True if a certificate in `authorities` has the key of one in `trusted`, or is signed by one. Whoever
 // trusts `trusted` then accepts what that CA issues.
-bool is_any_trusted_by(const std::string& authorities, const std::string& trusted);
+bool is_any_trusted_by(const Certificates& authorities, const Certificates& trusted);
 
 }  // namespace holdfast::tls

@@ -27,9 +27,10 @@ AlternativeNames alternative_names(X509* certificate) {
           inet_ntop(size == 4 ? AF_INET : AF_INET6, ASN1_STRING_get0_data(name->d.iPAddress), text, sizeof text))
         names.addresses.emplace_back(text);
     }
-    if (name->type == GEN_DNS)
-      names.hosts.emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name->d.dNSName)),
-                               static_cast<size_t>(ASN1_STRING_length(name->d.dNSName)));
+    if (name->type == GEN_DNS || name->type == GEN_URI)
+      (name->type == GEN_DNS ? names.hosts : names.uris)
+          .emplace_back(reinterpret_cast<const char*>(ASN1_STRING_get0_data(name->d.ia5)),
+                        static_cast<size_t>(ASN1_STRING_length(name->d.ia5)));
   }
   return names;
 }
@@ -61,11 +62,16 @@ std::optional<std::array<uint8_t, 16>> parse_address(const std::string& text) {
 
 // A wildcard stands for exactly one whole label, the first. Both are in lower case.
 bool matches_host(const std::string& pattern, std::string host) {
-  if (host.empty() || pattern == host) return !host.empty();
+  if (pattern == host) return !host.empty() && host != ".";
   if (host.ends_with('.')) host.pop_back();
+  // What isn't a valid host name matches only itself.
+  const std::string labels = '.' + host + '.';
+  if (labels.find("..") != labels.npos || labels.find(".-") != labels.npos ||
+      labels.find_first_not_of("abcdefghijklmnopqrstuvwxyz0123456789-_.") != labels.npos)
+    return false;
   if (!pattern.starts_with("*.")) return pattern == host;
   const size_t dot = host.find('.');
-  return dot != 0 && dot != std::string::npos && pattern.substr(1) == host.substr(dot);
+  return dot != std::string::npos && pattern.substr(1) == host.substr(dot);
 }
 
 }  // namespace

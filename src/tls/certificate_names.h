@@ -14,6 +14,7 @@ namespace holdfast::tls {
 struct AlternativeNames {
   std::vector<std::string> addresses;  // "10.0.0.1", "fd00::2"
   std::vector<std::string> hosts;      // may contain wildcards: "*.example.com"
+  std::vector<std::string> uris = {};
 };
 
 AlternativeNames alternative_names(X509* certificate);

@@ -16,7 +16,7 @@ struct PeerInfo {
   limits::ClientId id;  // identifies the remote host and the connection, for limits and fair queues
   bool tls = false;
   bool certificate_verified = false;  // the peer sent a certificate and its chain was verified
-  std::string common_name;            // of that certificate; etcd's CN-based auth (AuthInfoFromTLS)
+  std::string identity;               // its common name, or its URI (TlsServerOptions::user_uri_prefix)
   std::string_view on_behalf_of;      // for in-process calls made by a service: the method that the client called
   bool is_admitted = false;  // the client's whole request was admitted, so its in-process calls must be able to finish
   limits::MemoryBudget* memory = nullptr;  // of the port; null: unlimited

@@ -11,7 +11,7 @@
 #include "base/errors.h"
 #include "fmt/format.h"
 #include "tls/certificate_chain.h"
-#include "tls/tls_files.h"
+#include "tls/tls_errors.h"
 
 namespace holdfast::tls {
 namespace {
@@ -33,36 +33,45 @@ int version_number(TlsRestrictions::Version version) {
 }
 
 using CertificateHandle = std::unique_ptr<X509, decltype(&X509_free)>;
-using RevocationList = std::unique_ptr<X509_CRL, decltype(&X509_CRL_free)>;
 
-RevocationList read_revocation_list(const std::string& file) {
-  std::unique_ptr<BIO, decltype(&BIO_free)> bio(BIO_new_file(file.c_str(), "rb"), BIO_free);
-  return {bio ? d2i_X509_CRL_bio(bio.get(), nullptr) : nullptr, X509_CRL_free};
+bool are_der(const STACK_OF(X509) * sent, std::string_view message) {
+  for (int i = 0; i < sk_X509_num(sent); ++i)
+    if (!skip_encoding(sk_X509_value(sent, i), message)) return false;
+  return true;
 }
 
-bool is_revoked(X509_CRL* list, X509* certificate) {
-  X509_REVOKED* entry = nullptr;
-  return X509_CRL_get0_by_serial(list, &entry, X509_get0_serialNumber(certificate)) != 0;
+// A SPIFFE certificate must have exactly one URI.
+std::optional<std::string> only_uri(X509* certificate) {
+  const std::vector<std::string> uris = alternative_names(certificate).uris;
+  return uris.size() == 1 ? std::optional(uris.front()) : std::nullopt;
 }
 
-std::string serial_of(X509* certificate) {
-  std::unique_ptr<BIGNUM, decltype(&BN_free)> number(ASN1_INTEGER_to_BN(X509_get0_serialNumber(certificate), nullptr),
-                                                     BN_free);
-  std::string bytes(static_cast<size_t>(BN_num_bytes(number.get())), '\0');
-  BN_bn2bin(number.get(), reinterpret_cast<unsigned char*>(bytes.data()));
-  std::string hex;
-  for (const char byte : bytes) hex += fmt::format("{:02x}", static_cast<unsigned char>(byte));
-  return hex;
+// See TlsServerOptions::user_uri_prefix. A common name must not pose as a URI, because issuers constrain them separately.
+std::string uri_identity(X509* certificate, std::string_view prefix) {
+  const bool has_uris = !alternative_names(certificate).uris.empty();
+  const std::string name = has_uris ? only_uri(certificate).value_or("") : common_name(certificate);
+  return name.starts_with(prefix) == has_uris ? name : "";
 }
 
-// What Go's crypto/tls offers and accepts by default, in its order of preference. OpenSSL 3.0 lacks the hybrid groups
-// with ML-KEM.
+// Returns the certificates after the leaf. The stack doesn't own them.
+auto issuers_of(const Credentials::KeyPair& pair) {
+  const auto free = [](STACK_OF(X509) * stack) { sk_X509_free(stack); };
+  std::unique_ptr<STACK_OF(X509), decltype(free)> issuers(pair.chain.size() > 1 ? sk_X509_new_null() : nullptr, free);
+  for (size_t i = 1; i < pair.chain.size(); ++i) sk_X509_push(issuers.get(), pair.chain[i].get());
+  return issuers;
+}
+
+// What Go's crypto/tls offers and accepts by default, in its order of preference.
 constexpr const char* kCipherSuites =
     "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:ECDHE-ECDSA-AES256-GCM-SHA384:"
     "ECDHE-RSA-AES256-GCM-SHA384:ECDHE-ECDSA-CHACHA20-POLY1305:ECDHE-RSA-CHACHA20-POLY1305:"
     "ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA";
 constexpr const char* kTls13CipherSuites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
-constexpr const char* kGroups = "X25519:P-256:P-384:P-521";
+// ML-KEM needs OpenSSL 3.5. A client sends key shares for the groups with a star, and a server prefers those before the slash
+// even if that costs a round trip.
+constexpr const char* kGroups = OPENSSL_VERSION_PREREQ(3, 5)
+                                    ? "*X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024/*X25519:P-256:P-384:P-521"
+                                    : "X25519:P-256:P-384:P-521";
 constexpr const char* kSignatures =
     "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:"
     "RSA+SHA256:RSA+SHA384:RSA+SHA512";
@@ -81,12 +90,15 @@ absl::Status set_common_options(SSL_CTX* context, const TlsRestrictions& restric
   SSL_CTX_set_max_proto_version(context, version_number(restrictions.max_version));
   const std::string& ciphers = restrictions.cipher_list;
   if (SSL_CTX_set_cipher_list(context, ciphers.empty() ? kCipherSuites : ciphers.c_str()) != 1)
-    return unusable("cannot use ciphers", ciphers);
+    return invalid_argument(fmt::format("tls: cannot use ciphers {}: {}", ciphers, take_tls_error()));
   CHECK(SSL_CTX_set_ciphersuites(context, kTls13CipherSuites) == 1);
   CHECK(SSL_CTX_set1_groups_list(context, kGroups) == 1);
   CHECK(SSL_CTX_set1_sigalgs_list(context, kSignatures) == 1);
   SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_CIPHER_SERVER_PREFERENCE |
                                    SSL_OP_PRIORITIZE_CHACHA);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+  SSL_CTX_set_options(context, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);  // for are_der(); Go has no compression either
+#endif
   SSL_CTX_set_mode(context,
                    SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
   return absl::OkStatus();
@@ -98,16 +110,17 @@ SSL_CTX* new_context(const SSL_METHOD* method) {
   return context;
 }
 
-// Returns a context that `fill` has set up, or null and its error.
-TlsFileCache::Made make_context(const SSL_METHOD* method, absl::FunctionRef<absl::Status(SSL_CTX*)> fill) {
-  SSL_CTX* context = new_context(method);
-  absl::Status filled = fill(context);
-  if (filled.ok()) return {std::move(filled), context};
-  SSL_CTX_free(context);
-  return {std::move(filled), nullptr};
+}  // namespace
+
+CredentialFiles TlsServerOptions::files() const {
+  if (client_certificate == ClientCertificate::ignored) return {certificate_file, key_file};
+  return {certificate_file, key_file, trusted_ca_file, restrictions.revocation_file};
 }
 
-}  // namespace
+CredentialFiles TlsClientOptions::files() const {
+  return {certificate_file, key_file, verify == Verify::peer ? std::optional(trusted_ca_file) : std::nullopt,
+          restrictions.revocation_file};
+}
 
 absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServerOptions& options, Logger& log) {
   ERR_clear_error();
@@ -115,12 +128,9 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
   std::shared_ptr<TlsContext> result(new TlsContext(context, false, options.restrictions));
   RETURN_IF_ERROR(set_common_options(context, options.restrictions));
   result->server_ = options;
-  result->files_ = std::make_unique<TlsFileCache>(
-      std::vector{options.certificate_file, options.key_file, options.trusted_ca_file}, &log);
-  // Reports unusable files at startup. Each handshake checks whether the files have changed.
-  const TlsFileCache::Made loaded = result->load_files();
-  if (!loaded.status.ok()) return loaded.status;
-  SSL_CTX_free(loaded.context);
+  if (options.certificate_file.empty()) return invalid_argument("tls: a listener needs a certificate");
+  result->loader_ = options.loader ? options.loader : std::make_shared<CredentialLoader>(options.files(), &log);
+  RETURN_IF_ERROR(result->loader_->load().status());
   SSL_CTX_set_cert_cb(context, &TlsContext::use_files, result.get());
   using Client = TlsServerOptions::ClientCertificate;
   if (options.client_certificate != Client::ignored) {
@@ -139,65 +149,48 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_server(const TlsServ
   return result;
 }
 
-absl::Status TlsContext::fill_client(SSL_CTX* context, const TlsClientOptions& options) {
+absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_client(const TlsClientOptions& options) {
+  ERR_clear_error();
+  SSL_CTX* context = new_context(TLS_client_method());
+  std::shared_ptr<TlsContext> result(new TlsContext(context, true, options.restrictions));
   RETURN_IF_ERROR(set_common_options(context, options.restrictions));
-  if (!options.certificate_file.empty()) {
-    if (options.key_file.empty())
-      return invalid_argument("the certificate " + options.certificate_file + " needs a key file");
-    RETURN_IF_ERROR(load_pair(context, options.certificate_file, options.key_file));
-  }
+  result->loader_ = options.loader ? options.loader : std::make_shared<CredentialLoader>(options.files());
+  const absl::StatusOr<Credentials> loaded = result->loader_->load();
+  RETURN_IF_ERROR(loaded.status());
+  if (const auto& pair = loaded->pair;
+      pair &&
+      SSL_CTX_use_cert_and_key(context, pair->chain.front().get(), pair->key.get(), issuers_of(*pair).get(), 1) != 1)
+    return invalid_argument(
+        fmt::format("tls: cannot use certificate {}: {}", options.certificate_file, take_tls_error()));
   if (options.verify == TlsClientOptions::Verify::peer) {
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, nullptr);
     SSL_CTX_set_cert_verify_callback(context, &TlsContext::verify, nullptr);
-    RETURN_IF_ERROR(load_authorities(context, options.trusted_ca_file));
+    SSL_CTX_set1_cert_store(context, loaded->authorities->store.get());
   }
   if (options.protocols == TlsClientOptions::Protocols::http2) {
     SSL_CTX_set_alpn_protos(context, reinterpret_cast<const unsigned char*>("\x02h2"), 3);
   } else {
     SSL_CTX_set_alpn_protos(context, reinterpret_cast<const unsigned char*>("\x08http/1.1"), 9);
   }
-  return absl::OkStatus();
-}
-
-absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::for_client(const TlsClientOptions& options) {
-  const auto make = [&] {
-    ERR_clear_error();
-    return make_context(TLS_client_method(), [&](SSL_CTX* context) { return fill_client(context, options); });
-  };
-  const TlsFileCache::Made made = options.cache ? options.cache->get(make) : make();
-  if (!made.status.ok()) return made.status;
-  std::shared_ptr<TlsContext> result(new TlsContext(made.context, true, options.restrictions));
   result->server_name_ = options.server_name;
-  result->check_name_ = options.verify == TlsClientOptions::Verify::peer && !options.server_name.empty();
+  result->check_name_ = options.verify == TlsClientOptions::Verify::peer && !options.server_name.empty() &&
+                        options.restrictions.allowed_uris.empty();
   return result;
 }
 
 TlsContext::~TlsContext() { SSL_CTX_free(context_); }
 
-TlsFileCache::Made TlsContext::load_files() const {
-  return files_->get([&] {
-    return make_context(TLS_server_method(), [&](SSL_CTX* holder) {
-      SSL_CTX_set_security_level(holder, kSecurityLevel);
-      RETURN_IF_ERROR(load_pair(holder, server_.certificate_file, server_.key_file));
-      RETURN_IF_ERROR(load_authorities(holder, server_.trusted_ca_file));
-      if (!server_.trusted_ca_file.empty())
-        SSL_CTX_set_client_CA_list(holder, SSL_load_client_CA_file(server_.trusted_ca_file.c_str()));
-      return absl::OkStatus();
-    });
-  });
-}
-
 int TlsContext::use_files(SSL* ssl, void* context) {
-  const TlsFileCache::Made files = static_cast<const TlsContext*>(context)->load_files();
-  CHECK(files.status.ok());  // they were loaded at startup
-  STACK_OF(X509)* chain = nullptr;
-  SSL_CTX_get0_chain_certs(files.context, &chain);
-  const int used = SSL_use_cert_and_key(ssl, SSL_CTX_get0_certificate(files.context),
-                                        SSL_CTX_get0_privatekey(files.context), chain, 1);
-  SSL_set1_verify_cert_store(ssl, SSL_CTX_get_cert_store(files.context));
-  SSL_set_client_CA_list(ssl, SSL_dup_CA_list(SSL_CTX_get_client_CA_list(files.context)));
-  SSL_CTX_free(files.context);
-  return used;
+  const TlsContext& self = *static_cast<const TlsContext*>(context);
+  const Credentials loaded = self.loader_->load().value();  // it succeeded at startup
+  if (loaded.authorities != nullptr) {
+    SSL_set1_verify_cert_store(ssl, loaded.authorities->store.get());
+    SSL_set_client_CA_list(ssl, sk_X509_NAME_new_null());
+    if (!self.server_.trusted_ca_file.empty())
+      for (const auto& authority : loaded.authorities->all) SSL_add_client_CA(ssl, authority.get());
+  }
+  const Credentials::KeyPair& pair = *loaded.pair;
+  return SSL_use_cert_and_key(ssl, pair.chain.front().get(), pair.key.get(), issuers_of(pair).get(), 1);
 }
 
 int TlsContext::verify(X509_STORE_CTX* chain, void*) {
@@ -206,8 +199,11 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   const TlsContext& self = *filter.context_;
   X509* certificate = X509_STORE_CTX_get0_cert(chain);
   if (self.client_) allow_signing(certificate);
-  const int code = verify_chain(certificate, X509_STORE_CTX_get0_untrusted(chain), chain,
-                                self.client_ ? CertificateUse::server : CertificateUse::client);
+  const STACK_OF(X509)* const sent = X509_STORE_CTX_get0_untrusted(chain);
+  const int code =
+      !are_der(sent, std::exchange(filter.certificate_message_, {}))
+          ? kMalformedCertificate
+          : verify_chain(certificate, sent, chain, self.client_ ? CertificateUse::server : CertificateUse::client);
   const bool is_out_of_time = code == X509_V_ERR_CERT_HAS_EXPIRED || code == X509_V_ERR_CERT_NOT_YET_VALID;
   const bool misnamed = self.check_name_ && !is_out_of_time && !carries_name(certificate, self.server_name_);
   if (code != X509_V_OK || misnamed) {
@@ -229,25 +225,22 @@ bool TlsContext::allows_names_of(X509* certificate) const {
   const auto& cns = restrictions_.allowed_common_names;
   const auto& hosts = restrictions_.allowed_hostnames;
   const auto is_carried = [&](const std::string& host) { return carries_name(certificate, host); };
-  return (cns.empty() || std::ranges::count(cns, common_name(certificate)) > 0) &&
+  const auto& uris = restrictions_.allowed_uris;
+  return (uris.empty() || std::ranges::count(uris, only_uri(certificate)) > 0) &&
+         (cns.empty() || std::ranges::count(cns, common_name(certificate)) > 0) &&
          (hosts.empty() || std::ranges::any_of(hosts, is_carried));
-}
-
-absl::Status check_revocation_file(const std::string& path) {
-  return path.empty() || read_revocation_list(path) != nullptr ? absl::OkStatus()
-                                                               : unusable("cannot use revocation list", path);
 }
 
 absl::Status TlsContext::check_revocation(SSL* ssl) const {
   if (restrictions_.revocation_file.empty()) return absl::OkStatus();
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl), X509_free);
   if (certificate == nullptr) return absl::OkStatus();
-  const RevocationList list = read_revocation_list(restrictions_.revocation_file);
-  if (list == nullptr) return unusable("cannot use revocation list", restrictions_.revocation_file);
+  const Credentials loaded = loader_->load().value();
+  RETURN_IF_ERROR(loaded.revocation_error);
   const auto check = [&](X509* one) {
-    if (!is_revoked(list.get(), one)) return absl::OkStatus();
+    if (!loaded.revoked->contains(serial_number(one))) return absl::OkStatus();
     return make_status(absl::StatusCode::kUnauthenticated,
-                       fmt::format("transport: certificate serial {} revoked", serial_of(one)));
+                       fmt::format("transport: certificate serial {} revoked", serial_number(one)));
   };
   RETURN_IF_ERROR(check(certificate.get()));
   const STACK_OF(X509)* chain = SSL_get_peer_cert_chain(ssl);
@@ -293,13 +286,29 @@ TlsFilter::Outcome TlsFilter::fail(int result) {
 }
 
 // Counts records without application data. OpenSSL would process any number of them in one SSL_read().
-void TlsFilter::on_record(int sent, int, int kind, const void* type, size_t, SSL* ssl, void* filter) {
+void TlsFilter::on_record(int sent, int, int kind, const void* type, size_t size, SSL* ssl, void* filter) {
   TlsFilter& self = *static_cast<TlsFilter*>(filter);
+  if (sent == 0 && kind == SSL3_RT_HANDSHAKE && size > 0 && *static_cast<const uint8_t*>(type) == SSL3_MT_CERTIFICATE &&
+      SSL_get_verify_mode(ssl) != SSL_VERIFY_NONE)
+    self.certificate_message_.assign(static_cast<const char*>(type), size);
   // TLS 1.3 encrypts the type, and shows all records as application data.
   const int kind_with_type = SSL_version(ssl) == TLS1_3_VERSION ? SSL3_RT_INNER_CONTENT_TYPE : SSL3_RT_HEADER;
   if (sent != 0 || !self.established_ || kind != kind_with_type) return;
   if (*static_cast<const uint8_t*>(type) == SSL3_RT_APPLICATION_DATA) return;
   if (++self.useless_records_ > kUselessRecordsMax) BIO_reset(SSL_get_rbio(ssl));  // ends SSL_read()
+}
+
+// Also ends an open connection whose certificate appears in a reloaded list. An unusable list refuses only new ones.
+bool TlsFilter::is_revoked() {
+  const uint64_t generation = context_->loader_->generation();
+  if (established_ && generation == checked_generation_) return false;
+  const absl::Status status = context_->check_revocation(ssl_);
+  if (status.ok() || (established_ && !absl::IsUnauthenticated(status))) {
+    checked_generation_ = generation;
+    return false;
+  }
+  error_ = message(status);
+  return true;
 }
 
 bool TlsFilter::flooded() const {
@@ -316,12 +325,9 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
   if (!established_) {
     int result = SSL_do_handshake(ssl_);
     if (result != 1) return fail(result);
-    if (absl::Status refused = context_->check_revocation(ssl_); !refused.ok()) {
-      error_ = message(refused);
-      return Outcome::failed;
-    }
-    established_ = true;
   }
+  if (is_revoked()) return Outcome::failed;
+  established_ = true;
   for (;;) {
     int size = SSL_read(ssl_, buffer, static_cast<int>(buffer_size));
     if (flooded()) {
@@ -336,6 +342,7 @@ TlsFilter::Outcome TlsFilter::feed(std::string_view cipher, char* buffer, size_t
 }
 
 TlsFilter::Outcome TlsFilter::encrypt(std::string_view plain, std::string& cipher) {
+  if (!plain.empty() && is_revoked()) return Outcome::failed;
   if (!plain.empty()) forget_errors();
   while (!plain.empty()) {
     int size = SSL_write(ssl_, plain.data(), static_cast<int>(plain.size()));
@@ -389,7 +396,9 @@ void TlsFilter::describe_peer(PeerInfo& peer) const {
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl_), X509_free);
   if (certificate == nullptr) return;
   peer.certificate_verified = SSL_get_verify_mode(ssl_) != SSL_VERIFY_NONE && SSL_get_verify_result(ssl_) == X509_V_OK;
-  peer.common_name = common_name(certificate.get());
+  const std::string& prefix = context_->server_.user_uri_prefix;
+  const bool uses_uris = !prefix.empty() || !context_->restrictions_.allowed_uris.empty();
+  peer.identity = uses_uris ? uri_identity(certificate.get(), prefix) : common_name(certificate.get());
 }
 
 }  // namespace holdfast::tls

@@ -15,9 +15,11 @@
 #include "absl/status/statusor.h"
 #include "base/log.h"
 #include "tls/certificate_names.h"
+#include "tls/credentials.h"
 #include "tls/peer_info.h"
-#include "tls/tls_files.h"
 
+typedef struct ssl_ctx_st SSL_CTX;
+typedef struct ssl_st SSL;
 typedef struct x509_store_ctx_st X509_STORE_CTX;
 
 namespace holdfast::tls {
@@ -27,16 +29,15 @@ struct TlsRestrictions {
   // Its certificate must have one of these names (TLS-04); empty: any.
   std::vector<std::string> allowed_common_names;
   std::vector<std::string> allowed_hostnames;  // names or IP addresses
-  std::string revocation_file;                 // CRL in DER form; certificates that it lists are rejected
+  std::vector<std::string> allowed_uris;       // as in SPIFFE, these replace the check of a server's host name
+  std::string revocation_file;                 // certificates that it lists are rejected
   enum class Version : uint8_t { tls12, tls13 };
   Version min_version = Version::tls12;
   Version max_version = Version::tls13;
   std::string cipher_list;  // OpenSSL names, TLS 1.2; empty = Go's default
 };
 
-// TLS settings of a listener, with ALPN "h2" and "http/1.1". For each handshake, certificate, key and CAs are reloaded
-// if their files changed, and the revocation list is read, so they can be replaced while the server runs (TLS-01,
-// TLS-02).
+// TLS settings of a listener, with ALPN "h2" and "http/1.1". The files can be replaced while the server runs.
 struct TlsServerOptions {
   std::string certificate_file;  // PEM, chain allowed
   std::string key_file;          // PEM
@@ -48,6 +49,12 @@ struct TlsServerOptions {
   enum class ClientAddress : uint8_t { any, named };
   ClientAddress client_address = ClientAddress::any;
   TlsRestrictions restrictions;
+  // If set, a client certificate that has URIs isn't identified by its common name. Its identity is its only URI, if that
+  // has this prefix, and otherwise empty.
+  std::string user_uri_prefix = {};
+  std::shared_ptr<CredentialLoader> loader = {};  // for files(); shared with other listeners. Null: a new one.
+
+  CredentialFiles files() const;
 };
 
 // How a client verifies its server, and which certificate it presents.
@@ -60,14 +67,12 @@ struct TlsClientOptions {
   Verify verify = Verify::peer;
   enum class Protocols : uint8_t { http2, http1 };
   Protocols protocols = Protocols::http2;  // offered by ALPN
-  // Cache for these files. Clients may share it if they differ in server_name only, so that a new connection parses
-  // nothing. Null: the files are parsed once for each client.
-  std::shared_ptr<TlsFileCache> cache;
+  // For files(); shared with other clients, so that a new connection parses nothing. Null: a new one.
+  std::shared_ptr<CredentialLoader> loader;
   TlsRestrictions restrictions;
-};
 
-// Fails if `path` is neither empty nor a usable CRL, because each handshake would then fail.
-absl::Status check_revocation_file(const std::string& path);
+  CredentialFiles files() const;
+};
 
 // Certificates and verification rules that the connections of a listener or client share. Thread-safe.
 class TlsContext {
@@ -82,21 +87,18 @@ class TlsContext {
   TlsContext(SSL_CTX* context, bool client, TlsRestrictions restrictions)
       : context_(context), client_(client), restrictions_(std::move(restrictions)) {}
 
-  static absl::Status fill_client(SSL_CTX* context, const TlsClientOptions& options);
   // Verifies chain and names during the handshake, so that a rejected peer gets an alert with the reason.
   static int verify(X509_STORE_CTX* chain, void*);
   bool allows_names_of(X509* certificate) const;
   // Checks after the handshake that the peer's certificate isn't revoked.
   absl::Status check_revocation(SSL* ssl) const;
-  // Returns a context with the server's certificate, key and trusted CAs.
-  TlsFileCache::Made load_files() const;
   static int use_files(SSL* ssl, void* context);
 
   SSL_CTX* context_;
   bool client_;
   const TlsRestrictions restrictions_;
-  TlsServerOptions server_;              // servers only
-  std::unique_ptr<TlsFileCache> files_;  // servers only
+  TlsServerOptions server_;                   // servers only
+  std::shared_ptr<CredentialLoader> loader_;  // shared with other contexts
   std::string server_name_;
   bool check_name_ = false;
 };
@@ -136,11 +138,14 @@ class TlsFilter {
   Outcome fail(int result);
   static void on_record(int sent, int version, int kind, const void* type, size_t size, SSL* ssl, void* filter);
   bool flooded() const;
+  bool is_revoked();
 
   std::shared_ptr<TlsContext> context_;  // shared with the other connections
   SSL* ssl_;
   bool established_ = false;
-  int useless_records_ = 0;  // in a row
+  int useless_records_ = 0;          // in a row
+  uint64_t checked_generation_ = 0;  // of the loader, at the last check for revocation
+  std::string certificate_message_;  // from the peer, until it is verified
   std::string error_;
   std::string refusal_;  // why we rejected the peer's certificate
   std::optional<AlternativeNames> refused_names_;

@@ -60,6 +60,23 @@ TEST_F(AuditLogTest, AChangeHasItsOriginAndNoSecret) {
   EXPECT_LT(file.size(), 1300u);
 }
 
+TEST_F(AuditLogTest, AFloodOfKeyAccessIsRefusedUnlessTheDiskHasFailed) {
+  const std::string key(1000, 'k');
+  const std::vector<AuditLog::KeyAccess> keys(250, {auth::Access::read, key, {}});
+  const auto flood = [&] {
+    size_t accepted = 0;
+    while (accepted < 200 && audit.on_key_access({"/M", "ann"}, keys)) ++accepted;
+    return accepted;
+  };
+  const size_t accepted = flood();
+  EXPECT_EQ(count("\n"), accepted);
+  capacity = file.size();
+  EXPECT_EQ(flood(), accepted);
+  clock.advance(std::chrono::seconds(6));
+  writer.run();
+  EXPECT_TRUE(audit.on_key_access({"/M", "ann"}, keys));
+}
+
 TEST_F(AuditLogTest, RefusalsBeyondTheLimitAreCounted) {
   refuse(10, "", "10.0.0.1");
   EXPECT_EQ(count("refusal"), 2u);

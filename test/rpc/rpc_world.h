@@ -60,7 +60,7 @@ struct RpcWorld {
         http({.v3 = server.v3,
               .metrics = w.metrics,
               .log = w.log,
-              .metrics_text = [] { return std::string("metric 1\n"); },
+              .metrics_text = [](bool) { return std::string("metric 1\n"); },
               .debug_vars = {{"cmdline", [] { return std::string(R"(["holdfast"])"); }},
                              {"file_descriptor_limit", [] { return std::string("1024"); }}},
               .gateway = &gateway},

@@ -72,16 +72,16 @@ struct AuthenticatorTest : testing::Test {
 
 TEST_F(AuthenticatorTest, LogsIn) {  // AUT-05, AUT-06, AUT-09
   EXPECT_TRUE(is(log_in("ann", "ann-pw").status(), EtcdError::auth_not_enabled));
-  EXPECT_EQ(authenticator.identify({.token = "any", .common_name = {}})->username, "") << "auth is off";
+  EXPECT_EQ(authenticator.identify({.token = "any", .certificate = {}})->username, "") << "auth is off";
   enable();
   const auto token = log_in("ann", "ann-pw");
   ASSERT_TRUE(token.ok()) << token.status();
-  const auto caller = authenticator.identify({.token = *token, .common_name = "bob"});
+  const auto caller = authenticator.identify({.token = *token, .certificate = "bob"});
   EXPECT_EQ(caller->username, "ann") << "the token wins";
   EXPECT_EQ(caller->revision, users.revision());
-  EXPECT_EQ(authenticator.identify({.token = {}, .common_name = "bob"})->username, "bob");
-  EXPECT_EQ(authenticator.identify({.token = {}, .common_name = {}})->username, "");
-  EXPECT_TRUE(is(authenticator.identify({.token = "", .common_name = "bob"}).status(), EtcdError::invalid_auth_token));
+  EXPECT_EQ(authenticator.identify({.token = {}, .certificate = "bob"})->username, "bob");
+  EXPECT_EQ(authenticator.identify({.token = {}, .certificate = {}})->username, "");
+  EXPECT_TRUE(is(authenticator.identify({.token = "", .certificate = "bob"}).status(), EtcdError::invalid_auth_token));
 }
 
 TEST_F(AuthenticatorTest, FailedLoginsAreCounted) {

@@ -8,6 +8,7 @@
 #include <future>
 #include <mutex>
 
+#include "absl/strings/str_replace.h"
 #include "fmt/format.h"
 #include "gmock/gmock.h"
 #include "grpc/grpc_client.h"
@@ -15,7 +16,7 @@
 #include "test/grpc/programs.h"
 #include "test/support/eventually.h"
 #include "test/support/recording_logger.h"
-#include "tls/tls_files.h"
+#include "tls/credentials.h"
 
 namespace holdfast::tls {
 namespace {
@@ -139,17 +140,18 @@ TEST_F(Tls, FilesAreParsedOncePerChange) {
   net::IoPool pool(clock, 1, "client");
   pool.start();
   const std::string authority = directory.write("authority.pem", grpc::output_of("cat " + directory.file("ca.pem")));
-  const auto cache = std::make_shared<TlsFileCache>(std::vector{authority});
+  const auto loader = std::make_shared<CredentialLoader>(CredentialFiles{.authorities = authority});
+  const auto first = loader->load()->authorities;
   const TlsClientOptions client{.trusted_ca_file = authority,
                                 .server_name = "localhost",
                                 .protocols = TlsClientOptions::Protocols::http1,
-                                .cache = cache};
+                                .loader = loader};
   for (int i = 0; i < 3; ++i) EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
-  EXPECT_EQ(cache->times_made(), 1u);
+  EXPECT_EQ(loader->load()->authorities, first);
   grpc::output_of("cp " + directory.file("client.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client),
             "tls: failed to verify certificate: x509: certificate signed by unknown authority");
-  EXPECT_EQ(cache->times_made(), 2u);
+  EXPECT_NE(loader->load()->authorities, first);
   grpc::output_of("cp " + directory.file("ca.pem") + " " + authority);
   EXPECT_EQ(why_refused(pool, server.listener->port(), client), "");
   grpc::output_of("rm " + authority);
@@ -194,6 +196,7 @@ TEST_F(Tls, UnusableFilesAreNamed) {
     return std::string(grpc::EchoServer(1, {.tls = bad}).started.message());
   };
   TlsServerOptions bad = options();
+  bad.client_certificate = TlsServerOptions::ClientCertificate::required;
   for (std::string* file : {&bad.certificate_file, &bad.key_file, &bad.trusted_ca_file}) {
     const std::string good = std::exchange(*file, directory.file("absent"));
     EXPECT_EQ(error(bad), "open " + directory.file("absent") + ": no such file or directory");
@@ -204,7 +207,15 @@ TEST_F(Tls, UnusableFilesAreNamed) {
   EXPECT_EQ(error(bad), "");
   bad.key_file =
       directory.write("locked", grpc::output_of("openssl pkey -aes128 -passout pass:secret -in " + bad.key_file));
-  EXPECT_TRUE(grpc::has(error(bad), "cannot use encrypted key")) << error(bad);
+  EXPECT_TRUE(grpc::has(error(bad), "encrypted key")) << error(bad);
+}
+
+TEST_F(Tls, PemIsDecodedAsByGo) {
+  const std::string pem = grpc::output_of("cat " + directory.file("ca.pem")) + "\n";
+  const auto count = [](const std::string& text) { return parse_certificates(text).value_or(Certificates()).size(); };
+  EXPECT_EQ(count(absl::StrReplaceAll(pem, {{"\n", " \r\n\n"}}) + pem), 2u);
+  EXPECT_EQ(count("-----BEGIN OTHER-----\n-----END OTHER-----\n" + pem.substr(0, 200) + "\n" + pem), 1u);
+  EXPECT_EQ(count(pem + "# " + pem + pem.substr(0, 200)), 1u);
 }
 
 TEST_F(Tls, CertificateOfAClientNeedsAKey) {

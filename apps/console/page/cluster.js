@@ -21,7 +21,7 @@ import {
   table,
 } from './ui.js';
 
-const ONLY_ROOT = 'Only users with the role root see prefixes and clients.';
+const ONLY_ROOT = 'Only users with the role root or holdfast:monitor see prefixes and clients.';
 const doctor = new Doctor();
 
 const nameOf = member => member.name ?? hexId(member.id);
