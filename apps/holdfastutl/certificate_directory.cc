@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <filesystem>
 #include <set>
 #include <utility>
 
@@ -19,6 +20,7 @@ namespace holdfast::utl {
 namespace {
 
 constexpr const char* kKinds[] = {"clients", "peers"};
+constexpr const char *kIssued = "/ca/issued/", *kRevoked = "/ca/revoked";
 constexpr int64_t kDaySeconds = 24 * 3600, kAuthorityDays = 3650;
 constexpr int64_t kClockSkewSeconds = 3600;  // certificates are backdated by this much
 
@@ -102,22 +104,23 @@ void CertificateDirectory::add_authority(const std::string& kind) {
 std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::certificates_of_member(
     const std::string& name) const {
   const std::string directory = path_ + "/members/" + name;
-  return {{name, directory + "/server", "clients", directory + "/ca.crt"},
-          {name, directory + "/peer", "peers", directory + "/peer-ca.crt"}};
+  return {{name, directory + "/server", "clients", directory + "/ca.crt", kIssued + ("members/" + name)},
+          {name, directory + "/peer", "peers", directory + "/peer-ca.crt", kIssued + ("members/" + name)}};
 }
 
 CertificateDirectory::IssuedCertificate CertificateDirectory::certificate_of_client(const std::string& name) const {
   const std::string directory = path_ + "/clients/" + name;
-  return {name, directory + "/client", "clients", directory + "/ca.crt"};
+  return {name, directory + "/client", "clients", directory + "/ca.crt", kIssued + ("clients/" + name)};
+}
+
+std::vector<std::string> CertificateDirectory::names_in(const std::string& directory) {
+  auto names = console_.files.list(path_ + directory);
+  if (!absl::IsNotFound(names.status())) expect(names.status());
+  return names.value_or(std::vector<std::string>());
 }
 
 // Returns those whose certificate exists.
 std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::issued_certificates() {
-  const auto names_in = [&](const char* directory) {
-    auto names = console_.files.list(path_ + directory);
-    if (!absl::IsNotFound(names.status())) expect(names.status());
-    return names.value_or(std::vector<std::string>());
-  };
   std::vector<IssuedCertificate> all;
   for (const std::string& name : names_in("/members"))
     std::ranges::copy(certificates_of_member(name), std::back_inserter(all));
@@ -166,8 +169,12 @@ void CertificateDirectory::issue(const IssuedCertificate& issued_certificate, tl
   expect(pair.status());
   expect(console_.files.create_directories(issued_certificate.stem.substr(0, issued_certificate.stem.rfind('/'))));
   write_bundle(issued_certificate);
+  if (issued_certificate.kind == "peers") write_revocation_list(issued_certificate.name);
+  const std::string path = issued_certificate.stem + ".crt";
+  if (console_.files.exists(path).value_or(true)) archive(path, issued_certificate.archive);  // from 0.1.0
   write_for_holder(issued_certificate.stem + ".key", pair->key);
-  write_for_holder(issued_certificate.stem + ".crt", pair->certificate);
+  write_for_holder(path, pair->certificate);
+  archive(path, issued_certificate.archive);
   fmt::print("Issued {}.crt, valid until {}{}\n", issued_certificate.stem,
              day_of(std::min(content.not_after, end_of_authority)),
              end_of_authority < content.not_after ? ", when its CA expires" : "");
@@ -212,6 +219,80 @@ void CertificateDirectory::renew(const std::vector<std::string>& names) {
   for (const IssuedCertificate& issued_certificate : all)
     if (names.empty() || std::ranges::count(names, issued_certificate.name) > 0)
       issue(issued_certificate, content_of(issued_certificate.stem + ".crt"), signer(issued_certificate.kind));
+}
+
+std::shared_ptr<X509> CertificateDirectory::certificate_in(const std::string& path) {
+  const auto certificates = tls::parse_certificates(read(path));
+  if (!certificates.ok()) refuse(fmt::format("{}: {}", path, message(certificates.status())));
+  return certificates->front();
+}
+
+void CertificateDirectory::archive(const std::string& path, const std::string& directory) {
+  expect(console_.files.create_directories(path_ + directory));
+  const std::string serial = tls::serial_number(certificate_in(path).get());
+  expect(os::write_private_file(fmt::format("{}{}/{}.crt", path_, directory, serial), read(path)));
+}
+
+tls::Certificates CertificateDirectory::revoked_certificates() {
+  tls::Certificates revoked;
+  for (const std::string& name : names_in(kRevoked))
+    if (name.ends_with(".crt")) revoked.push_back(certificate_in(fmt::format("{}{}/{}", path_, kRevoked, name)));
+  return revoked;
+}
+
+// One list serves both ports and all generations of CAs, because members compare only the serial numbers, which are random.
+void CertificateDirectory::write_revocation_list(const std::string& member) {
+  write_for_holder(fmt::format("{}/members/{}/revoked.crl", path_, member),
+                   tls::issue_revocation_list(revoked_certificates(), signer("clients").pair, now_));
+}
+
+// Returns the paths of the certificates that an argument of revoke() stands for.
+std::vector<std::string> CertificateDirectory::find_certificates(const std::string& name) {
+  if (std::error_code ignored; name.find('/') != std::string::npos && std::filesystem::is_regular_file(name, ignored))
+    return {name};
+  std::vector<std::string> paths;
+  for (const std::string& holder : {"members/" + name, "clients/" + name, name}) {
+    std::vector<std::string> files = names_in(kIssued + holder);
+    std::erase_if(files, [](const std::string& file) { return !file.ends_with(".crt"); });
+    if (!files.empty() && !paths.empty())
+      refuse(fmt::format("{} is both a member and a client", name),
+             fmt::format("Pass members/{0} or clients/{0}.", name));
+    for (const std::string& file : files) paths.push_back(fmt::format("{}{}{}/{}", path_, kIssued, holder, file));
+  }
+  return paths;
+}
+
+void CertificateDirectory::revoke(const std::vector<std::string>& names, Revoked which) {
+  require_authorities();
+  std::map<std::string, IssuedCertificate> current;  // by serial number
+  for (const IssuedCertificate& each : issued_certificates()) {
+    archive(each.stem + ".crt", each.archive);
+    current[tls::serial_number(certificate_in(each.stem + ".crt").get())] = each;
+  }
+  std::map<std::string, std::string> paths;  // by serial number
+  for (const std::string& name : names) {
+    bool has_any = false;
+    for (const std::string& path : find_certificates(name)) {
+      const std::string serial = tls::serial_number(certificate_in(path).get());
+      if (which == Revoked::replaced && current.contains(serial)) continue;
+      paths[serial] = path;
+      has_any = true;
+    }
+    if (!has_any)
+      refuse(fmt::format("{} has no {}certificate of {}", path_, which == Revoked::replaced ? "replaced " : "", name),
+             "To revoke a certificate that Holdfast 0.1.0 has replaced, pass the path of a copy, such as ./old.crt.");
+  }
+  for (const auto& [serial, path] : paths) {
+    archive(path, kRevoked);
+    fmt::print("Revoked {}\n", path);
+  }
+  for (const auto& [serial, each] : current)
+    if (each.kind == "peers") write_revocation_list(each.name);
+  for (const auto& [serial, each] : current) {
+    if (!paths.contains(serial)) continue;
+    expect(console_.files.remove(each.stem + ".crt"));
+    fmt::print("Deleted {}.crt\n", each.stem);
+  }
 }
 
 void CertificateDirectory::trust_new_authorities() {

@@ -1,6 +1,7 @@
 // CertificateDirectory manages a cluster's CAs and the certificates that they have issued (docs/tls.md):
 //   ca/clients-N.pem, ca/peers-N.pem     certificate and key of each CA; N grows with each rotation
-//   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt
+//   ca/issued/, ca/revoked/              a copy of each certificate, as SERIAL.crt
+//   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt, revoked.crl
 //   clients/NAME/                        client.crt, client.key, ca.crt
 // Peers have a CA of their own, so that no client's certificate opens the peer port. The files are the only state, and
 // each is replaced atomically, so a command that was interrupted can be repeated. Errors throw cli::Exit.
@@ -27,6 +28,10 @@ class CertificateDirectory {
   void create(const Members& members, const std::vector<std::string>& clients);
   // Issues new keys and certificates for these members and clients; for all if `names` is empty.
   void renew(const std::vector<std::string>& names);
+  // Revokes the certificates that were ever issued for these members and clients. A name can also be the path of a
+  // certificate. Current certificates that are revoked are deleted, so that renew() doesn't replace them.
+  enum class Revoked : uint8_t { all, replaced };
+  void revoke(const std::vector<std::string>& names, Revoked which);
 
   // The three steps of a rotation: create new CAs and trust them too, issue all certificates with them, and delete the
   // old ones.
@@ -47,10 +52,11 @@ class CertificateDirectory {
   };
   // One certificate with its key, and the file of the CAs that its holder trusts.
   struct IssuedCertificate {
-    std::string name;    // of the member or client
-    std::string stem;    // path without ".crt" and ".key"
-    std::string kind;    // of the CA: "clients" or "peers"
-    std::string bundle;  // path
+    std::string name;     // of the member or client
+    std::string stem;     // path without ".crt" and ".key"
+    std::string kind;     // of the CA: "clients" or "peers"
+    std::string bundle;   // path
+    std::string archive;  // the directory below path_ with copies of all its holder's certificates
   };
 
   std::vector<IssuedCertificate> certificates_of_member(const std::string& name) const;
@@ -64,6 +70,12 @@ class CertificateDirectory {
   void require_authorities() const;
   void add_authority(const std::string& kind);
   void issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content, const Authority& authority);
+  std::vector<std::string> names_in(const std::string& directory);
+  std::shared_ptr<X509> certificate_in(const std::string& path);  // shared like tls::Certificates
+  void archive(const std::string& path, const std::string& directory);
+  std::vector<std::string> find_certificates(const std::string& name);
+  tls::Certificates revoked_certificates();
+  void write_revocation_list(const std::string& member);
   void write_bundle(const IssuedCertificate& issued_certificate);
 
   Console& console_;

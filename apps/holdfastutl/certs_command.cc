@@ -19,6 +19,7 @@ struct CertsOptions {
   std::string directory = "certs";
   uint64_t days = 365;
   std::vector<std::string> members, clients;
+  bool only_replaced = false;
 };
 
 void require(bool condition, std::string error) {
@@ -69,6 +70,16 @@ void create(CertificateDirectory dir, const CertsOptions& options) {
   dir.create(members, options.clients);
 }
 
+void revoke(CertificateDirectory dir, const cli::Arguments& names, const CertsOptions& options) {
+  using enum CertificateDirectory::Revoked;
+  require(!names.empty(), "certs revoke needs the name of a member or client, or the path of a certificate");
+  dir.revoke(names, options.only_replaced ? replaced : all);
+  fmt::print(
+      "Copy each member's directory to it. The revocation takes effect only where --client-crl-file and "
+      "--peer-crl-file name revoked.crl.\n"
+      "Restart etcd members one at a time, because they keep open connections.\n");
+}
+
 void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {
   const std::string step = arguments.size() == 1 ? arguments[0] : "";
   require(step == "trust" || step == "switch" || step == "finish",
@@ -93,7 +104,7 @@ cli::Command certs_command(Console& console) {
   };
   constexpr uint64_t kDaysMax = 36'500;
   return {.usage = "certs <subcommand>",
-          .summary = "Create and renew the certificates of members and clients",
+          .summary = "Create, renew and revoke the certificates of members and clients",
           .description =
               "Keep a cluster's CAs in a folder, and issue a folder of certificates for each member and client.\n"
               "Whoever can read the CAs controls the cluster, so don't copy them to the members.",
@@ -119,6 +130,12 @@ cli::Command certs_command(Console& console) {
                      open().renew(names);
                      fmt::print("Copy the folders to their members and clients. Members need no restart.\n");
                    }},
+              {.usage = "revoke <name|path>...",
+               .summary = "Revoke all certificates of these members and clients",
+               .examples = "holdfastutl certs renew root && holdfastutl certs revoke root --replaced",
+               .flags = {{"replaced", &options->only_replaced,
+                          "keep the current certificates, and revoke only earlier ones"}},
+               .run = [=](const cli::Arguments& names) { revoke(open(), names, *options); }},
               {.usage = "rotate-ca <trust|switch|finish>",
                .summary = "Replace the CAs without downtime, in three steps",
                .description =

@@ -44,7 +44,7 @@ class Certs(unittest.TestCase):
         self.assertFalse(self.is_valid("clients/root/client.crt", "members/m1/peer-ca.crt"))
         for path, content in self.files().items():
             self.assertEqual(path.stat().st_mode & 0o777, 0o600, path)
-            self.assertEqual(b"PRIVATE KEY" in content, path.suffix != ".crt", path)
+            self.assertEqual(b"PRIVATE KEY" in content, path.suffix in (".key", ".pem"), path)
 
     def test_mistakes_change_nothing(self):
         before = self.files()
@@ -58,10 +58,17 @@ class Certs(unittest.TestCase):
         (self.folder / "ca/clients-1.pem").unlink()
         self.certs("create", "--clients=app", error="has no CA for clients")
 
+    def test_revocation_needs_an_unambiguous_name(self):
+        self.certs("create", "--clients=m1")
+        self.certs("revoke", "m1", error="both a member and a client")
+        self.certs("revoke", "root", "m9", error="no certificate of m9")
+        self.certs("revoke", "clients/m1", self.folder / "members/m2/peer.crt")
+        self.assertEqual(re.findall(r"(\w+/\w+)\.crt", self.certs("list")), ["m1/server", "m1/peer", "m2/server", "root/client"])
+
     def test_renewal_and_rotation(self):
         before = self.files()
         self.certs("renew", "m2", "--days=7")
-        self.assertEqual({path.parent.name for path, content in self.files().items() if content != before[path]}, {"m2"})
+        self.assertEqual({path.parent.name for path, content in self.files().items() if content != before.get(path)}, {"m2"})
         self.assertTrue(self.is_valid("members/m2/peer.crt", "members/m1/peer-ca.crt", "-verify_ip", "fd00::2"))
         for _ in range(2):
             self.certs("rotate-ca", "trust")
@@ -78,6 +85,8 @@ class Certs(unittest.TestCase):
     def test_check_says_what_is_open(self):
         own = self.folder / "members/m1"
         peer = ["--listen-peer-urls=https://0.0.0.0:0", f"--peer-cert-file={own}/peer.crt", f"--peer-key-file={own}/peer.key"]
+        client = ["--listen-client-urls=https://127.0.0.1:0", "--advertise-client-urls=https://localhost:1",
+                  f"--cert-file={own}/server.crt", f"--key-file={own}/server.key"]
         root = Authority()
         self.addCleanup(root.folder.cleanup)
         below, _ = root.issue("intermediate")
@@ -85,9 +94,9 @@ class Certs(unittest.TestCase):
                                 (["--listen-peer-urls=http://0.0.0.0:0"], r"warning .*open: .*peer port \(no TLS\)"),
                                 (["--listen-peer-urls=http://[::]:0"], r"warning .*open: .*peer port \(no TLS\)"),
                                 (["--listen-peer-urls=http://[::1]:0"], "note .*peer port .no TLS, on this machine only"),
-                                ([*peer, f"--peer-trusted-ca-file={own}/ca.crt", f"--trusted-ca-file={own}/ca.crt"],
+                                ([*peer, *client, f"--peer-trusted-ca-file={own}/ca.crt", f"--trusted-ca-file={own}/ca.crt"],
                                  "warning .*open: .*trusts the clients' CA"),
-                                ([*peer, f"--peer-trusted-ca-file={root.certificate}", f"--trusted-ca-file={below}",
+                                ([*peer, *client, f"--peer-trusted-ca-file={root.certificate}", f"--trusted-ca-file={below}",
                                   "--listen-peer-urls=https://0.0.0.0:0,http://127.0.0.1:1"],
                                  "warning .*open: .*trusts the clients' CA"),
                                 ([*peer, "--peer-cert-allowed-cn=m1"], "warning .*allowed names and revocations have no effect"),
