@@ -21,7 +21,7 @@ class Certificate:
     """Makes the files NAME.pem and NAME.key in the current directory."""
     count = 0
 
-    def __init__(self, extensions, issuer=None, subject=None, like=None, kind=EC, options=()):
+    def __init__(self, extensions, issuer=None, subject=None, like=None, kind=EC, serial=None, options=()):
         """`like` gives its subject and its key."""
         Certificate.count += 1
         name = f"c{Certificate.count}"
@@ -33,7 +33,7 @@ class Certificate:
         signer = ["-CA", issuer.pem, "-CAkey", issuer.key] if issuer else ["-signkey", self.key]
         for words in (["req", "-new", *key, "-subj", "/CN=" + self.subject, "-out", "request"],
                       ["x509", "-req", "-in", "request", *(["-extfile", "extensions"] if extensions else []), *signer,
-                       "-set_serial", str(Certificate.count), *options, "-out", self.pem]):
+                       "-set_serial", str(serial or Certificate.count), *options, "-out", self.pem]):
             subprocess.run(["openssl", *words], check=True, capture_output=True)
 
 
@@ -102,6 +102,21 @@ def cases():
     demanding = CA + policy + "policyConstraints=requireExplicitPolicy:0"
     yield "required policy", True, *chain(CA, demanding, NAME + policy)
     yield "missing policy", False, *chain(CA, demanding, NAME)
+    mapping = demanding + "\npolicyMappings=1.2.3:1.2.4"
+    yield "mapped policy", True, *chain(CA, mapping, NAME + "certificatePolicies=1.2.4")
+    yield "policy before its mapping", False, *chain(CA, mapping, NAME + policy)
+    yield "repeated policy", False, *chain(CA, NAME + "certificatePolicies=1.2.3,1.2.3")
+    yield "negative serial number", False, *chain(CA, NAME, serial=-1)
+    yield "CA flag in BER", False, *chain(CA, "2.5.29.19=DER:3003010101", NAME)
+    yield "length in BER", False, *chain(CA, NAME + "2.5.29.19=DER:3081030101ff")
+    yield "malformed URI", False, *chain(CA, NAME.strip() + ",URI:spiffe://a.test/%zz")
+    yield "mask with a gap", False, *chain(CA, CA + "nameConstraints=permitted;IP:127.0.0.0/255.0.255.0", NAME)
+    roots, sent = chain(CA, NAME)
+    yield "an unused certificate is malformed", False, roots, [*sent, Certificate("2.5.29.19=DER:3081030101ff")]
+    root = Certificate(CA, kind=["rsa:1024"])
+    for salt in 32, 20:
+        pss = ["-sigopt", "rsa_padding_mode:pss", "-sigopt", f"rsa_pss_saltlen:{salt}"]
+        yield f"RSA-PSS with {salt} bytes of salt", salt == 32, [root], [Certificate(NAME, root, options=pss)]
     yield "SHA-1", False, *chain(CA, NAME, options=["-sha1"])
     yield "expired", False, *chain(CA, NAME, options=in_the_past())
     yield "RSA with 1024 bits", True, *chain(CA, NAME, kind=["rsa:1024"])

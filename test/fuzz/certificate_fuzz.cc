@@ -1,41 +1,67 @@
-// Verifies an arbitrary certificate in DER form, as an unauthenticated client may send it. It is also trusted itself,
-// and its names are compared with its own constraints, because no mutation has a valid signature.
+// Parses the input as a PEM bundle, as revocation lists, and as a chain: certificates in DER, from the leaf to the trusted
+// one. The chain is verified as it is, and again after it has been linked and signed, so that mutations reach the checks
+// that follow the signatures.
 #include <openssl/err.h>
-#include <openssl/x509v3.h>
 
 #include <cstdint>
-#include <memory>
+#include <string_view>
 
-#include "tls/certificate_chain.h"
+#include "base/check.h"
+#include "test/tls/trust_store.h"
 #include "tls/certificate_names.h"
-#include "tls/name_constraints.h"
 
+namespace holdfast::tls {
 namespace {
 
-template <class T>
-std::unique_ptr<T, void (*)(T*)> owned(void* object, void (*free)(T*)) {
-  return {static_cast<T*>(object), free};
+void verify(const Certificates& chain) {
+  TrustStore store;
+  store.add(chain.back().get());
+  store.verify(chain, CertificateUse::client);
+  CHECK(TrustStore().verify(chain, CertificateUse::client) != X509_V_OK);
+}
+
+void link_and_sign(const Certificates& chain) {
+  static constexpr unsigned char kSecret[32] = {};
+  static EVP_PKEY* const key = EVP_PKEY_new_raw_private_key(EVP_PKEY_ED25519, nullptr, kSecret, sizeof kSecret);
+  for (size_t i = 0; i < chain.size(); ++i) {
+    X509* const each = chain[i].get();
+    if (i > 0) X509_set_pubkey(each, key);
+    if (i + 1 < chain.size()) X509_set_issuer_name(each, X509_get_subject_name(chain[i + 1].get()));
+    i2d_re_X509_tbs(each, nullptr);  // discards the received encoding
+    X509_sign(each, key, nullptr);
+  }
+}
+
+void fuzz_chain(const uint8_t* data, const uint8_t* end) {
+  constexpr size_t kLengthMax = 6;  // longer chains are only slower
+  Certificates chain;
+  while (X509* next = chain.size() < kLengthMax ? d2i_X509(nullptr, &data, end - data) : nullptr)
+    chain.emplace_back(next, X509_free);
+  if (chain.empty()) return;
+  verify(chain);
+  link_and_sign(chain);
+  verify(chain);
+  X509* const leaf = chain.front().get();
+  allow_signing(leaf);
+  for (const char* name : {"a.test.", "10.0.0.1"})
+    if (!carries_name(leaf, name)) hostname_error_text(leaf, name);
+}
+
+void fuzz_files(std::string_view bytes) {
+  for (const auto& certificate : parse_certificates(bytes).value_or(Certificates())) {
+    serial_number(certificate.get());
+    validity_of(certificate.get());
+    common_name(certificate.get());
+  }
+  parse_revocation_lists(bytes).IgnoreError();
 }
 
 }  // namespace
+}  // namespace holdfast::tls
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  using namespace holdfast::tls;
+  holdfast::tls::fuzz_files({reinterpret_cast<const char*>(data), size});
+  holdfast::tls::fuzz_chain(data, data + size);
   ERR_clear_error();
-  const auto certificate = owned(d2i_X509(nullptr, &data, static_cast<long>(size)), X509_free);
-  if (!certificate) return 0;
-  const auto store = owned(X509_STORE_new(), X509_STORE_free);
-  const auto context = owned(X509_STORE_CTX_new(), X509_STORE_CTX_free);
-  allow_signing(certificate.get());
-  X509_STORE_add_cert(store.get(), certificate.get());
-  X509_STORE_CTX_init(context.get(), store.get(), certificate.get(), nullptr);
-  verify_chain(certificate.get(), nullptr, context.get(), CertificateUse::client);
-  for (const char* name : {"a.example.com.", "10.0.0.1"})
-    if (!carries_name(certificate.get(), name)) hostname_error_text(certificate.get(), name);
-  const auto names =
-      owned(X509_get_ext_d2i(certificate.get(), NID_subject_alt_name, nullptr, nullptr), GENERAL_NAMES_free);
-  const auto constraints =
-      owned(X509_get_ext_d2i(certificate.get(), NID_name_constraints, nullptr, nullptr), NAME_CONSTRAINTS_free);
-  if (constraints) satisfies(names.get(), *constraints);
   return 0;
 }
