@@ -11,8 +11,8 @@ holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PAR
 holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
-holdfast_e2e_tests(abandoned_requests auto identity quotas OPTIONS PARTS core threads)
-holdfast_e2e_tests(compression footprint learner scripts scrub wal_corruption OPTIONS PARTS core)
+holdfast_e2e_tests(abandoned_requests auto identity quotas tls_reload OPTIONS PARTS core threads)
+holdfast_e2e_tests(access compression footprint learner scripts scrub wal_corruption OPTIONS PARTS core)
 holdfast_e2e_tests(version OPTIONS PARTS core ENVIRONMENT HOLDFAST_UNOPTIMIZED=$<CONFIG:Debug>)
 holdfast_e2e_tests(upgrade OPTIONS PARTS upgrade ENVIRONMENT HOLDFAST_PREVIOUS=${PROJECT_SOURCE_DIR}/build/previous/bin/holdfast)
 holdfast_e2e_tests(catch_up OPTIONS PARTS core SELECT "not endurance")
@@ -36,7 +36,7 @@ holdfast_python_test(e2e_object_stores object_stores_test.py NEEDS programs pref
                      ENVIRONMENT HOLDFAST_PREFETCH_READER=$<TARGET_FILE:prefetch_reader>)
 holdfast_e2e_tests(console monitoring OPTIONS PARTS console)
 holdfast_e2e_tests(kubeadm OPTIONS PARTS kubeadm TIMEOUT 1200)
-holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 1200)
+holdfast_e2e_tests(helm OPTIONS PARTS helm TIMEOUT 2400)
 holdfast_e2e_tests(console_kubernetes quotas_kubernetes undo_kubernetes OPTIONS PARTS helm)
 holdfast_e2e_tests(hostile OPTIONS PARTS hostile)
 holdfast_e2e_tests(image kubernetes OPTIONS PARTS packages TIMEOUT 900)

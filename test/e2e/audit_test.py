@@ -3,6 +3,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import tempfile
 import unittest
 import urllib.request
@@ -11,6 +12,7 @@ import harness
 import rpc
 from auth_tokens_test import USERS, log_in, post, reads
 from cluster_harness import Cluster, harness_wait
+from monitor_case import encoded
 from proxy_harness import metric
 
 SECRET = "c2VjcmV0"  # a key that ann may not use
@@ -18,7 +20,7 @@ SECRET = "c2VjcmV0"  # a key that ann may not use
 
 def lines_of(path):
     lines = [json.loads(line) for line in path.read_text().splitlines(keepends=True) if line.endswith("\n")]
-    return [line for line in lines if line["event"] not in ("start", "stop")]
+    return [line for line in lines if line["event"] not in ("start", "stop", "login")]
 
 
 def summary(lines):
@@ -121,6 +123,39 @@ class AuditLog(unittest.TestCase):
         self.assertEqual(summary(lines_of(self.path)), [("change", "root", "RoleAdd", "OK")])
         self.assertEqual([path.stat().st_mode & 0o777 for path in self.path.parent.glob("audit-*.log.gz")], [0o600])
 
+    def test_keys_under_prefixes_without_values(self):
+        key_log = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "keys")
+        server = self.start(f"--audit-key-log={key_log}", "--audit-read-prefixes=/r/", "--audit-write-prefixes=/w/,/x/")
+        root = log_in(server.url, "root")
+        keys = lambda key, end="", **more: {"key": encoded(key), "range_end": encoded(end), **more}
+        write = lambda key, **more: {"key": encoded(key), "value": encoded("hidden"), **more}
+        nested = {"failure": [{"request_txn": {"compare": [keys("/r/a")], "success": [{"request_put": write("/x/a")}]}}]}
+        cases = [("kv/range", keys("/r/a"), "read /r/a"), ("kv/range", keys("/w/a"), ""), ("kv/range", keys("/", "/r/"), ""),
+                 ("kv/range", keys("/", "0"), "read / 0"), ("kv/range", keys("/", "\0"), "read / \0"), ("kv/range", keys("/r0", "\0"), ""),
+                 ("kv/put", write("/r/a"), ""), ("kv/put", write("/r/a", prev_kv=True), "read /r/a"),
+                 ("kv/put", write(b"/w/\xff"), "write L3cv/w=="), ("kv/txn", nested, "read /r/a write /x/a"),
+                 ("kv/deleterange", keys("/", "0"), "write / 0"), ("lease/grant", {"ID": 1, "TTL": 600}, ""),
+                 ("kv/put", write("/w/leased", lease=1), "write /w/leased"), ("lease/revoke", {"ID": 1}, "write /w/leased")]
+        for path, fields, _ in cases:
+            post(server.url, "/v3/" + path, fields, root)
+        server.stop()
+        lines = lines_of(key_log)
+        self.assertEqual([" ".join(text for each in line["keys"] for text in each.values()) for line in lines],
+                         [expected for _, _, expected in cases if expected])
+        self.assertEqual({line["user"] for line in lines}, {"root"})
+        self.assertNotRegex(key_log.read_text(), "hidden|" + encoded("hidden"))
+
+    def test_automatic_actions_and_reloads_at_any_log_level(self):
+        rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
+        rules.write_text("/a/ limit=1MB")
+        server = self.start("--log-level=fatal", "--auto-compaction-retention=1s", f"--prefix-quotas-file={rules}")
+        rules.write_text("")
+        for pattern in (r'"action":"compaction","reason":"starting auto periodic compaction","details":\{"revision":',
+                        '"automatic":true,"method":"/etcdserverpb.KV/Compact".*"revision"', '"action":"setting".*"rules":0'):
+            harness_wait(lambda: re.search(pattern, self.path.read_text()), 60, self.path.read_text)
+        server.stop()
+        self.assertTrue(lines_of(self.path))  # all are valid JSON
+
     def test_a_file_that_others_can_read_becomes_private(self):
         server = self.start()
         server.stop()
@@ -145,4 +180,4 @@ class AuditLog(unittest.TestCase):
         self.assertIs(reads(server.url, log_in(server.url)), True)
         server.stop()
         self.assertIn("failed to write the audit log", server.log())
-        self.assertRegex(server.log(), f'"lost-lines":{len(USERS) + 2}')
+        self.assertRegex(server.log(), f'"lost-lines":{len(USERS) + 3}')
