@@ -141,7 +141,8 @@ std::optional<int64_t> parse_rfc3339(std::string_view text) {
     offset = sign * (hours * 3600 + minutes * 60);
   }
   if (!text.empty()) return std::nullopt;
-  return (static_cast<int64_t>(timegm(&t)) - offset) * kSecond + fraction;
+  constexpr int64_t kSecondsMax = INT64_MAX / 2 / kSecond;  // so that the difference of two times can't overflow
+  return std::clamp<int64_t>(timegm(&t) - offset, -kSecondsMax, kSecondsMax) * kSecond + fraction;
 }
 
 }  // namespace
