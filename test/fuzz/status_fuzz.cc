@@ -1,20 +1,26 @@
-// Parses a member's status and --members-file, and lets a waiting member and a leader act on the status.
+// Parses a member's status, its metrics and --members-file, and lets a waiting member and a leader act on the status.
 #include <cstddef>
 #include <cstdint>
 #include <string_view>
 
 #include "base/check.h"
 #include "cluster/membership_plan.h"
+#include "doctor/diagnosis.h"
 #include "startup/auto_finder.h"
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace holdfast;
   const std::string_view text(reinterpret_cast<const char*>(data), size);
-  cluster::parse_members_file(text).IgnoreError();
+  if (!text.starts_with('{')) {
+    cluster::parse_members_file(text).IgnoreError();
+    doctor::parse_metrics(text);
+  }
   const auto status = cluster::parse_member_status(text);
   if (!status) return 0;
-  const auto again = cluster::parse_member_status(to_json(*status));
+  const std::string written = to_json(*status);
+  const auto again = cluster::parse_member_status(written);
   CHECK(again && again->id == status->id && again->members == status->members && again->removed == status->removed);
+  CHECK(to_json(*again) == written, "{}", written);
 
   cluster::MemberStatus self{.state = cluster::MemberStatus::State::empty,
                              .id = MemberId(1),
