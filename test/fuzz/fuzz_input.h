@@ -43,6 +43,19 @@ class FuzzInput {
     return own;
   }
 
+  // Writes the rest of the input over a file of pages. Each patch is three bytes for its place, one for its size, and
+  // its content.
+  std::string patched(std::string file) {
+    constexpr size_t kPageBytes = 4096;
+    while (!empty()) {
+      const size_t page = below(file.size() / kPageBytes), high = below(kPageBytes / 256);
+      const size_t at = page * kPageBytes + high * 256 + byte();
+      const std::string patch = bytes(below(16));
+      file.replace(at, patch.size(), patch);
+    }
+    return file;
+  }
+
   // Returns an encoded message of this type.
   std::string message(const google::protobuf::Descriptor& type) {
     const std::unique_ptr<google::protobuf::Message> made(

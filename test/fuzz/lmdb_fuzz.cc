@@ -1,9 +1,10 @@
-// Writes arbitrary bytes over a valid LMDB file, and reads it as `holdfastutl` and `holdfast check` do. There must be
-// no crash and no endless loop. Each patch is three bytes for its place, one for its size, and its content.
+// Writes arbitrary bytes over a valid LMDB file, and reads it as `holdfast check`, a repair or a member does. There must be
+// no crash and no endless loop.
 #include <cstdlib>
 
 #include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
+#include "backend/lmdb_state.h"
 #include "os/posix_file_system.h"
 #include "sim/sim_disk.h"
 #include "test/fuzz/fuzz_input.h"
@@ -17,7 +18,7 @@ using namespace holdfast::backend;
 
 constexpr size_t kPageBytes = 4096;
 
-// Has a branch page, a value on pages of its own, and free pages. The reserved space behind them is cut off.
+// Has a branch page, a compressed value, a value on pages of its own, and free pages. The reserved space behind them is cut off.
 std::string sound_file() {
   const TemporaryDirectory directory;
   os::PosixFileSystem files;
@@ -28,8 +29,10 @@ std::string sound_file() {
   CHECK(engine.ok());
   CHECK((*engine)
             ->commit([](Engine::Writer& writer) {
-              for (int i = 1; i < 60; ++i)
-                writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{i, 0}), std::string(i == 7 ? 5000 : 100, 'v'));
+              for (int i = 1; i < 20; ++i)
+                writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{i, 0}), std::string(i == 7 ? 5000 : 300, 'v'));
+              writer.put(Bucket::key, RevisionKeyBytes(RevisionPair{20, 0}),
+                         R"({"apiVersion":)" + std::string(300, 'v'));
               writer.put(Bucket::auth, "authEnabled", "1");
             })
             .ok());
@@ -40,22 +43,41 @@ std::string sound_file() {
   return bytes;
 }
 
+void read_as_member(env::File& file, const std::string& map) {
+  const auto found = lmdb::find_state(file, "/db", lmdb::Needed::small_parts);
+  if (!found.ok()) return;
+  lmdb::Pages pages = found->state.pages;
+  pages.map = map.data();
+  const lmdb::Tree& tree = found->state.trees[lmdb::kKeyTree];
+  lmdb::LastLeaf last;
+  for (const int revision : {1, 7, 14, 20}) {
+    const RevisionKeyBytes key(RevisionPair{revision, 0});
+    std::string buffer;
+    if (std::string_view value; find_record(pages, tree, key, nullptr, value, &buffer, &last) == lmdb::Found::yes)
+      lmdb::verify_record(lmdb::kKeyTree, key, value);
+    lmdb::TreeCursor cursor(pages, tree);
+    if (cursor.seek(key).ok()) cursor.check_for_write(key).IgnoreError();
+  }
+}
+
+void read_as_donor(env::FileSystem& disk) {
+  for (const CorruptValue& value : find_corrupt_values(disk, "/db")) value.is_original(std::string(300, 'v'));
+  if (const auto file = open_donor_lmdb_file(disk, "/db"); file.ok())
+    scan_readable(**file, {}, [](std::string_view, std::string_view) { return true; });
+}
+
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   static const std::string sound = sound_file();
-  std::string corrupted = sound;
-  for (FuzzInput input(data, size); !input.empty();) {
-    const size_t page = input.below(corrupted.size() / kPageBytes), high = input.below(kPageBytes / 256);
-    const size_t at = page * kPageBytes + high * 256 + input.byte();
-    const std::string patch = input.bytes(input.below(16));
-    corrupted.replace(at, patch.size(), patch);
-  }
+  const std::string corrupted = FuzzInput(data, size).patched(sound);
   sim::SimDisk disk(1);
   const auto written = disk.open("/db", env::OpenMode::create);
   CHECK(written.ok() && (*written)->write_at(0, corrupted).ok());
   auto file = open_lmdb_file(disk, "/db");
   const absl::Status status = file.ok() ? (*file)->check([](auto, auto, auto) { return true; }) : file.status();
   CHECK(status.ok() || corrupted != sound, "{}", status.ToString());
+  if (file.ok()) (*file)->confirm((*file)->check_pages()).IgnoreError();
+  size % 2 == 0 ? read_as_member(**written, corrupted) : read_as_donor(disk);
   return 0;
 }

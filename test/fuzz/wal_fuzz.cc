@@ -1,10 +1,12 @@
 // Reads arbitrary bytes as the only segment of a log, and as a snapshot file. There must be no crash and no read beyond
 // the input. A log that can be read in one pass must also be readable in two, and after a repair, with at least the
-// same entries.
+// same entries. The first byte selects the kind of file.
 #include <cstdint>
 #include <string>
 
 #include "base/check.h"
+#include "base/crc32c.h"
+#include "base/wire.h"
 #include "sim/sim_disk.h"
 #include "test/wal/wal_fixture.h"
 #include "wal/salvaged_log.h"
@@ -24,6 +26,7 @@ void try_log(std::string_view bytes) {
   CHECK(file.ok() && (*file)->write_at(0, bytes).ok());
   file->reset();
   wal::verify(test.world, "/wal", {}).IgnoreError();
+  wal::read_fragments(disk, "/wal", Index(1), Index(9), 100).IgnoreError();
   wal::valid_snapshot_entries(test.world, "/wal").IgnoreError();
   {
     const auto copy = disk.clone(1);
@@ -60,29 +63,50 @@ void try_log(std::string_view bytes) {
   CHECK(again->contents.entries.size() >= entries.size() || again->contents.entries.back().data.view() == "x");
 }
 
-// The same bytes as the payload of well-formed records, which mutation alone would rarely make.
-void try_payload(std::string_view bytes) {
-  if (bytes.empty()) return;
+// Makes records with valid checksums, which mutation alone would rarely do. In the input, each has one byte for its
+// type and one for its length. What remains is appended unchanged.
+std::string as_records(std::string_view bytes) {
   wal::RecordWriter writer;
   writer.put_crc();
   writer.put(wal::RecordType::metadata, "m");
   writer.put(wal::RecordType::snapshot, wal::encode(wal::SnapshotRecord{}));
-  const auto type = static_cast<wal::RecordType>(1 + static_cast<uint8_t>(bytes[0]) % 5);
-  writer.put(type, bytes.substr(1));
-  try_log(writer.buffered());
+  while (bytes.size() >= 2 && static_cast<uint8_t>(bytes[1]) <= bytes.size() - 2) {
+    const auto type = static_cast<wal::RecordType>(1 + static_cast<uint8_t>(bytes[0]) % 5);
+    std::string payload(bytes.substr(2, static_cast<uint8_t>(bytes[1])));
+    bytes.remove_prefix(2 + payload.size());
+    if (type == wal::RecordType::crc) wire::Writer(payload).varint(crc32c(payload));  // of a sync point
+    type == wal::RecordType::crc ? writer.put_crc(payload) : writer.put(type, payload);
+  }
+  return std::string(writer.buffered()).append(bytes);
+}
+
+void try_snapshot_file(std::string_view bytes) {
+  const auto snapshot = wal::decode_snapshot_file(bytes);
+  if (!snapshot.ok()) return;
+  const auto again = wal::decode_snapshot_file(wal::encode_snapshot_file(*snapshot));
+  CHECK(again.ok() && *again == *snapshot);
+}
+
+void try_small_files(std::string_view bytes) {
+  std::string with_checksum;
+  wire::Writer(with_checksum).put_uint64(1, crc32c(bytes));
+  wire::Writer(with_checksum).put_bytes(2, bytes);
+  try_snapshot_file(with_checksum);
+  try_snapshot_file(bytes);
+  wal::decode_metadata(bytes).IgnoreError();
+  wal::parse_segment_name(bytes);
+  sim::SimDisk disk(1);
+  CHECK((*disk.open("/witness", env::OpenMode::create))->write_at(0, bytes).ok());
+  CHECK(wal::read_witness(disk, "/witness").ok());
 }
 
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  const std::string_view bytes(reinterpret_cast<const char*>(data), size);
-  if (size > 64 * 1024) return 0;
-  try_log(bytes);
-  try_payload(bytes);
-  const auto snapshot = wal::decode_snapshot_file(bytes);
-  if (snapshot.ok()) {
-    const auto again = wal::decode_snapshot_file(wal::encode_snapshot_file(*snapshot));
-    CHECK(again.ok() && *again == *snapshot);
-  }
+  if (size == 0 || size > 64 * 1024) return 0;
+  const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
+  if (data[0] % 3 == 0) try_log(bytes);
+  if (data[0] % 3 == 1) try_log(as_records(bytes));
+  if (data[0] % 3 == 2) try_small_files(bytes);
   return 0;
 }
