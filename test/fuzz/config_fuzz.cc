@@ -7,10 +7,12 @@
 
 #include "base/check.h"
 #include "base/url.h"
+#include "cli/flags.h"
 #include "config/command_line.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
 #include "config/validate.h"
+#include "net/https_proxy.h"
 
 namespace {
 
@@ -33,11 +35,13 @@ void check(Outcome outcome) {
   CHECK(validate(outcome.config, notices).ok());
   CHECK(outcome.config.election_ticks() >= 5);
   CHECK(!outcome.config.data_dir.empty());
-  // What is printed is read back as the same value.
+  // What is printed is read back as the same value. Checking the defaults again for each input would be slow.
+  static const ServerConfig defaults;
   for (const ServerFlag& flag : flag_table()) {
     const std::string text = value_text(flag, outcome.config);
+    if (text.empty() || text == value_text(flag, defaults)) continue;
     ServerConfig again = outcome.config;
-    if (text.empty() || !set_from_text(flag, text, again).ok()) continue;
+    if (!set_from_text(flag, text, again).ok()) continue;
     CHECK(value_text(flag, again) == text, "--{}: {}", flag.name, text);
   }
 }
@@ -48,6 +52,24 @@ ProcessEnvironment surroundings_with(std::string file) {
     return absl::StatusOr<std::string>(file);
   };
   return process_environment;
+}
+
+// holdfastctl and holdfastutl have their own flag parser.
+void parse_tool_flags(const std::vector<std::string>& arguments) {
+  using namespace holdfast;
+  std::string text;
+  bool on = false;
+  int64_t number = 0;
+  uint64_t count = 1;
+  env::Duration time{};
+  std::vector<std::string> list;
+  std::vector<cli::Flag> flags = {{"text", &text, "", 't'},    {"on", &on, "", 'o'}, {"number", &number, ""},
+                                  {"count", &count, 1, 9, ""}, {"time", &time, ""},  {"list", &list, ""}};
+  CHECK(cli::first_word(cli::pointers_to(flags), arguments) <= arguments.size());
+  const auto words = cli::parse_flags(cli::pointers_to(flags), arguments);
+  if (!words.ok() || words->empty()) return;
+  cli::parse_int(words->front(), 10).IgnoreError();
+  cli::parse_uint(words->front(), 16).IgnoreError();
 }
 
 }  // namespace
@@ -83,6 +105,9 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       (void)holdfast::percent_decode(input);
       FeatureGates gates;
       (void)gates.set(input);
+      const std::vector<std::string> lines = lines_of(input);
+      parse_tool_flags(lines);
+      if (lines.size() == 3) holdfast::net::find_https_proxy(lines[0], lines[1], lines[2], 443);
       break;
     }
   }

@@ -1,14 +1,28 @@
 // Parses HTTP/1.1 requests. The result must not depend on how the bytes are split, and the parser must keep its limits.
+// The target and the headers are then parsed as the gateway does.
 #include <cstddef>
 #include <cstdint>
 #include <string>
 
 #include "base/check.h"
+#include "gateway/gateway_metadata.h"
+#include "http/http_replies.h"
 #include "http/http_request_parser.h"
 
 namespace {
 
 constexpr size_t kHeaderLimit = 512;
+
+void interpret(const holdfast::http::HttpRequest& request) {
+  using namespace holdfast;
+  http::query_set(http::parse_query(request.query()), "a");
+  http::decode_path(request.path());
+  http::clean_target(request);
+  const std::string path = http::clean_path(request.path());
+  CHECK(http::clean_path(path) == path && path.find("/../") == std::string::npos);
+  gateway::status_json(gateway::gateway_metadata(request, "10.0.0.1:2", gateway::websocket_token(request)).status(),
+                       true);
+}
 
 std::string parse(std::string_view bytes, size_t step) {
   holdfast::http::HttpRequestParser parser(kHeaderLimit);
@@ -27,6 +41,7 @@ std::string parse(std::string_view bytes, size_t step) {
       if (event != holdfast::http::HttpRequestParser::Event::head) continue;
       const holdfast::http::HttpRequest& request = parser.request();
       CHECK(!request.method.empty() && !request.target.empty());
+      if (step > 7) interpret(request);  // only in the pass that doesn't split the bytes
       out += "\n" + request.method + " " + request.target + (parser.keep_alive() ? " keep\n" : " close\n");
       for (const auto& [name, value] : request.fields) out += name + ":" + value + "\n";
     }

@@ -54,11 +54,17 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
       break;
     case 3:
       (void)holds_v2_user_data(bytes);
+      if (const auto cluster = from_v2_store_json(bytes, holdfast::ClusterId(1)))
+        CHECK(from_v2_store_json(to_v2_store_json(*cluster), holdfast::ClusterId(1)).has_value());
       break;
     default:
       (void)parse_members(bytes);
       (void)parse_attributes(bytes);
       (void)parse_downgrade(bytes);
+      if (const auto state = parse_conf_state(bytes)) CHECK(parse_conf_state(to_json(*state)) == state);
+      if (const auto id = parse_member_key(bytes)) CHECK(parse_member_key(member_key(*id)) == id);
+      if (const auto version = parse_version_or_major_minor(bytes))
+        CHECK(parse_version(version->to_string()) == version);
   }
   return 0;
 }

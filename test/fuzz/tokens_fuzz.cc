@@ -1,7 +1,8 @@
-// Reads arbitrary bytes as the file of saved tokens, and as a token. What was restored must survive another restart.
+// Reads arbitrary bytes as the file of saved tokens, a token, --auth-token and a password hash. What was restored must survive another restart.
 #include <cstdint>
 #include <string>
 
+#include "auth/password.h"
 #include "auth/tokens.h"
 #include "base/check.h"
 #include "test/manual_executor.h"
@@ -9,6 +10,9 @@
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   using namespace holdfast;
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
+  auth::parse_token_settings(bytes).IgnoreError();
+  // A higher cost would take too long.
+  if (size < 6 || bytes.substr(4, 2) <= "04") auth::check_password("pw", bytes);
   ManualClock clock;
   clock.advance(std::chrono::seconds(400));
   SeededSecrets secrets;
