@@ -47,7 +47,7 @@ help:
 	@echo 'make docs      the documentation site in build/site'
 	@echo 'make lint      clang-format, and clang-tidy on changed lines; ARGS=--all for all'
 	@echo 'make tidy      the house rules'
-	@echo 'make fuzz      every fuzz target for SECONDS_EACH (default 60)'
+	@echo 'make fuzz      every fuzz target for SECONDS_EACH of CPU time (default 60)'
 	@echo 'make deps      install the Debian packages that `make test` needs'
 
 deps:
