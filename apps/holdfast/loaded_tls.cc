@@ -28,9 +28,9 @@ tls::Validity validity_of_issuer(const tls::Credentials& loaded) {
   return *validities_of(issuers.empty() ? loaded.authorities->all : issuers).rbegin();
 }
 
-absl::Status check_leaf(X509* certificate, const std::string& flag) {
+absl::Status check_leaf(X509* certificate, const std::string& flag, tls::TlsSide side) {
   const tls::ParsedCertificate leaf(certificate);
-  const bool is_server = flag == "cert-file" || flag == "peer-cert-file";
+  const bool is_server = side == tls::TlsSide::server;
   const char* const defect = leaf.is_malformed || !leaf.has_usable_key
                                  ? "is malformed, or its key is too short or of an unsupported type"
                              : is_server && !leaf.may_be_server  ? "lacks the extended key usage serverAuth"
@@ -45,35 +45,37 @@ absl::Status check_leaf(X509* certificate, const std::string& flag) {
 LoadedTls::LoadedTls(const config::ServerConfig& config, Logger& log) : log_(log) {
   for (const auto* urls : {&config.listen_client_urls, &config.listen_client_http_urls, &config.listen_metrics_urls})
     if (!config.client_tls.empty() && std::ranges::any_of(*urls, &Url::is_tls))
-      add(tls_settings(config, config.client_tls).files(), "cert-file", "trusted-ca-file");
+      add(tls_settings(config, config.client_tls).files(), "cert-file", "trusted-ca-file", tls::TlsSide::server);
   config::TlsFiles peer = config.peer_tls;
   if (peer.empty() || std::ranges::none_of(config.listen_peer_urls, &Url::is_tls)) return;
   peer.auto_tls = false;  // the given files take precedence
-  add(tls_settings(config, peer).files(), "peer-cert-file", "peer-trusted-ca-file");
+  add(tls_settings(config, peer).files(), "peer-cert-file", "peer-trusted-ca-file", tls::TlsSide::server);
+  const bool is_sent = peer.requires_certificates() || !peer.client_cert_file.empty();  // when this member dials
   add(peer_client_settings(config, peer).files(),
-      peer.client_cert_file.empty() ? "peer-cert-file" : "peer-client-cert-file", "peer-trusted-ca-file");
+      peer.client_cert_file.empty() ? "peer-cert-file" : "peer-client-cert-file", "peer-trusted-ca-file",
+      is_sent ? tls::TlsSide::client : tls::TlsSide::server);
 }
 
 std::shared_ptr<tls::CredentialLoader> LoadedTls::add(tls::CredentialFiles files, std::string certificate_flag,
-                                                      std::string authorities_flag) {
+                                                      std::string authorities_flag, tls::TlsSide side) {
   const auto same = std::ranges::find(entries_, files, [](const Entry& each) { return each.loader->files(); });
   auto loader =
       same != entries_.end() ? same->loader : std::make_shared<tls::CredentialLoader>(std::move(files), &log_);
-  entries_.push_back({loader, std::move(certificate_flag), std::move(authorities_flag)});
+  entries_.push_back({loader, std::move(certificate_flag), std::move(authorities_flag), side});
   return loader;
 }
 
 LoadedTls::State LoadedTls::state() const {
   State state;
   std::set<const tls::CredentialLoader*> counted;
-  for (const auto& [loader, certificate_flag, authorities_flag] : entries_) {
+  for (const auto& [loader, certificate_flag, authorities_flag, side] : entries_) {
     const absl::StatusOr<tls::Credentials> loaded = loader->load();
     state.error.Update(loaded.ok() ? loaded->reload_error : loaded.status());
     if (!loaded.ok()) continue;
     state.handshake_error.Update(loaded->revocation_error);
     if (counted.insert(loader.get()).second) state.failed_loads += loaded->failed_loads;
     if (loaded->pair != nullptr)
-      state.handshake_error.Update(check_leaf(loaded->pair->chain.front().get(), certificate_flag));
+      state.handshake_error.Update(check_leaf(loaded->pair->chain.front().get(), certificate_flag, side));
     if (loaded->pair != nullptr && state.certificates.emplace(certificate_flag, loaded->pair->chain).second)
       state.validities[certificate_flag] = *validities_of(loaded->pair->chain).begin();
     if (!loader->files().authorities.value_or("").empty() &&

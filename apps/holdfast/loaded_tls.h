@@ -12,6 +12,7 @@
 #include "config/config.h"
 #include "env/metrics.h"
 #include "tls/tls.h"
+#include "tls/tls_errors.h"
 
 namespace holdfast::app {
 
@@ -21,7 +22,7 @@ class LoadedTls {
   LoadedTls(const config::ServerConfig& config, Logger& log);
   // Adds other files, with the flags that name them. The result is shared with the caller's connections.
   std::shared_ptr<tls::CredentialLoader> add(tls::CredentialFiles files, std::string certificate_flag,
-                                             std::string authorities_flag);
+                                             std::string authorities_flag, tls::TlsSide side);
 
   // Makes a listener or client use the loader for its files, if there is one.
   void attach(auto& options) const {
@@ -46,6 +47,7 @@ class LoadedTls {
   struct Entry {
     std::shared_ptr<tls::CredentialLoader> loader;  // shared with listeners and clients
     std::string certificate_flag, authorities_flag;
+    tls::TlsSide side;
   };
 
   Logger& log_;

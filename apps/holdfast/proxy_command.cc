@@ -298,7 +298,7 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   if (options.cluster.tls) {
     tls::CredentialFiles files = client::credential_files(options.cluster);
     files.forbids_common_name = true;
-    options.credentials = loaded_tls.add(std::move(files), "cert", "cacert");
+    options.credentials = loaded_tls.add(std::move(files), "cert", "cacert", tls::TlsSide::client);
     require_ok(options.credentials->load().status());
   }
   if (settings.server.enable_pprof) proxy.enable_profiles();

@@ -14,6 +14,7 @@
 #include "cli/command_tree.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "tls/parsed_certificate.h"
 
 namespace holdfast::utl {
 
@@ -119,16 +120,18 @@ std::vector<std::string> CertificateDirectory::names_in(const std::string& direc
   return names.value_or(std::vector<std::string>());
 }
 
-// Returns those whose certificate exists.
+// Returns those whose certificate exists and isn't revoked.
 std::vector<CertificateDirectory::IssuedCertificate> CertificateDirectory::issued_certificates() {
   std::vector<IssuedCertificate> all;
   for (const std::string& name : names_in("/members"))
     std::ranges::copy(certificates_of_member(name), std::back_inserter(all));
   for (const std::string& name : names_in("/clients")) all.push_back(certificate_of_client(name));
+  const std::vector<std::string> revoked = names_in(kRevoked);
   std::erase_if(all, [&](const IssuedCertificate& each) {
     const std::string directory = each.stem.substr(0, each.stem.rfind('/'));
     return !console_.files.is_directory(directory).value_or(true) ||
-           !console_.files.exists(each.stem + ".crt").value_or(true);
+           !console_.files.exists(each.stem + ".crt").value_or(true) ||
+           std::ranges::count(revoked, serial_in(each.stem + ".crt") + ".crt") > 0;
   });
   return all;
 }
@@ -227,10 +230,16 @@ std::shared_ptr<X509> CertificateDirectory::certificate_in(const std::string& pa
   return certificates->front();
 }
 
+// Returns "" for a corrupt file, which must not prevent the revocation of others.
+std::string CertificateDirectory::serial_in(const std::string& path) {
+  const auto certificates = tls::parse_certificates(read(path));
+  return certificates.ok() ? tls::serial_number(certificates->front().get()) : "";
+}
+
 void CertificateDirectory::archive(const std::string& path, const std::string& directory) {
   expect(console_.files.create_directories(path_ + directory));
-  const std::string serial = tls::serial_number(certificate_in(path).get());
-  expect(os::write_private_file(fmt::format("{}{}/{}.crt", path_, directory, serial), read(path)));
+  if (const std::string serial = serial_in(path); !serial.empty())
+    expect(os::write_private_file(fmt::format("{}{}/{}.crt", path_, directory, serial), read(path)));
 }
 
 tls::Certificates CertificateDirectory::revoked_certificates() {
@@ -264,16 +273,19 @@ std::vector<std::string> CertificateDirectory::find_certificates(const std::stri
 
 void CertificateDirectory::revoke(const std::vector<std::string>& names, Revoked which) {
   require_authorities();
-  std::map<std::string, IssuedCertificate> current;  // by serial number
+  std::set<std::string> current;  // serial numbers
   for (const IssuedCertificate& each : issued_certificates()) {
     archive(each.stem + ".crt", each.archive);
-    current[tls::serial_number(certificate_in(each.stem + ".crt").get())] = each;
+    current.insert(serial_in(each.stem + ".crt"));
   }
   std::map<std::string, std::string> paths;  // by serial number
   for (const std::string& name : names) {
     bool has_any = false;
     for (const std::string& path : find_certificates(name)) {
-      const std::string serial = tls::serial_number(certificate_in(path).get());
+      const auto certificate = certificate_in(path);
+      if (tls::ParsedCertificate(certificate.get()).is_ca)
+        refuse(fmt::format("{} is a CA, which a revocation list can't withdraw", path), "Run `certs rotate-ca`.");
+      const std::string serial = tls::serial_number(certificate.get());
       if (which == Revoked::replaced && current.contains(serial)) continue;
       paths[serial] = path;
       has_any = true;
@@ -286,13 +298,8 @@ void CertificateDirectory::revoke(const std::vector<std::string>& names, Revoked
     archive(path, kRevoked);
     fmt::print("Revoked {}\n", path);
   }
-  for (const auto& [serial, each] : current)
-    if (each.kind == "peers") write_revocation_list(each.name);
-  for (const auto& [serial, each] : current) {
-    if (!paths.contains(serial)) continue;
-    expect(console_.files.remove(each.stem + ".crt"));
-    fmt::print("Deleted {}.crt\n", each.stem);
-  }
+  for (const std::string& member : names_in("/members"))
+    if (console_.files.is_directory(path_ + "/members/" + member).value_or(true)) write_revocation_list(member);
 }
 
 void CertificateDirectory::trust_new_authorities() {

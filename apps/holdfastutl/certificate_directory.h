@@ -29,7 +29,7 @@ class CertificateDirectory {
   // Issues new keys and certificates for these members and clients; for all if `names` is empty.
   void renew(const std::vector<std::string>& names);
   // Revokes the certificates that were ever issued for these members and clients. A name can also be the path of a
-  // certificate. Current certificates that are revoked are deleted, so that renew() doesn't replace them.
+  // certificate. All other commands treat a revoked certificate as absent.
   enum class Revoked : uint8_t { all, replaced };
   void revoke(const std::vector<std::string>& names, Revoked which);
 
@@ -72,6 +72,7 @@ class CertificateDirectory {
   void issue(const IssuedCertificate& issued_certificate, tls::CertificateContent content, const Authority& authority);
   std::vector<std::string> names_in(const std::string& directory);
   std::shared_ptr<X509> certificate_in(const std::string& path);  // shared like tls::Certificates
+  std::string serial_in(const std::string& path);
   void archive(const std::string& path, const std::string& directory);
   std::vector<std::string> find_certificates(const std::string& name);
   tls::Certificates revoked_certificates();

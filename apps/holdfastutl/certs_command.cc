@@ -77,7 +77,9 @@ void revoke(CertificateDirectory dir, const cli::Arguments& names, const CertsOp
   fmt::print(
       "Copy each member's directory to it. The revocation takes effect only where --client-crl-file and "
       "--peer-crl-file name revoked.crl.\n"
-      "Restart etcd members one at a time, because they keep open connections.\n");
+      "Restart etcd members one at a time, because they keep open connections.\n"
+      "Holdfast 0.1.0 kept no copy of the certificates that it renewed. Revoke those by their paths, or rotate the "
+      "CAs.\n");
 }
 
 void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {

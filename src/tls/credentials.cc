@@ -233,6 +233,11 @@ void CredentialLoader::refresh(Part<T>& part, const std::vector<std::string>& pa
   const bool may_be_transient = message(part.error).starts_with("open ");  // such as a lack of file descriptors
   if (before == part.stamps && !may_be_transient) return;
   absl::StatusOr<T> value = read();
+  // Go skips a malformed block, so it doesn't prevent a start. In a changed file, it suggests an interrupted copy.
+  if (value.ok() && part.value != nullptr)
+    if (const PemBlocks pem = decode_pem(read_whole_file(paths.front()).value_or(""), "CERTIFICATE");
+        pem.begun != pem.contents.size())
+      value = invalid_argument(fmt::format("tls: cannot use {}: a PEM block is truncated or malformed", paths.front()));
   ERR_clear_error();
   part.error = value.status();
   if (value.ok()) part.value = std::make_shared<const T>(*std::move(value));

@@ -236,7 +236,7 @@ absl::Status TlsContext::check_revocation(SSL* ssl) const {
   const CertificateHandle certificate(SSL_get1_peer_certificate(ssl), X509_free);
   if (certificate == nullptr) return absl::OkStatus();
   const Credentials loaded = loader_->load().value();
-  RETURN_IF_ERROR(loaded.revocation_error);
+  if (loaded.revoked == nullptr) return loaded.revocation_error;
   const auto check = [&](X509* one) {
     if (!loaded.revoked->contains(serial_number(one))) return absl::OkStatus();
     return make_status(absl::StatusCode::kUnauthenticated,
@@ -245,7 +245,7 @@ absl::Status TlsContext::check_revocation(SSL* ssl) const {
   RETURN_IF_ERROR(check(certificate.get()));
   const STACK_OF(X509)* chain = SSL_get_peer_cert_chain(ssl);
   for (int i = 0; chain != nullptr && i < sk_X509_num(chain); ++i) RETURN_IF_ERROR(check(sk_X509_value(chain, i)));
-  return absl::OkStatus();
+  return loaded.revocation_error;
 }
 
 namespace {

@@ -64,6 +64,9 @@ class Certs(unittest.TestCase):
         self.certs("revoke", "root", "m9", error="no certificate of m9")
         self.certs("revoke", "clients/m1", self.folder / "members/m2/peer.crt")
         self.assertEqual(re.findall(r"(\w+/\w+)\.crt", self.certs("list")), ["m1/server", "m1/peer", "m2/server", "root/client"])
+        self.certs("revoke", self.folder / "members/m2/ca.crt", error="is a CA")
+        (self.folder / "members/m1/server.crt").write_text("")
+        self.certs("revoke", "root")
 
     def test_renewal_and_rotation(self):
         before = self.files()

@@ -135,7 +135,7 @@ class TlsFiles(unittest.TestCase):
             for command in ["revoke", "app"], ["revoke", "app"], ["renew"]:
                 certs(*command)
             self.assertEqual(connected(), [False, True, False])
-            self.assertFalse(pair_in("clients/app")[0].exists())
+            self.assertFalse(self.connects(pair_in("clients/app")))
             self.server.stop()
 
     def test_a_uri_names_a_user_but_not_through_the_proxy(self):

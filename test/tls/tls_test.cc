@@ -216,6 +216,10 @@ TEST_F(Tls, PemIsDecodedAsByGo) {
   EXPECT_EQ(count(absl::StrReplaceAll(pem, {{"\n", " \r\n\n"}}) + pem), 2u);
   EXPECT_EQ(count("-----BEGIN OTHER-----\n-----END OTHER-----\n" + pem.substr(0, 200) + "\n" + pem), 1u);
   EXPECT_EQ(count(pem + "# " + pem + pem.substr(0, 200)), 1u);
+  CredentialLoader loader({.authorities = directory.write("bundle", pem + pem)});
+  ASSERT_TRUE(loader.load().ok());
+  directory.write("bundle", pem + pem.substr(0, 200));
+  EXPECT_EQ(loader.load()->authorities->all.size(), 2u) << "an interrupted copy drops no CA";
 }
 
 TEST_F(Tls, CertificateOfAClientNeedsAKey) {
