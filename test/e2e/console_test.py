@@ -151,7 +151,7 @@ class InBrowser(BrowserCase):
         certificate, key = authority.issue("root")
         member.start(f"--listen-client-urls={member.url},https://127.0.0.1:{port}", "--client-cert-auth", "--enable-grpc-gateway=false",
                      f"--trusted-ca-file={authority.certificate}", f"--cert-file={certificate}", f"--key-file={key}",
-                     "--backup-url=/proc/none", "--backup-unencrypted").wait_ready()
+                     "--backup-url=/proc/none", "--backup-unencrypted", "--listen-peer-urls=none").wait_ready()
         enable_auth(member)
         self.eventually(lambda: ctl(member, "doctor", "--user=root:pw").stdout, lambda text: "can't back up" in text)
         console = self.local_console(f"--endpoints=https://127.0.0.1:{port}", f"--cacert={authority.certificate}", f"--cert={certificate}", f"--key={key}")
@@ -214,7 +214,7 @@ class InBrowser(BrowserCase):
         self.assertEqual(background(), light)
 
     def test_users_see_what_they_may(self):
-        member = self.single()
+        member = self.single("--listen-peer-urls=none")
         put(member, "/alice/note")
         put(member, "/private/key")
         self.watch(member, "/private/key")

@@ -268,7 +268,7 @@ class Diagnoses(MonitorCase):
                 return {os.path.basename(file.name): archive.extractfile(file).read().decode() for file in archive}
 
     def test_permissions_and_bundle(self):
-        member, = self.new_cluster(1, "--discovery-password=hush1", "--initial-cluster-token=hush2").members
+        member, = self.new_cluster(1, "--discovery-password=hush1", "--initial-cluster-token=hush2", "--listen-peer-urls=none").members
         member.prefix = ["env", "ETCD_DISCOVERY_USER=me:hush3", "ETCD_UNKNOWN=hush4"]
         member.start("--max-txn-ops=77", "--log-level=debug", "--warning-apply-duration=1ns").wait_ready()
         put(member, "/private/key", "hush5")
