@@ -44,7 +44,7 @@ absl::Status PeerServer::bind() {
   for (const Url& url : config_.listen_peer_urls) {
     auto options = peer_listener_settings(config_, url, tls_);
     if (!options.ok()) return options.status();
-    if (options->tls) parts_.loaded_tls.attach(*options->tls);
+    if (auto& secure = options->tls) parts_.loaded_tls.attach(*secure);
     options->on_refusal = parts_.on_refusal;
     options->memory = &parts_.memory;
     options->connections = &parts_.connections;

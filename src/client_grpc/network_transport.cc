@@ -147,9 +147,9 @@ NetworkTransport::NetworkTransport(net::IoThread& thread, const Options& options
 absl::StatusOr<std::unique_ptr<Channel>> NetworkTransport::open(const std::string& endpoint) {
   auto client = parse_endpoint(endpoint, options_);
   if (!client.ok()) return client.status();
-  if (client->tls) {
-    client->tls->loader = loader_;
-    if (const auto tls = tls::TlsContext::for_client(*client->tls); !tls.ok()) return tls.status();
+  if (auto& secure = client->tls) {
+    secure->loader = loader_;
+    if (const auto tls = tls::TlsContext::for_client(*secure); !tls.ok()) return tls.status();
   }
   return std::make_unique<NetworkChannel>(thread_, *std::move(client), marker_);
 }

@@ -122,9 +122,9 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
   const std::vector<std::string>& endpoints = upstream_.client.endpoints();
   auto member = client::parse_endpoint(endpoints[member_index_ % endpoints.size()], cluster_);
   if (!member.ok()) return respond_with_member_metrics(member.status(), {});
-  if (member->tls) {
-    member->tls->protocols = tls::TlsClientOptions::Protocols::http1;
-    member->tls->loader = upstream_.credentials;
+  if (auto& secure = member->tls) {
+    secure->protocols = tls::TlsClientOptions::Protocols::http1;
+    secure->loader = upstream_.credentials;
   }
   http::HttpClientOptions options{.address = member->address,
                                   .port = member->port,
