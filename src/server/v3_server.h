@@ -196,7 +196,7 @@ class V3Server final : public api::Kv,
 
   bool has_capacity(int64_t cost_bytes) const { return quota_.has_capacity(parts_.member.quota_size(), cost_bytes); }
   absl::Status authorize(api::RouteRef route, const api::CallContext& context) const;
-  void list_alarms_locally(const api::CallContext& context, etcdserverpb::AlarmType type, api::Done done);
+  void list_alarms_locally(const api::CallContext& context, const etcdserverpb::AlarmRequest& request, api::Done done);
   void start_defragmentation(env::Executor& reply_on, consensus::MemberOperations::Done done);
   void refuse_with_no_space(const api::CallContext& context, consensus::ProposalDone done);
 

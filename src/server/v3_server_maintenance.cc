@@ -91,7 +91,7 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
                             : authorize("/etcdserverpb.Maintenance/Alarm", context);
   if (!status.ok()) return done(std::move(status));
   if (request.action() == pb::AlarmRequest::GET && !parts_.permissions.require_user(context.caller).ok())
-    return list_alarms_locally(context, request.alarm(), std::move(done));
+    return list_alarms_locally(context, request, std::move(done));
   // A client can name any member and type.
   if (request.action() == pb::AlarmRequest::ACTIVATE &&
       !options_.limits.alarms.allows(parts_.member.alarms().size() + 1))
@@ -100,8 +100,8 @@ void V3Server::alarm(const api::CallContext& context, const pb::AlarmRequest& re
 }
 
 // For a caller whose requests must stay out of the Raft log.
-void V3Server::list_alarms_locally(const api::CallContext& context, pb::AlarmType type, api::Done done) {
-  parts_.reader.wait_read(context, [this, type, done = std::move(done)](absl::Status status) mutable {
+void V3Server::list_alarms_locally(const api::CallContext& context, const pb::AlarmRequest& request, api::Done done) {
+  parts_.reader.wait_read(context, [this, type = request.alarm(), done = std::move(done)](absl::Status status) mutable {
     if (!status.ok()) return done(std::move(status));
     pb::AlarmResponse response;
     fill_header(*response.mutable_header(), parts_.member);
