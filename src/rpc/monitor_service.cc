@@ -180,10 +180,11 @@ bool MonitorService::authorize(api::RouteRef route, grpc::UnaryCall& call, const
 
 template <class Request, class Run>
 void MonitorService::add(grpc::GrpcServer& server, api::RouteRef route, Run run) {
-  register_unary<Request>(server, parts_.rpc, route, OnLearner::served,
-                          [this, route, run](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
-                            if (authorize(route, *call, context)) run(std::move(call), std::move(request), context);
-                          });
+  register_unary<Request>(
+      server, parts_.rpc, route, OnLearner::served,
+      [this, route, run](const grpc::UnaryCallRef& call, auto request, const api::CallContext& context) {
+        if (authorize(route, *call, context)) run(call, std::move(request), context);
+      });
 }
 
 void MonitorService::register_readers(grpc::GrpcServer& server) {
@@ -235,15 +236,16 @@ void MonitorService::register_on(grpc::GrpcServer& server) {
   register_actions(server);
   add<holdfastpb::OverviewRequest>(
       server, "/holdfastpb.Monitor/Overview",
-      [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) { overview(*call, context); });
+      [this](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) { overview(*call, context); });
   add<holdfastpb::HistoryRequest>(server, "/holdfastpb.Monitor/History",
                                   [this](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) {
                                     holdfastpb::HistoryResponse response;
                                     parts_.history.describe(response);
                                     parts_.rpc.replies.respond(*call, response);
                                   });
-  add<holdfastpb::TopRequest>(server, "/holdfastpb.Monitor/Top",
-                              [this](grpc::UnaryCallRef call, auto, const api::CallContext& context) { top(*call); });
+  add<holdfastpb::TopRequest>(
+      server, "/holdfastpb.Monitor/Top",
+      [this](const grpc::UnaryCallRef& call, auto, const api::CallContext& context) { top(*call); });
   add<holdfastpb::InspectRequest>(server, "/holdfastpb.Monitor/Inspect",
                                   [this](grpc::UnaryCallRef call, auto request, const api::CallContext& context) {
                                     if (!request->clock_only()) return inspect(std::move(call), context);
