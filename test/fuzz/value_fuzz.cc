@@ -6,6 +6,7 @@
 #include "base/text.h"
 #include "base/wire.h"
 #include "client/async_naming.h"
+#include "fmt/format.h"
 #include "limits/prefix_rules.h"
 #include "monitor/value_text.h"
 
