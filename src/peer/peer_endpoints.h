@@ -1,4 +1,4 @@
-// Routes the HTTP requests on the peer port to their handlers (PEERH-01..08; etcd etcdhttp/peer.go). Serves /raft,
+// PeerEndpoints routes the HTTP requests on the peer port to their handlers (PEERH-01..08; etcd etcdhttp/peer.go). Serves /raft,
 // /members, /version, /downgrade/enabled and /members/hashkv; other parts add their own handlers.
 //
 // promote_endpoint() returns the handler for promotions that other members forward. Other functions encode and parse

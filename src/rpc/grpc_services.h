@@ -1,4 +1,4 @@
-// Creates all gRPC services of the client port and the objects that they share. Usage:
+// GrpcServices creates all gRPC services of the client port and the objects that they share. Usage:
 //
 //   rpc::GrpcServices services({v3.services(), member, executor, metrics, log}, options);
 //   grpc::GrpcServer grpc(grpc_options, &services.observer());
