@@ -62,7 +62,8 @@ ifeq ($(shell grep -sx 'VERSION_ID="13"' /etc/os-release),)
 	@echo 'Releases are built on Debian 13. Building HEAD in a temporary Debian 13 system, which needs root.'
 	@tools/install-deps clean-root
 	@mkdir -p dist
-	@tools/clean-root --release=13 --bind '$(CURDIR)/dist:/root/holdfast/dist' sh -c 'apt-get -qq update && make release JOBS=$(JOBS)'
+	@tools/clean-root --release=13 --bind '$(CURDIR)/dist:/root/holdfast/dist' \
+	  sh -c 'apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade && make release JOBS=$(JOBS)'
 else
 	@tools/install-deps build package rpm image $(if $(filter arm64,$(machine)),,cross)
 	@tools/build release $(packed)

@@ -41,7 +41,7 @@ def keyring():
 
 
 def publish(mirror, suite, versions, days_old=0, key="trusted"):
-    directory = mirror / suite.replace("trixie", "debian") / "dists" / suite
+    directory = mirror / ("debian-security" if suite.endswith("-security") else "debian") / "dists" / suite
     (directory / "main/source").mkdir(parents=True, exist_ok=True)
     sources = "".join(f"Package: {name}\nVersion: {version}\n\n" for name, version in versions.items()).encode()
     (directory / "main/source/Sources").write_bytes(sources)
@@ -54,6 +54,7 @@ def publish(mirror, suite, versions, days_old=0, key="trusted"):
 def check(tmp_path, keyring, monkeypatch):
     """Returns a function that checks a current amd64 build and an arm64 build with the given versions, and returns the error."""
     publish(tmp_path, "trixie", CURRENT | {"openssl": "3.5.9-1"}, days_old=60)
+    publish(tmp_path, "trixie-updates", {})
     publish(tmp_path, "trixie-security", {"openssl": CURRENT["openssl"]})
     monkeypatch.setattr(libraries, "debian_release", lambda: "13")
     monkeypatch.setattr(libraries, "libraries_of", lambda of: [libraries.Library(*each, "MIT", "") for each in of.linked.items()])
@@ -88,6 +89,47 @@ def test_stale_forged_empty_or_missing_security_list_fails(check, tmp_path, faul
     assert "can't tell whether security updates are pending" in check(CURRENT)
 
 
+def test_update_between_point_releases_counts(check, tmp_path):
+    publish(tmp_path, "trixie-updates", {"glibc": "2"})
+    assert check({"glibc": "2"}) == ""
+    assert "glibc 1 -> 2 (trixie-updates)" in check({"glibc": "1"})
+
+
+def test_frozen_mirror_of_the_main_archive_fails(check, tmp_path):
+    publish(tmp_path, "trixie-updates", {}, days_old=8)
+    assert "can't tell whether security updates are pending" in check(CURRENT)
+
+
+def test_runtime_of_the_cross_compiler_has_the_version_of_gcc(monkeypatch):
+    control = "Package: dpkg\nSource: gcc-12-cross (15)\nVersion: 12.2.0-14cross1\nBuilt-Using: gcc-12 (= 12.2.0-14)\n"
+    monkeypatch.setattr(libraries, "package_with", lambda _: (control, pathlib.Path("/")))
+    assert libraries.library_with("libstdc++.a")[:2] == ("gcc-12", "12.2.0-14")
+
+
+def test_upgrade_of_a_header_only_library_is_compiled_in(tmp_path):
+    for path in "tools/build", "tools/install-deps", "CMakePresets.json", "cmake/clang.cmake":
+        (tmp_path / path).parent.mkdir(exist_ok=True)
+        shutil.copy(ROOT / path, tmp_path / path)
+    (tmp_path / "main.cc").write_text('int main() { return\n#include "library.h"\n; }')
+    (tmp_path / "CMakeLists.txt").write_text("""cmake_minimum_required(VERSION 3.25)
+        project(test CXX)
+        configure_file(library.h src/config/generated/holdfast_library_versions.h)
+        add_executable(main main.cc)""")
+    for version in 1, 2:
+        (tmp_path / "library.h").write_text(f"{version}\n")
+        os.utime(tmp_path / "library.h", (version, version))  # dpkg keeps the time at which the package was made
+        run(tmp_path / "tools/build", "release")
+        assert attempt(tmp_path / "build/release/main").returncode == version
+
+
+def test_binary_of_another_commit_fails(monkeypatch):
+    monkeypatch.setattr(checks, "git", lambda *_: re.search(r"Git SHA: (.*)", run(BINARIES / "holdfast", "--version"))[1])
+    checks.require_current_commit([BINARIES / "holdfast"])
+    monkeypatch.setattr(checks, "git", lambda *_: "0" * 40)
+    with pytest.raises(SystemExit, match="was built from commit"):
+        checks.require_current_commit([BINARIES / "holdfast"])
+
+
 @pytest.mark.parametrize("debian, error", [("12", "must be built on Debian 13"), ("13", "arm64: openssl 1 -> 2")])
 def test_release_runs_the_checks(check, tmp_path, monkeypatch, debian, error):
     monkeypatch.setattr(libraries, "debian_release", lambda: debian)
@@ -115,15 +157,22 @@ def test_key_exchange_of_the_server():
         checks.require_key_exchange([BINARIES / "holdfast"], "X448")
 
 
-def test_signature_with_the_documented_commands(tmp_path, keyring):
+@pytest.mark.parametrize("attack", [
+    "", "echo evil >archive", "echo evil >archive; sha256sum archive >SHA256SUMS", "rm SHA256SUMS.asc", '"$0" stranger .',
+    '"$0" stranger .; gpg --armor --export trusted stranger >../maintainer.asc',
+    'mv archive old; sha256sum old >SHA256SUMS; "$0" trusted .; echo evil >archive'])  # the signature of another release
+def test_signature_with_the_documented_commands(tmp_path, keyring, attack):
     commands = re.search(r"(?s)\n(gpg --yes --dearmor.*?)```", (ROOT / "docs/install.md").read_text())[1]
-    run("gpg", "--armor", "--output", tmp_path / "maintainer.asc", "--export", "trusted")
+    fingerprint = re.search(r"fpr:+(\w+)", run("gpg", "--with-colons", "--list-keys", "trusted"))[1]
+    run("sh", "-ec", f"""gpg --armor --export trusted >maintainer.asc; mkdir dist; cd dist
+        echo good >archive; sha256sum archive >SHA256SUMS; "$0" trusted .
+        {attack}
+        mv * ..""", ROOT / "tools/sign-release", cwd=tmp_path)
+    result = attempt("sh", "-c", f"fingerprint={fingerprint} file=archive\n{commands}", cwd=tmp_path)
+    assert (result.returncode == 0) == ("archive: OK" in result.stdout) == (not attack)
 
-    def verifies_after(change):
-        run("sh", "-ec", change, ROOT / "tools/sign-release", cwd=tmp_path)
-        return attempt("sh", "-c", commands, cwd=tmp_path).returncode == 0
-    assert verifies_after('echo good >archive; sha256sum archive >SHA256SUMS; "$0" trusted .')
-    assert not verifies_after("echo evil >archive")
+
+def test_wrong_checksums_are_not_signed(tmp_path, keyring):
+    run("sh", "-ec", "echo good >archive; sha256sum archive >SHA256SUMS; echo evil >archive", cwd=tmp_path)
     assert attempt(ROOT / "tools/sign-release", "trusted", tmp_path).returncode != 0
-    assert not verifies_after("sha256sum archive >SHA256SUMS")
-    assert not verifies_after('"$0" stranger .')
+    assert not (tmp_path / "SHA256SUMS.asc").exists()

@@ -202,5 +202,6 @@ class TestLong:
         if platform.freedesktop_os_release()["VERSION_ID"] == "13":
             run("sh", "-c", script, tmp_path, cwd=ROOT)
         else:  # `make release` would enter Debian 13 itself, but with the path and time zone of the first build
-            run(ROOT / "tools/clean-root", "--release=13", "--bind", f"{tmp_path}:/mnt", "sh", "-c", f"apt-get -qq update && {script}", "/mnt")
+            script = f"apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq upgrade && {script}"
+            run(ROOT / "tools/clean-root", "--release=13", "--bind", f"{tmp_path}:/mnt", "sh", "-c", script, "/mnt")
         assert (tmp_path / "elsewhere/dist/SHA256SUMS").read_text() == (DIST / "SHA256SUMS").read_text()

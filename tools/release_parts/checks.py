@@ -1,5 +1,6 @@
 """Checks that the binaries of a build may be published. Each function exits with the reason if they may not."""
 import platform
+import re
 import subprocess
 import tempfile
 import time
@@ -7,7 +8,7 @@ import time
 from free_ports import free_ports
 
 from . import libraries, updates
-from .build import PROGRAMS, fail, run
+from .build import PROGRAMS, fail, git, run
 
 
 def require_library_versions(command, expected):
@@ -16,6 +17,13 @@ def require_library_versions(command, expected):
     if different := set(printed) ^ {f"{each.source} {each.version}" for each in expected}:
         fail(f"`{command[-1]} --libraries` and the bill of materials differ in: {', '.join(sorted(different))}. "
              "Build again. If a library is new, add it to tools/install-deps.")
+
+
+def require_current_commit(command):
+    """The bill of materials and the image name HEAD as their source."""
+    built = re.search(r"Git SHA: (.*)", run(*command, "--version"))[1]
+    if not (git("rev-parse", "HEAD") or "unknown").startswith(built):
+        fail(f"{command[-1]} was built from commit {built}, which isn't HEAD. Run `make release` again.")
 
 
 def require_key_exchange(command, group):
@@ -51,4 +59,5 @@ def require_publishable(builds):
         emulator = [] if build.machine == platform.machine() else [f"qemu-{build.machine}-static"]
         for name in PROGRAMS:
             require_library_versions([*emulator, build.folder / "bin" / name], libraries.libraries_of(build))
+        require_current_commit([*emulator, build.folder / "bin/holdfast"])
         require_key_exchange([*emulator, build.folder / "bin/holdfast"], "X25519MLKEM768")

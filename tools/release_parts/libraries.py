@@ -46,6 +46,8 @@ def library_with(file):
     control, root = package_with(file)
     fields = dict(re.findall(r"(?m)^(\w+): (.*)$", control))
     source, version = re.match(r"(\S+)(?: \((.*)\))?", fields.get("Source", fields["Package"])).groups()
+    if source.endswith("-cross") and (gcc := re.search(r"(?m)^Built-Using:.* (gcc-\d+) \(= (.*?)\)", control)):
+        source, version = gcc.groups()  # Debian fixes gcc without rebuilding the cross compiler
     family = re.sub(r"^(gcc|boost).*", r"\1", source)
     if family not in LICENSES:
         fail(f"the licence of {source} ({file}) isn't in {__file__}")

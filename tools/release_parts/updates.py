@@ -19,13 +19,15 @@ MAX_AGE_SECONDS = 7 * 24 * 3600  # Debian signs its security list for this long
 def download_versions(codename, mirror, keyring):
     """Returns pairs of version and suite, by source package. It ignores this machine's package lists, which may be stale.
 
-    The main suite counts too, because Debian leaves less urgent security fixes to its point releases."""
+    The main suite counts too, because Debian leaves less urgent security fixes to its point releases. Its list never
+    expires, so the age of the -updates list shows whether the mirror is still synchronized."""
     versions = collections.defaultdict(list)
     with tempfile.TemporaryDirectory() as directory:
         state = pathlib.Path(directory)
         (state / "lists/partial").mkdir(parents=True)
         (state / "sources.list").write_text(
             f"deb-src [signed-by={keyring}] {mirror}/debian {codename} main\n"
+            f"deb-src [signed-by={keyring} valid-until-max={MAX_AGE_SECONDS}] {mirror}/debian {codename}-updates main\n"
             f"deb-src [signed-by={keyring} valid-until-max={MAX_AGE_SECONDS}] {mirror}/debian-security {codename}-security main\n")
         (state / "apt.conf").write_text(
             f'Dir::Etc::SourceList "{state}/sources.list"; Dir::Etc::SourceParts "/dev/null"; Dir::State::Lists "{state}/lists";\n'
@@ -33,10 +35,12 @@ def download_versions(codename, mirror, keyring):
             'Acquire::Check-Date "true"; Acquire::Check-Valid-Until "true"; Acquire::Min-ValidTime "0";\n#clear APT::Update;\n')
         apt = ["apt-get", "-c", state / "apt.conf"]
         update = subprocess.run([*apt, "-qq", "--error-on=any", "update"], capture_output=True, text=True)
-        for suite in codename, f"{codename}-security":
+        for suite in codename, f"{codename}-updates", f"{codename}-security":
             file = run(*apt, "indextargets", "--format", "$(FILENAME)", "Created-By: Sources", f"Codename: {suite}").split()
             text = run("/usr/lib/apt/apt-helper", "cat-file", *file) if file and update.returncode == 0 else ""
             if not text.strip():
+                if suite.endswith("-updates"):  # it may be empty
+                    continue
                 fail(f"can't tell whether security updates are pending: a package list of {codename} is missing, expired or "
                      f"not signed. Check the connection to {mirror} and the clock.\n{update.stderr}")
             for record in text.strip().split("\n\n"):
