@@ -1,6 +1,7 @@
 """Installs contrib/helm/holdfast with the real Helm and control plane. `make test-long helm` installs them."""
 import base64
 import contextlib
+import functools
 import http.client
 import itertools
 import json
@@ -41,7 +42,9 @@ def settings(*values):
 
 
 class Templates(unittest.TestCase):
-    def render(self, *values, chart=CHART):
+    def render(self, *values, chart=CHART, secrets=("auth.rbac.existingSecret=root", "auth.peer.issuerRef.name=peers")):
+        """`secrets` are the defaults for the sections of `auth` that `values` doesn't mention."""
+        values = [*(each for each in secrets if ".".join(each.split(".")[:2]) not in ",".join(values)), *values]
         return subprocess.run([HELM, "template", "db", chart, *settings(*values)], capture_output=True, text=True)
 
     def test_lint(self):
@@ -65,7 +68,7 @@ class Templates(unittest.TestCase):
         drill = self.render("backup.restoreSource=s3://b/p", "backup.restoreKeySecret=k", "backup.restore=2026-12-25T10:00:00Z").stdout
         self.assertIn('BACKUP, value: "2026-12-25T10:00:00Z"', drill)
         self.assertNotIn("BACKUP_URL", drill)
-        self.assertNotIn("BACKUP", self.render().stdout)
+        self.assertNotIn("BACKUP", self.render().stdout or self.fail("nothing was rendered"))
         self.assertIn("backup.url is missing", self.render("backup.restore=latest").stderr)
 
     def test_incomplete_tls_is_refused(self):
@@ -77,16 +80,24 @@ class Templates(unittest.TestCase):
         for value in ("disasterRecovery=1", "persistence.existingClaim=old", "backup.uri=s3://b/p", "auth.peer.secureTranport=true",
                       "auth.peer.allowInsecure=no", "replicaCount=-1", "podAntiAffinityPreset=Hard", "containerSecurityContext.privileged=true"):
             self.assertRegex(self.render(value).stderr, "(?s)schema.*" + value.split("=")[0].split(".")[-1])
+        for value in ("networkPolicy.extraIngress[0].from[0].ipBlock.cidr=::/0", "networkPolicy.extraIngress[0].ports[0].protocol=TCP",
+                      "containerSecurityContext.capabilities.add={SYS_ADMIN}"):
+            self.assertIn("schema", self.render(value).stderr, value)
+        self.assertIn("port: 9000", self.render("networkPolicy.extraIngress[0].ports[0].port=9000").stdout)
         self.assertIn("lose data", self.render("extraEnvVars[0].name=ETCD_FORCE_NEW_CLUSTER").stderr)
         self.assertIn("no effect", self.render("networkPolicy.enabled=false,networkPolicy.allowExternal=false").stderr)
 
     def test_open_peer_port_needs_consent(self):
         for value in ("auth.peer.secureTransport=false", "auth.peer.useAutoTLS=true", "auth.peer.existingSecret=s",
-                      "extraEnvVars[0].name=HOLDFAST_PEER_TRUSTED_CA_FILE",
+                      "extraEnvVars[0].name=HOLDFAST_PEER_TRUSTED_CA_FILE,auth.peer.issuerRef.name=i",
                       "auth.client.secureTransport=true,auth.client.issuerRef.name=i,auth.peer.issuerRef.name=i,auth.peer.issuerRef.kind=Issuer",
                       "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.peer.existingSecret=s,auth.peer.caFilename=ca"):
             self.assertIn("allowInsecure=true", self.render(value).stderr, value)
             self.assertEqual(self.render(value, "auth.peer.allowInsecure=true").returncode, 0, value)
+
+    def test_no_secret_is_generated_without_a_cluster(self):
+        for value in "auth.rbac.existingSecret=s", "auth.peer.issuerRef.name=i":
+            self.assertIn("can't read the cluster", self.render(value, secrets=()).stderr)
 
     def test_own_secrets_make_the_output_reproducible(self):
         first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i").stdout for _ in range(2))
@@ -98,7 +109,9 @@ class Templates(unittest.TestCase):
             shutil.copytree(CHART, f"{parent}/charts/holdfast")
             pathlib.Path(parent, "Chart.yaml").write_text(
                 "{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: holdfast, version: '*', condition: holdfast.enabled}]}")
-            self.assertIn("kind: NetworkPolicy", self.render("global.region=x,holdfast.enabled=true", chart=parent).stdout)
+            values = "global.region=x,holdfast.enabled=true,holdfast.auth.rbac.existingSecret=s,holdfast.auth.peer.issuerRef.name=i"
+            self.assertIn("kind: NetworkPolicy", self.render(values, chart=parent).stdout)
+            self.assertIn("schema", self.render(values, "holdfast.replicas=1", chart=parent).stderr)
 
 
 class Cluster(unittest.TestCase):
@@ -145,8 +158,8 @@ class Cluster(unittest.TestCase):
     def wait_for_members(self, count):
         self.wait(lambda: len(self.ready_pods()) == count and set(self.members()) == {f"holdfast-{n}" for n in range(count)})
 
-    def add_tls_secret(self, kind):
-        authority = Authority(kind)
+    def add_tls_secret(self, kind, authority=None):
+        authority = authority or Authority(kind)
         self.addCleanup(authority.folder.cleanup)
         paths = (*authority.issue(kind, f"DNS:*.holdfast-headless.{DOMAIN},DNS:holdfast.{DOMAIN}"), authority.certificate)
         data = {name: base64.b64encode(pathlib.Path(path).read_bytes()).decode()
@@ -183,18 +196,20 @@ class Cluster(unittest.TestCase):
         self.helm("uninstall", "holdfast")
         self.wait(lambda: not self.api.call("GET", "pods")["items"])
 
+    def peer_status(self, ca, *identity, tls=True):
+        context = ssl.create_default_context(cadata=ca)
+        if identity:
+            context.load_cert_chain(*identity)
+        address = f"holdfast-0.holdfast-headless.{DOMAIN}:2380"
+        connection = http.client.HTTPSConnection(address, context=context) if tls else http.client.HTTPConnection(address)
+        with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
+            connection.request("GET", "/members")
+            return connection.getresponse().status
+
     def assert_only_peers_get_in(self):
-        def status(*identity, tls=True):
-            context = ssl.create_default_context(cadata=secret["ca.crt"])
-            if identity:
-                context.load_cert_chain(*identity)
-            address = f"holdfast-0.holdfast-headless.{DOMAIN}:2380"
-            connection = http.client.HTTPSConnection(address, context=context) if tls else http.client.HTTPConnection(address)
-            with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
-                connection.request("GET", "/members")
-                return connection.getresponse().status
         secret, stranger = self.secret("holdfast-peer-tls"), Authority("holdfast-peer-ca")
         self.addCleanup(stranger.folder.cleanup)
+        status = functools.partial(self.peer_status, secret["ca.crt"])
         (self.folder / "peer.pem").write_text(secret["tls.crt"] + secret["tls.key"])
         self.wait(lambda: status(self.folder / "peer.pem") == 200)
         self.assertIsNone(status())
@@ -223,9 +238,11 @@ class Cluster(unittest.TestCase):
         self.assertEqual(self.secret("holdfast-peer-tls"), secret)
         self.assertLess(pods, self.ready_pods())
         self.assertIn({"holdfast-client": "true"}, self.allowed_labels(2379))
+        parents_pod = {"app.kubernetes.io/name": "shop", "app.kubernetes.io/instance": "holdfast", "app.kubernetes.io/component": "auth"}
+        self.assertFalse([labels for labels in self.allowed_labels(2379) if labels.items() <= parents_pod.items()])
         self.assertIn("use https peer URLs", self.upgrade(PLAIN_PEERS, check=False).stderr)
 
-        # A new CA during a rolling update, as with `helm template`.
+        # A new CA during a rolling update.
         members, pods = self.members(), self.ready_pods()
         self.api.call("DELETE", "secrets/holdfast-peer-tls")
         self.upgrade("logLevel=warn")
@@ -237,6 +254,34 @@ class Cluster(unittest.TestCase):
         self.assertIn("stores https", self.helm("install", "holdfast", CHART, *settings(PLAIN_PEERS), check=False).stderr)
         self.helm("install", "holdfast", CHART, *settings("replicaCount=4"))
         self.wait(lambda: self.members() == members and "saved" in self.ctl("get", "key").stdout)
+
+    def test_replacing_the_peer_ca(self):
+        self.api.call("POST", "secrets", {"metadata": {"name": "holdfast-peer-tls"}})
+        self.assertIn("didn't generate", self.helm("install", "holdfast", CHART, check=False).stderr)
+        self.api.call("DELETE", "secrets/holdfast-peer-tls")
+        self.helm("install", "holdfast", CHART, "--namespace=missing", "--dry-run=server")
+        self.helm("install", "holdfast", CHART, *settings("auth.rbac.create=false"))
+        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379"]
+        self.wait_for_members(3)
+        members, stolen = self.members(), self.secret("holdfast-peer-tls")
+        self.api.call("DELETE", "secrets/holdfast-peer-tls")
+        self.upgrade()
+        self.helm("rollback", "holdfast", "1")
+        self.assertNotEqual(self.secret("holdfast-peer-tls"), stolen)
+
+        company = Authority("company")
+        (certificate, key, _), values = self.add_tls_secret("peer", company)
+        self.assertIn("would not trust", self.upgrade(*values, check=False).stderr)
+        self.upgrade("replicaCount=0")
+        self.wait(lambda: not self.node.pods)
+        self.upgrade("replicaCount=3", *values)
+        self.wait_for_members(3)
+        self.assertEqual(self.members(), members)
+        ca = self.secret("peer")["ca.pem"]
+        self.assertEqual(self.peer_status(ca, certificate, key), 200)
+        self.assertIsNone(self.peer_status(ca, *company.issue("app", "DNS:app")))
+        self.assertIn("share a CA", self.upgrade(*self.add_tls_secret("client", company)[1], check=False).stderr)
+        self.upgrade("auth.peer.existingSecret=client")  # another Secret with the same CA
 
     def test_release_of_the_first_chart(self):
         archive = subprocess.run(["git", "-C", reference_etcd.ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz",
@@ -255,9 +300,6 @@ class Cluster(unittest.TestCase):
         self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
         self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
         self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
-        applied = subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply",
-                                  "--dry-run=server", "-f-"], input=self.helm("template", "holdfast", CHART).stdout, capture_output=True, text=True)
-        self.assertIn("updates to statefulset spec", applied.stderr)
         self.helm("upgrade", "holdfast", CHART, "--reset-then-reuse-values", *settings(PLAIN_PEERS))
         self.wait(lambda: len(self.ready_pods() - pods) == 3 and self.members() == members)
 

@@ -54,7 +54,7 @@ auth:
 networkPolicy:
   enabled: true
   allowExternal: true  # false limits the client port to pods in this namespace with the label FULLNAME-client: "true"
-  extraIngress: []  # additional ingress rules; a rule without `ports` also opens the peer port
+  extraIngress: []  # additional ingress rules; each must list its `ports`
 
 autoCompactionMode: periodic
 autoCompactionRetention: 1h

@@ -20,6 +20,12 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: member
 {{- end }}
 
+{{- define "holdfast.jobSelector" -}}
+app.kubernetes.io/name: {{ include "holdfast.name" . }}
+app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/component: auth
+{{- end }}
+
 {{- define "holdfast.labels" -}}
 {{ include "holdfast.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
@@ -65,6 +71,13 @@ key: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certKeyFilename "
 {{- with empty $issued | ternary $tls.caFilename "ca.crt" }}
 ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes (list $ SECRET PATH). Returns the content of a mounted file, or nothing if Helm can't read it. */}}
+{{- define "holdfast.storedFile" -}}
+{{- if and (index . 1) (last .) -}}
+{{ lookup "v1" "Secret" (first .).Release.Namespace (index . 1) | dig "data" (base (last .)) "" | b64dec | trim }}
 {{- end }}
 {{- end }}
 

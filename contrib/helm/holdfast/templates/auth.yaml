@@ -28,9 +28,7 @@ metadata:
 spec:
   template:
     metadata:
-      labels:
-        app.kubernetes.io/instance: {{ .Release.Name }}
-        app.kubernetes.io/component: auth
+      labels: {{- include "holdfast.jobSelector" . | nindent 8 }}
     spec:
       {{- include "holdfast.podSettings" . | nindent 6 }}
       restartPolicy: OnFailure

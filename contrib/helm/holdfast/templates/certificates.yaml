@@ -28,6 +28,11 @@ spec:
 {{- if include "holdfast.generatesPeerCertificate" . }}
 {{- $domain := include "holdfast.domain" . }}
 {{- $stored := lookup "v1" "Secret" .Release.Namespace (print $name "-peer-tls") }}
+{{- $annotations := dig "metadata" "annotations" dict $stored }}
+{{- if not $stored }}
+{{- $days := 3650 }}
+{{- $ca := genCA (print $name "-peer-ca") $days }}
+{{- $certificate := genSignedCert (print $name "-peer") nil (list (print "*." $domain)) $days $ca }}
 ---
 # The CA signs only this certificate, and its key is discarded. The names are those of cert-manager.
 apiVersion: v1
@@ -37,16 +42,13 @@ metadata:
   name: {{ $name }}-peer-tls
   labels: {{- include "holdfast.labels" . | nindent 4 }}
   annotations:
+    helm.sh/hook: pre-install,pre-upgrade  # so that `helm rollback` can't restore a replaced key
     holdfast/domain: {{ $domain }}
 data:
-  {{- if eq (dig "metadata" "annotations" "holdfast/domain" "" $stored) $domain }}
-  {{- toYaml $stored.data | nindent 2 }}
-  {{- else }}
-  {{- $days := 3650 }}
-  {{- $ca := genCA (print $name "-peer-ca") $days }}
-  {{- $certificate := genSignedCert (print $name "-peer") nil (list (print "*." $domain)) $days $ca }}
   ca.crt: {{ b64enc $ca.Cert }}
   tls.crt: {{ b64enc $certificate.Cert }}
   tls.key: {{ b64enc $certificate.Key }}
-  {{- end }}
+{{- else if or (ne (get $annotations "holdfast/domain") $domain) (hasKey $annotations "cert-manager.io/certificate-name") }}
+{{- fail (printf "The Secret %s-peer-tls exists, but this chart didn't generate it for %s. Pass the previous auth.peer and clusterDomain values, or delete the Secret to get a new CA" $name $domain) }}
+{{- end }}
 {{- end }}

@@ -18,7 +18,7 @@ spec:
       from:
         - podSelector: {{ $members }}
         - podSelector:
-            matchLabels: {app.kubernetes.io/instance: {{ quote .Release.Name }}, app.kubernetes.io/component: auth}
+            matchLabels: {{ include "holdfast.jobSelector" . | fromYaml | toJson }}
         - podSelector:
             matchLabels: { {{- $name }}-client: "true"}
       {{- end }}

@@ -88,6 +88,10 @@ spec:
             {{- end }}
             {{- end }}
             {{- end }}
+            {{- /* The CA may also sign for others. The members share one certificate, so it is valid for the first pod. */}}
+            {{- if and $files.peer.ca (not (regexMatch "_PEER_(CERT_ALLOWED_|CLIENT_CERT_FILE)" (toJson .Values.extraEnvVars))) }}
+            - {name: ETCD_PEER_CERT_ALLOWED_HOSTNAME, value: "{{ $name }}-0.{{ $domain }}"}
+            {{- end }}
             {{- if and $files.peer (not .Values.auth.peer.verifyAddress) }}
             - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
             {{- end }}
@@ -165,15 +169,7 @@ spec:
   {{- with .Values.persistence }}
   {{- if .enabled }}
   volumeClaimTemplates:
-    - metadata:
-        name: data
-        {{- /* Under `helm template`, validate.yaml can't see that the members use http. Claim templates are immutable, so this
-               annotation makes Kubernetes reject the update, which would lose the quorum. `helm upgrade` leaves it as it is. */}}
-        {{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
-        {{- $marker := "holdfast/created-with-generated-peer-tls" }}
-        {{- if empty $running | ternary (include "holdfast.generatesPeerCertificate" $) (dig "spec" "volumeClaimTemplates" list $running | toJson | contains $marker) }}
-        annotations: { {{- $marker }}: "true"}
-        {{- end }}
+    - metadata: {name: data}
       spec:
         accessModes: {{ toJson .accessModes }}
         {{- with .storageClass }}

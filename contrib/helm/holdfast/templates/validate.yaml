@@ -5,6 +5,8 @@
 {{- $name := include "holdfast.fullname" . }}
 {{- $peer := .Values.auth.peer }}
 {{- $client := .Values.auth.client }}
+{{- $peerFiles := include "holdfast.tls" (list . "peer") | fromYaml }}
+{{- $peerCA := include "holdfast.storedFile" (list . $peerFiles.secret $peerFiles.ca) }}
 
 {{- range .Values.extraEnvVars }}
 {{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" .name }}
@@ -15,14 +17,24 @@
 {{- end }}
 
 {{- if not $peer.allowInsecure }}
-{{- if not (include "holdfast.tls" (list . "peer") | fromYaml).ca }}
+{{- if not $peerFiles.ca }}
 {{- fail "The peer port would require no certificate, so anyone who reaches it could read and replace all data. Use the defaults of auth.peer, an issuerRef, or an existingSecret with caFilename. To accept the risk, set auth.peer.allowInsecure=true" }}
 {{- end }}
 {{- $sameSecret := and $peer.existingSecret (eq $peer.existingSecret $client.existingSecret) (eq $peer.caFilename ($client.caFilename | default $peer.caFilename)) }}
 {{- $sameIssuer := and $peer.issuerRef $client.issuerRef (eq $peer.issuerRef.name $client.issuerRef.name) (eq ($peer.issuerRef.kind | default "Issuer") ($client.issuerRef.kind | default "Issuer")) }}
-{{- if or $sameSecret $sameIssuer }}
-{{- fail "auth.peer and auth.client share a CA, so a client certificate would open the peer port. Give the peers their own CA. To accept the risk, set auth.peer.allowInsecure=true" }}
+{{- $clientFiles := include "holdfast.tls" (list . "client") | fromYaml }}
+{{- $clientCA := include "holdfast.storedFile" (list . $clientFiles.secret $clientFiles.ca) }}
+{{- $sameCA := and $peerCA $clientCA (or (contains $peerCA $clientCA) (contains $clientCA $peerCA)) }}
+{{- if or $sameSecret $sameIssuer $sameCA }}
+{{- fail "auth.peer and auth.client share a CA, so the client port's certificate would open the peer port. Give the peers their own CA. To accept the risk, set auth.peer.allowInsecure=true" }}
 {{- end }}
+{{- end }}
+
+{{- /* With access to the cluster, lookup returns a list object even if the list is empty. */}}
+{{- $rbac := .Values.auth.rbac }}
+{{- $generatesPassword := and $rbac.create (not (or $rbac.existingSecret $rbac.rootPassword)) }}
+{{- if and (or $generatesPassword (include "holdfast.generatesPeerCertificate" .)) (not (lookup "v1" "Service" .Release.Namespace "")) }}
+{{- fail "Helm can't read the cluster, so each rendering would replace the generated root password or peer CA. Set auth.rbac.existingSecret, and auth.peer.issuerRef or auth.peer.existingSecret. An existing cluster without peer TLS needs auth.peer.secureTransport=false,auth.peer.allowInsecure=true instead of a certificate. For a preview, add --dry-run=server" }}
 {{- end }}
 
 {{- /* The members store their peer URLs. Only a cluster with a single pod can change its scheme or CA in a rolling update. */}}
@@ -37,8 +49,15 @@
 {{- if ne $stored $scheme }}
 {{- fail (printf "The members use %s peer URLs, and could not reach each other during a change to %s. To keep the scheme, add --set %s. %s" $stored $scheme (get $keep $stored) $guide) }}
 {{- end }}
-{{- if and $running (include "holdfast.generatesPeerCertificate" .) (not (contains (print $name "-peer-tls" | quote) (toJson $running.spec.template.spec.volumes))) }}
-{{- fail (printf "The running members would not trust a generated peer certificate. To keep their certificate, pass the previous auth.peer values. %s" $guide) }}
+{{- if and $peerFiles.ca (dig "spec" "replicas" 0 $running) }}
+{{- $pod := $running.spec.template.spec }}
+{{- $secret := "" }}
+{{- $path := "" }}
+{{- range $pod.volumes }}{{ if eq .name "peer-tls" }}{{ $secret = dig "secret" "secretName" "" . }}{{ end }}{{ end }}
+{{- range (first $pod.containers).env }}{{ if eq .name "ETCD_PEER_TRUSTED_CA_FILE" }}{{ $path = .value }}{{ end }}{{ end }}
+{{- if and (ne $secret $peerFiles.secret) (not (and $peerCA (contains $peerCA (include "holdfast.storedFile" (list . $secret $path))))) }}
+{{- fail (printf "The running members would not trust the peer certificate in the Secret %s. To keep their certificate, pass the previous auth.peer values. To change the CA, first stop the cluster with replicaCount=0" $peerFiles.secret) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- else if .Values.persistence.enabled }}
