@@ -3,6 +3,8 @@ package main
 import (
 	"net"
 	"net/netip"
+	"strings"
+	"time"
 )
 
 const tagEmail, tagDNS, tagURI, tagIP = 0x81, 0x82, 0x86, 0x87
@@ -16,10 +18,28 @@ func distinguishedName(common string) *node {
 	return usually(seq(nest(0x31, a), nest(0x31, b)), seq(nest(0x31, a, b)), seq(nest(0x31), nest(0x31, b)), seq())
 }
 
+// respell returns a name that OpenSSL considers equal, although its bytes differ.
+func respell(name *node) *node {
+	name = name.clone()
+	for _, n := range name.descendants() {
+		if n.tag == 12 {
+			*n = *pick(text(19, n.data), text(12, strings.ToUpper(n.data)), text(12, n.data+" "))
+		}
+	}
+	return name
+}
+
 func date(year string) *node {
+	if odd() { // so close to now that the time of day and the time zone decide
+		near := time.Now().Add(pick[time.Duration](-25, -1, 1, 25) * time.Hour)
+		return text(23, near.In(time.FixedZone("", pick(0, 0, -7200, 7200))).Format("060102150405Z0700"))
+	}
 	year = usually(year, "1950", "2001", "2049", "2050", "9999", "0000")
 	rest := usually("0102030405Z", "01020304Z", "0102030405+0100", "01020304-0530", "0102030405+0000", "0102030405",
 		"0102030405.123Z", "0230030405Z", "0229030405Z", "0102240000Z", "0102030460Z", "0102030405+0160")
+	if rest == "01020304Z" { // OpenSSL 3.0 parses it, but 3.5 doesn't
+		excuse("time without seconds")
+	}
 	return pick(text(23, year[2:]+rest), text(24, year+rest))
 }
 

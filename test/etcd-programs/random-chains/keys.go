@@ -6,8 +6,10 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
+	_ "crypto/md5"
 	"crypto/rsa"
 	_ "crypto/sha3"
+	"encoding/hex"
 	"math/big"
 	"slices"
 )
@@ -59,7 +61,17 @@ func ecKey(curve elliptic.Curve, name string) key {
 	return key{ecInfo(name, must(k.PublicKey.Bytes())), k}
 }
 
+// explicitCurve spells out the parameters instead of naming the curve, as `openssl ecparam -param_enc explicit` does.
+func explicitCurve(curve elliptic.Curve) *node {
+	c := curve.Params()
+	octets := func(n *big.Int) *node { return text(4, string(n.Bytes())) }
+	return seq(number(1), seq(oid("1.2.840.10045.1.1"), integer(c.P)), seq(octets(new(big.Int).Sub(c.P, big.NewInt(3))), octets(c.B)),
+		text(4, string(elliptic.Marshal(curve, c.Gx, c.Gy))), integer(c.N), number(1))
+}
+
 func makeKeys() {
+	const secp256k1Point = "0479be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798" +
+		"483ada7726a3c4655da4fbfc0e1108a8fd17b448a68554199c47d08ffb10d4b8"
 	const p256 = "1.2.840.10045.3.1.7"
 	r, e := rsaKey(1024, 65537), ecKey(elliptic.P256(), p256)
 	usualKeys = []key{r, e, rsaKey(1152, 3)}
@@ -77,9 +89,11 @@ func makeKeys() {
 		{rsaInfo(seq(oid("2.5.8.1.1"), null()), modulus, 65537), r.private},
 		{ecInfo(p256, append([]byte{2 + point[64]&1}, point[1:33]...)), e.private}, // compressed
 		{ecInfo(p256, append([]byte{6 + point[64]&1}, point[1:]...)), e.private},   // hybrid
+		{seq(seq(oid("1.2.840.10045.2.1"), explicitCurve(elliptic.P256())), bits(point)), e.private},
 		// The others make no valid signatures.
+		{seq(seq(oid(nist+"3.17")), bits(noise(1312))), e.private}, // ML-DSA, which OpenSSL knows since 3.5
 		{ecInfo(p256, []byte{0}), e.private},
-		{ecInfo("1.3.132.0.10", point), e.private},
+		{ecInfo("1.3.132.0.10", must(hex.DecodeString(secp256k1Point))), e.private},
 		{rsaInfo(r.info.children[0], modulus, 4), r.private},
 		{rsaInfo(r.info.children[0], ofSize(8192), 3), r.private},
 		{rsaInfo(r.info.children[0], ofSize(8193), 3), r.private},
@@ -99,6 +113,7 @@ var digests = []struct {
 	{crypto.SHA512, nist + "2.3", pkcs1 + "13", "1.2.840.10045.4.3.4"},
 	{crypto.SHA224, nist + "2.4", pkcs1 + "14", "1.2.840.10045.4.3.1"},
 	{crypto.SHA1, "1.3.14.3.2.26", pkcs1 + "5", "1.2.840.10045.4.1"},
+	{crypto.MD5, "1.2.840.113549.2.5", pkcs1 + "4", pkcs1 + "4"},
 	{crypto.SHA3_256, nist + "2.8", nist + "3.14", nist + "3.10"},
 }
 

@@ -103,7 +103,12 @@ func issue(subject, issuer entity) []byte {
 		versionField = maybe(20, versionField)
 	}
 	serial := text(2, usually("\x01", "\x00", "\x80", "\x00\x80", strings.Repeat("1", 30))+string(noise(usually(4, 0))))
-	signed := seq(versionField, serial, algorithm, issuer.name.clone(), seq(date("2020"), date("2049")), subject.name.clone(),
+	issuerName := usually(issuer.name.clone(), respell(issuer.name))
+	innerAlgorithm := algorithm
+	if odd() {
+		innerAlgorithm, _ = issuer.key.signer()
+	}
+	signed := seq(versionField, serial, innerAlgorithm, issuerName, seq(date("2020"), date("2049")), subject.name.clone(),
 		subject.key.info.clone(), usually(nil, text(0x81, "\x00a"), text(0x82, "\x00b")), list)
 	for chance(plan.mutations) {
 		pick(signed, signed, seq(list)).mutate()
@@ -121,8 +126,12 @@ func generate() (trusted, sent [][]byte) {
 	plan.constraints, plan.policies = pick(0, 5, 60), pick(0, 10, 95)
 	path := []entity{newEntity("root", true)}
 	trusted = append(trusted, issue(path[0], path[0]))
-	for left := pick(0, 0, 0, 1, 1, 2, 3); left >= 0; left-- {
-		issuer, subject := path[len(path)-1], newEntity(fmt.Sprint("level ", left), left > 0)
+	for left := usually(pick(0, 0, 0, 1, 1, 2, 3), 11); left >= 0; left-- {
+		name := fmt.Sprint("level ", left)
+		if left == 0 { // Go never takes the common name for a host name
+			name = pick(name, "a.test")
+		}
+		issuer, subject := path[len(path)-1], newEntity(name, left > 0)
 		if chance(8) { // a new key for the same name, or the same entity again
 			subject.name, subject.key = issuer.name, pick(subject.key, subject.key, issuer.key)
 		}
@@ -152,7 +161,7 @@ func generate() (trusted, sent [][]byte) {
 			sent = append(sent, issue(namesake, newEntity("stranger", true)))
 		}
 	}
-	if len(sent) > 5 {
+	if len(sent) > len(path)+2 {
 		excuse("many certificates")
 	}
 	shuffle(trusted)
