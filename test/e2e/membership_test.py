@@ -71,8 +71,7 @@ class Membership(unittest.TestCase):
         learner = self.new_member(cluster, "m3")
         self.add(second, learner, "--learner")
         self.assertIn("too many learner members in cluster",
-                      first.etcdctl("member", "add", "x", "--learner", "--peer-urls=http://127.0.0.1:1",
-                                    check=False).stderr)
+                      self.add(first, Member(cluster, "x", harness.HOLDFAST), "--learner", check=False).stderr)
         self.assertIn("can only promote a learner member which is in sync with leader",
                       first.etcdctl("member", "promote", self.id_of(first, learner), check=False).stderr)
         learner.start(state="existing")
