@@ -1,7 +1,6 @@
 #include "base/crc32c.h"
 
 #include <array>
-#include <cstring>
 
 #if defined(__x86_64__)
 #include <nmmintrin.h>
@@ -41,7 +40,9 @@ constexpr uint32_t multiply_portably(uint32_t a, uint32_t b) {
 // kHasCrcInstructions is true.
 #if defined(__x86_64__)
 #define HOLDFAST_CRC_TARGET __attribute__((target("sse4.2,pclmul")))
-HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return _mm_crc32_u64(state, word); }
+[[gnu::always_inline]] HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) {
+  return _mm_crc32_u64(state, word);
+}
 HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return _mm_crc32_u8(state, byte); }
 HOLDFAST_CRC_TARGET inline uint32_t multiply_with_instructions(uint32_t a, uint32_t b) {
   const auto product =
@@ -52,7 +53,9 @@ const bool kHasCrcInstructions = __builtin_cpu_supports("sse4.2");
 const bool kHasMultiplyInstruction = kHasCrcInstructions && __builtin_cpu_supports("pclmul");
 #elif defined(__aarch64__) && !defined(__clang__)
 #define HOLDFAST_CRC_TARGET __attribute__((target("+crc")))
-HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) { return __crc32cd(state, word); }
+[[gnu::always_inline]] HOLDFAST_CRC_TARGET inline uint64_t add_word(uint64_t state, uint64_t word) {
+  return __crc32cd(state, word);
+}
 HOLDFAST_CRC_TARGET inline uint32_t add_byte(uint32_t state, uint8_t byte) { return __crc32cb(state, byte); }
 const bool kHasCrcInstructions = (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0;
 constexpr bool kHasMultiplyInstruction = false;
@@ -85,15 +88,18 @@ uint32_t append_zeros(uint32_t state, uint64_t bytes) {
 }
 
 #if defined(HOLDFAST_CRC_TARGET)
+// Not memcpy, which sanitizers intercept in unoptimized builds.
+[[gnu::always_inline]] inline uint64_t word_at(const char* at) {
+  struct [[gnu::packed, gnu::may_alias]] Unaligned {
+    uint64_t word;
+  };
+  return reinterpret_cast<const Unaligned*>(at)->word;
+}
+
 HOLDFAST_CRC_TARGET uint32_t extend_with_instructions(uint32_t crc, std::string_view data) {
   uint64_t state = ~crc;  // as wide as the x86 instruction's result, which saves a conversion a word
   const char* p = data.data();
   size_t n = data.size();
-  const auto word_at = [](const char* at) {
-    uint64_t word;
-    std::memcpy(&word, at, 8);
-    return word;
-  };
   // The instruction takes three cycles, but one can start in each. So three parts take no longer than one.
   // Combining them takes fewer multiplications if their size is a multiple of 256.
   if (const size_t lane = kHasMultiplyInstruction ? n / 3 / 32 * 32 : n / 3 / 256 * 256; lane >= 192) {
