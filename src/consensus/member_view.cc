@@ -32,12 +32,11 @@ std::string MemberView::raft_status_json() const {
   return raft_status_ ? raft::to_json(*raft_status_) : "null";
 }
 
-// Runs `task` when no compaction is pending, or the wait that began at `since` is over. Call it on `executor`.
-static void after_compactions(const MemberInfo& member, env::Executor& executor, env::Instant since, Task task) {
-  const std::shared_ptr<mvcc::Store> store = member.store();
-  if (!store->is_compacting() || !store->request_space(executor.now() - since)) return task();
-  executor.post_after(std::chrono::milliseconds(50), [&member, &executor, since, task = std::move(task)]() mutable {
-    after_compactions(member, executor, since, std::move(task));
+// Runs `task` when the wait is over. Call it on `executor`.
+static void after_compactions(const MemberInfo& member, env::Executor& executor, mvcc::SpaceWait wait, Task task) {
+  if (wait.is_over(member.store()->compaction_progress(mvcc::SpaceIn::database), executor.now())) return task();
+  executor.post_after(std::chrono::milliseconds(50), [&member, &executor, wait, task = std::move(task)]() mutable {
+    after_compactions(member, executor, wait, std::move(task));
   });
 }
 
@@ -46,7 +45,7 @@ void BackendOperations::defragment(env::Executor& reply_on, Done done) {
     // Shared because the backend's callback must be copyable; called once.
     auto shared = std::make_shared<Done>(std::move(done));
     // Otherwise it would copy the history that a watcher has retained.
-    after_compactions(member_, apply_, apply_.now(), [this, &reply_on, shared] {
+    after_compactions(member_, apply_, member_.store()->request_space(apply_.now()), [this, &reply_on, shared] {
       backend_->defragment(
           [&reply_on, shared](const absl::Status& status) { reply_on.post([shared, status] { (*shared)(status); }); });
     });

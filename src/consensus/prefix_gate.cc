@@ -150,7 +150,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   compacted_ = store->compacted_revision();
   ++round_;
   now_ = now;
-  is_compacting_ = store->is_compacting();
+  compaction_progress_ = store->compaction_progress(mvcc::SpaceIn::index);
 
   const bool is_contended = is_holding() || proposed_bytes_ + bytes > options_.proposed_bytes.value;
   flows_.advance(now, parts_.waits.take_remote_entries());
@@ -334,9 +334,9 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
 
 // A watcher of another prefix may be delaying the compaction that frees this one.
 [[gnu::noinline]] bool PrefixGate::waits_for_compaction(Proposal& proposal) {
-  if (!is_compacting_) return false;
-  if (!proposal.space_requested_at) proposal.space_requested_at = now_;
-  return parts_.store()->request_space(now_ - *proposal.space_requested_at);
+  if (compaction_progress_.freed >= compacted_) return false;
+  if (!proposal.space_wait) proposal.space_wait = parts_.store()->request_space(now_);
+  return !proposal.space_wait->is_over(compaction_progress_, now_);
 }
 
 void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {

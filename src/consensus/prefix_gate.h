@@ -27,9 +27,9 @@ struct Proposal {
   uint64_t id;  // the request ID under which its caller waits in the WaitTable
   raft::EntryType type;
   SharedBytes data;
-  bool only_as_leader = false;                          // on a follower, fail with not_leader instead of forwarding it
-  bool has_waited = false;                              // for a leader, or for an earlier conf change
-  std::optional<env::Instant> space_requested_at = {};  // since when it waits for a compaction to free its prefix
+  bool only_as_leader = false;                     // on a follower, fail with not_leader instead of forwarding it
+  bool has_waited = false;                         // for a leader, or for an earlier conf change
+  std::optional<mvcc::SpaceWait> space_wait = {};  // set once it waits for a compaction to free its prefix
 };
 
 // Returns what counts towards the limit of `prefix`: its keys, except for those under longer reserved prefixes.
@@ -146,7 +146,7 @@ class PrefixGate {
   // Valid during filter().
   uint64_t round_ = 0;
   env::Instant now_;
-  bool is_compacting_ = false;
+  mvcc::CompactionProgress compaction_progress_;  // read before the prefixes are measured
   limits::DatabaseRoom room_;
   const mvcc::KeyIndex* index_ = nullptr;
   std::vector<Claim> claims_;

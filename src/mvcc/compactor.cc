@@ -139,12 +139,11 @@ void Compactor::start_next() {
       if (done) done();
       continue;
     }
-    CompactionJob& job = *jobs_.front();
+    const CompactionJob& job = *jobs_.front();
     if (waits_for_watchers(job)) break;
     core_.retained.store(job.at, std::memory_order_seq_cst);
     running_ = true;
     began_ = core_.environment.background.now();
-    if (job.has_waited) job.requested = began_;  // pins need their own time, to be saved
     longest_pause_ = {};
     deleted_ = 0;
     turn_gate();
@@ -152,18 +151,25 @@ void Compactor::start_next() {
   if (!running_ && snapshot_requested_ && !core_.backend.disk_full()) extend_snapshot();
 }
 
-bool Compactor::waits_for_watchers(CompactionJob& job) {
+// Watchers and pins share one total.
+CompactionDelay::Allowance Compactor::allowance() {
+  if (core_.backend.disk_full()) core_.delay.raise(CompactionUrgency::needs_space, Revision(jobs_.front()->at));
+  return core_.delay.for_response(Revision(core_.finished));
+}
+
+void Compactor::report_progress() { core_.compaction_advanced_at = core_.environment.background.now(); }
+
+bool Compactor::waits_for_watchers(const CompactionJob& job) {
   if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
   const env::Duration waited = core_.environment.background.now() - job.requested;
-  if (core_.backend.disk_full()) core_.delay.raise(CompactionUrgency::needs_space, Revision(job.at));
-  if (waited >= core_.delay.for_watcher(Revision(core_.retained)).total) {
+  if (waited >= allowance().total) {
     core_.options.compaction_delay_ms.count_action();
     return false;
   }
   coverage_probe<"mvcc.compaction_waits_for_watchers">();
   report_long_wait(waited, "watchers that are behind");
   if (!std::exchange(polls_watchers_, true)) core_.post_step_after(kPinPoll, &Compactor::poll_watchers);
-  return job.has_waited = true;
+  return true;
 }
 
 void Compactor::poll_watchers() {
@@ -236,12 +242,13 @@ void Compactor::wait_for_readers() {
   const CompactionJob& job = *jobs_.front();
   const env::Instant now = core_.environment.background.now();
   const Pins::CompactionClearance clearance =
-      core_.pins.clear_below(Revision(job.at), now - job.requested, now, core_.delay.for_response(), core_.options);
-  if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
+      core_.pins.clear_below(Revision(job.at), now - job.requested, now, allowance(), core_.options);
   if (clearance == Pins::CompactionClearance::waiting) {
     report_long_wait(now - began_, "clients that haven't read large answers");
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   }
+  report_progress();
+  if (clearance == Pins::CompactionClearance::saving) return core_.post_step(&Compactor::wait_for_readers);
   wait_reported_ = false;
   index_position_.clear();
   for (const RevisionPair record : core_.unindexed)
@@ -258,8 +265,10 @@ void Compactor::compact_index() {
     const env::Instant begin = core_.environment.background.now();
     const KeyIndex::Step step = core_.index.compact(index_position_, at, removed_);
     longest_pause_ = std::max(longest_pause_, core_.environment.background.now() - begin);
+    report_progress();
     core_.environment.background.yield();
     if (step == KeyIndex::Step::end) {
+      core_.index_compacted = at;
       core_.metrics.index_compaction_pause_ms.observe(milliseconds(longest_pause_));
       return begin_walk();
     }
@@ -297,6 +306,7 @@ void Compactor::walk() {
     return core_.post_step_after(kCorruptionPoll, &Compactor::walk);
   }
   progress_ = step.progress;
+  report_progress();
   deleted_ += static_cast<int64_t>(side.erased.size());
   if (last && !agrees_with_index()) {
     jobs_.front()->hash = CompactionJob::Hash::partial;
@@ -320,7 +330,10 @@ bool Compactor::agrees_with_index() const {
   return alive >= progress_.kept_before && alive <= progress_.kept_before + progress_.kept_at;
 }
 
-void Compactor::sleep_then_walk() { core_.post_step_after(core_.options.compaction_sleep_interval, &Compactor::walk); }
+void Compactor::sleep_then_walk() {
+  const bool is_awaited = core_.delay.has_urgency(CompactionUrgency::blocks_request, Revision(core_.finished));
+  core_.post_step_after(is_awaited ? env::Duration::zero() : core_.options.compaction_sleep_interval, &Compactor::walk);
+}
 
 void Compactor::finish() {
   std::shared_ptr<CompactionJob> job = std::move(jobs_.front());

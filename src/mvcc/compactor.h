@@ -22,6 +22,7 @@
 #include "backend/backend.h"
 #include "base/task.h"
 #include "env/clock.h"
+#include "mvcc/compaction_delay.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::mvcc {
@@ -43,7 +44,6 @@ struct CompactionJob {
   Task done;
   bool durable = false;  // `at` is on disk as the scheduled revision, so the job may start
   env::Instant requested;
-  bool has_waited = false;  // for watchers
 };
 
 // All methods run on the bulk executor, with StoreCore's step mutex held.
@@ -79,7 +79,9 @@ class Compactor {
     int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
   };
   void start_next();
-  bool waits_for_watchers(CompactionJob& job);
+  CompactionDelay::Allowance allowance();
+  void report_progress();
+  bool waits_for_watchers(const CompactionJob& job);
   void poll_watchers();
   void report_long_wait(env::Duration waited, std::string_view whom);
   bool agrees_with_index() const;

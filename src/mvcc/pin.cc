@@ -195,7 +195,7 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
   constexpr int kPiecesPerCall = 16;
   auto pins = below(at);
   const bool in_grace = waited < std::chrono::milliseconds(options.thresholds.compaction_grace_ms);
-  if (!in_grace && waited < allowance.total && options.response_memory != nullptr) {
+  if (!in_grace && options.response_memory != nullptr) {
     int saved = 0;
     for (auto pin = pins.begin(); pin != pins.end() && saved < kPiecesPerCall; ++pin)
       for (const auto& response : (*pin)->responses())

@@ -121,7 +121,7 @@ class Pins {
     waiting,  // clients still have time to read: call clear_below() again after a delay
   };
   // Works towards removing the pins below `at`, for a compaction that was requested `waited` ago. After a grace period,
-  // it saves some pieces of their responses. It revokes a pin that has used up its `allowance`.
+  // it saves some pieces of their responses. It revokes a pin that can't be saved and has used up its `allowance`.
   CompactionClearance clear_below(Revision at, env::Duration waited, env::Instant now,
                                   CompactionDelay::Allowance allowance, const StoreOptions& options);
   bool any();  // true if any pin exists; doesn't wait for a Pin::Reader

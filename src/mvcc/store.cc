@@ -169,9 +169,13 @@ CompactionDelay::Allowance Store::watcher_allowance() const {
   return core_->delay.for_watcher(Revision(core_->retained));
 }
 void Store::expedite_compactions(CompactionUrgency urgency) { core_->delay.raise(urgency, compacted_revision()); }
-bool Store::request_space(env::Duration waited) {
-  expedite_compactions(CompactionUrgency::needs_space);
-  return waited < CompactionDelay::kSpaceWait;
+SpaceWait Store::request_space(env::Instant now) {
+  const SpaceWait wait{compacted_revision(), now};
+  core_->delay.raise(CompactionUrgency::blocks_request, wait.target);
+  return wait;
+}
+CompactionProgress Store::compaction_progress(SpaceIn where) const {
+  return {Revision(where == SpaceIn::index ? core_->index_compacted : core_->finished), core_->compaction_advanced_at};
 }
 WriteTxn Store::write() { return WriteTxn(*core_); }
 

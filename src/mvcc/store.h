@@ -296,9 +296,9 @@ class Store {
   CompactionDelay::Allowance watcher_allowance() const;
   // Shortens that allowance for the compactions that have been requested so far.
   void expedite_compactions(CompactionUrgency urgency);
-  // Expedites the pending compactions for a request that needs their space. Returns true if the request, which has
-  // already waited for `waited`, may wait longer.
-  bool request_space(env::Duration waited);
+  // Expedites the pending compactions for a request that needs their space.
+  SpaceWait request_space(env::Instant now);
+  CompactionProgress compaction_progress(SpaceIn where) const;
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted
   bool is_compacting() const;           // true until the last compaction has deleted its records

@@ -426,6 +426,7 @@ absl::Status StoreCore::restore() {
     auto scheduled_found = read_compaction(view, backend::kScheduledCompactKey);
     if (!scheduled_found.ok()) return scheduled_found.status();
     finished.store(*finished_found);
+    index_compacted.store(*finished_found);
     compacted.store(*finished_found);
     scheduled = *scheduled_found;
     retained.store(std::max(*finished_found, scheduled));

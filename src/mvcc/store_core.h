@@ -163,6 +163,8 @@ class StoreCore : public std::enable_shared_from_this<StoreCore> {
   std::atomic<int64_t> compacted = -1;
   // Revision of the last compaction whose deletions are durable; -1 if there is none. Written by the compactor.
   std::atomic<int64_t> finished = -1;
+  std::atomic<int64_t> index_compacted = -1;  // likewise, for the deletions from the index
+  std::atomic<env::Instant> compaction_advanced_at = env::Instant();
   // Revision of the last compaction that may have begun to delete. Written by the compactor; read inside the gate.
   std::atomic<int64_t> retained = -1;
   std::atomic<int> recent_hashes = 0;  // pending calls of Compactor::release_hashed_pages()

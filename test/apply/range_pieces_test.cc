@@ -259,6 +259,24 @@ TEST_F(UnreadResponse, DelaysACompactionOnlyForALimitedTime) {
   EXPECT_TRUE(compacted);
 }
 
+TEST_F(UnreadResponse, IsGivenUpWhenSpaceIsNeeded) {
+  delete_and_compact();
+  store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  wait(std::chrono::seconds(1));
+  EXPECT_TRUE(compacted);
+  EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
+}
+
+TEST_F(UnreadResponseWithMemory, IsSavedEvenIfAWatcherHasUsedUpTheDelay) {
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  store->retain(watcher);
+  delete_and_compact();
+  store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  wait(std::chrono::seconds(1));
+  EXPECT_TRUE(compacted);
+  EXPECT_TRUE(read_whole(*pairs).ok());
+}
+
 TEST_F(UnreadResponse, FailsIfARecordIsLost) {
   const api::RangeView sorted{.key = "k", .range_end = "l", .sort_order = etcdserverpb::RangeRequest::DESCEND};
   mvcc::ReadTxn txn = store->read();

@@ -38,6 +38,11 @@ class Prefixes : public testing::Test {
     compaction.set_revision(w.member->info().store()->current_revision().value);
     send(api::Command::compaction, compaction);
   }
+  void compact_slowly() {
+    w.config.paces_compaction = false;
+    w.config.compaction_batch_limit = 1;
+    w.config.compaction_sleep_interval = 1s;
+  }
   std::string in_order() {
     w.run_for(6s);
     return std::exchange(responses, {});
@@ -91,6 +96,29 @@ TEST_F(Prefixes, AWatcherThatDelaysACompactionCausesNoRefusal) {
   }
 }
 
+TEST_F(Prefixes, ALongEarlierCompactionCausesNoRefusal) {
+  compact_slowly();
+  boot("/t/ limit=3kB");
+  put("/other", 1000, 50);
+  outcomes();
+  compact();
+  put("/t/k", 1000, 3);
+  outcomes();
+  compact();
+  outcomes();
+  put("/t/k", 1000);
+  EXPECT_EQ(outcomes(), "+");
+}
+
+TEST(SpaceWait, LastsAsLongAsTheCompactionAdvances) {
+  const env::Instant began = env::Instant() + 1h;
+  const mvcc::SpaceWait wait{Revision(9), began};
+  EXPECT_FALSE(wait.is_over({Revision(5), {}}, began + 1s));
+  EXPECT_FALSE(wait.is_over({Revision(5), began + 59s}, began + 60s));
+  EXPECT_TRUE(wait.is_over({Revision(5), began + 50s}, began + 60s));
+  EXPECT_TRUE(wait.is_over({Revision(9), began}, began));
+}
+
 TEST_F(Prefixes, AWriteThatCannotFitDoesNotExpediteACompaction) {
   boot("/t/ limit=3kB");
   const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
@@ -123,6 +151,7 @@ TEST_F(Prefixes, FrequentCompactionsThatAreBlockedDontPostponeARefusal) {
 }
 
 TEST_F(Prefixes, ADefragmentationDoesNotCopyWhatAWatcherRetains) {
+  compact_slowly();
   boot("");
   const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
   w.member->info().store()->retain(watcher);
