@@ -31,7 +31,7 @@ class ClientLink {
     bool uses_https_proxy = true;  // if the environment names one for this server
   };
 
-  ClientLink(IoThread& thread, Server server) : thread_(thread), server_(std::move(server)) {}
+  ClientLink(IoThread& thread, Server server);
 
   // Opens a connection that replaces the previous one. `opened` runs once, unless shut() is called first. With OK,
   // connection() is new and start() must be called on it. `owner` is the object that contains this link; the attempt
@@ -45,13 +45,11 @@ class ClientLink {
   void shut();
 
  private:
-  absl::Status prepare_tls();
   void end(const absl::Status& status, std::shared_ptr<Connection> connection);
 
   IoThread& thread_;
-  const Server server_;
+  Server server_;
   TrafficCounters counters_;
-  std::shared_ptr<tls::TlsContext> tls_;    // shared with connections
   std::shared_ptr<Connection> connection_;  // shared with its pending reads
   UniqueFunction<void(const absl::Status&)> opened_;
   bool opening_ = false;
