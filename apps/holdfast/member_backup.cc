@@ -100,7 +100,8 @@ absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::S
     into = *std::move(result);
     return absl::OkStatus();
   };
-  const s3::StoreParts parts{.files = environment.files, .clock = environment.clock, .random = environment.random};
+  const s3::StoreParts parts{
+      .files = environment.files, .clock = environment.clock, .random = environment.random, .log = &environment.log};
   RETURN_IF_ERROR(take(backup::load_keys(environment.files, config.backup_key_file), self->keys_));
   for (auto* store : {&self->log_store_, &self->bulk_store_})
     if (!config.backup_url.empty()) RETURN_IF_ERROR(take(s3::open_store(config.backup_url, parts), *store));

@@ -180,6 +180,7 @@ class S3Store final : public RemoteStore {
   absl::StatusOr<ServiceUrl> address(const Request& request, http::HttpClientRequest& sent) override {
     const absl::StatusOr<AccessKey> key = credentials_.get(url_.region);
     RETURN_IF_ERROR(key.status());
+    audit_if_replaced(*key);
     ServiceUrl to = endpoint_.value_or(ServiceUrl{.host = aws_host("s3", url_.region)});
     if (url_.style == "host")
       to.host = fmt::format("{}.{}", url_.bucket, to.host);
@@ -190,6 +191,14 @@ class S3Store final : public RemoteStore {
     sent.fields.emplace_back("host", to.authority());
     sign(sent, *key, url_.region, parts_.clock.unix_nanoseconds());
     return to;
+  }
+
+  // A role's temporary keys are replaced every few minutes, and keep their identity.
+  void audit_if_replaced(const AccessKey& key) {
+    if (parts_.log == nullptr || !key.token.empty()) return;
+    const std::string previous = std::exchange(permanent_key_id_, key.id);
+    if (!previous.empty() && previous != key.id)
+      parts_.log->audited(Audited::setting, LogLevel::info, "reloaded the S3 access key", {{"access-key-id", key.id}});
   }
 
   absl::StatusCode classify(const http::HttpResponse& response, const XmlTexts& texts,
@@ -208,6 +217,7 @@ class S3Store final : public RemoteStore {
 
   const std::optional<ServiceUrl> endpoint_;  // empty: AWS
   CredentialChain credentials_;
+  std::string permanent_key_id_;  // of the last request with such a key
   std::shared_ptr<ListedVersions> listed_ = std::make_shared<ListedVersions>();
 };
 

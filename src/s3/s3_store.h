@@ -6,6 +6,7 @@
 #include <string_view>
 
 #include "backup/object_store.h"
+#include "base/log.h"
 #include "s3/aws_credentials.h"
 
 namespace holdfast::s3 {
@@ -33,6 +34,7 @@ struct StoreParts {
   const env::Clock& clock;
   env::RandomSource& random;
   ReadVariable variable = process_variable;
+  Logger* log = nullptr;  // for a replaced access key; may be null
 };
 // Sends no request. InvalidArgument for wrong settings. The store retries a failed request for a few seconds.
 absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts);

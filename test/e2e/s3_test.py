@@ -128,6 +128,16 @@ class S3(BackupCase):
         harness_wait(lambda: not first.running(), 60, first.log)
         self.assertIn("the other members have changed", first.log())
 
+    def test_a_replaced_access_key_is_audited(self):
+        shared, audit = self.folder / "shared", self.folder / "audit"
+        shared.write_text("[default]\naws_access_key_id=revoked\naws_secret_access_key=x\n")
+        with mock.patch.dict(os.environ, AWS_SHARED_CREDENTIALS_FILE=str(shared), AWS_ACCESS_KEY_ID="", AWS_SECRET_ACCESS_KEY=""):
+            member, = self.cluster(flags=[f"--audit-log={audit}"]).start().members
+        harness_wait(lambda: self.proxy.requests, 60, member.log)
+        shared.write_text("[default]\naws_access_key_id=id\naws_secret_access_key=secret/+\n")
+        harness_wait(lambda: '"access-key-id":"id"' in audit.read_text(), 60, member.log)
+        self.assertNotIn("secret/+", audit.read_text())
+
     def test_credentials_styles_and_pages(self):
         member, = self.cluster().start().members
         self.wait_for_backup(member)
