@@ -102,7 +102,7 @@ LocalTransport::LocalTransport(const grpc::GrpcServer& server, net::IoThread& th
 
 LocalTransport::LocalTransport(const grpc::GrpcServer& server, const grpc::Call& on_behalf_of)
     : server_(server), thread_(on_behalf_of.executor()), peer_(peer_for(on_behalf_of)) {
-  for (const char* name : {"token", "authorization", "grpcgateway-accept", "holdfast-proxied"})
+  for (const char* name : {"token", "authorization", "grpcgateway-accept", grpc::kProxiedField})
     if (const auto value = on_behalf_of.metadata(name)) credentials_.add(name, *value);
 }
 

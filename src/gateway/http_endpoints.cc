@@ -5,12 +5,12 @@
 #include "api/routes.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "grpc/grpc_call.h"
 #include "grpc/grpc_request_head.h"
 #include "http/gzip.h"
 #include "http/http_replies.h"
 #include "membership/cluster.h"
 #include "membership/version.h"
-#include "rpc/call_gate.h"
 
 namespace holdfast::gateway {
 
@@ -149,7 +149,7 @@ void HttpEndpoints::serve_version(const http::HttpReply& reply) {
 
 void HttpEndpoints::serve_metrics(const http::HttpReply& reply) {
   scrapes_in_flight_.add(1);
-  const bool is_proxied = reply.request().field(rpc::kProxiedField).has_value();
+  const bool is_proxied = reply.request().field(grpc::kProxiedField).has_value();
   std::string text = parts_.metrics_text ? parts_.metrics_text(is_proxied) : std::string();
   scrapes_in_flight_.add(-1);
   scrapes_.increment();

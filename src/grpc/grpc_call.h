@@ -37,6 +37,9 @@ namespace holdfast::grpc {
 
 enum class MethodKind : uint8_t { unary, server_stream, client_stream, bidi_stream };
 
+// The proxy adds this metadata to its calls, so that its clients don't get the rights of its certificate.
+inline constexpr const char* kProxiedField = "holdfast-proxied";
+
 class Call;
 // Gets each error with which a handler finishes a call, even if the client has disconnected by then. Runs on the call's
 // thread.

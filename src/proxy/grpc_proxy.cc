@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "client/async_naming.h"
 #include "client_grpc/network_transport.h"
+#include "grpc/grpc_call.h"
 #include "json/reader.h"
 #include "proxy/forwarder.h"
 #include "proxy/keep_alive_proxy.h"
@@ -49,7 +50,7 @@ struct GrpcProxy::Services {
   Services(const Parts& parts, const Options& options)
       : call_metrics(parts.metrics, rpc::Histograms::off),
         server(options.server, &call_metrics),
-        transport(parts.thread, options.cluster, options.credentials, rpc::kProxiedField),
+        transport(parts.thread, options.cluster, options.credentials, grpc::kProxiedField),
         client(transport, options.cluster),
         upstream{client, parts.metrics, parts.log, options.key_prefix, options.log_messages, options.credentials},
         leasing(open_leasing(client, options)),

@@ -10,7 +10,7 @@
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
 #include "gateway/health_endpoints.h"
-#include "rpc/call_gate.h"
+#include "grpc/grpc_call.h"
 
 namespace holdfast::proxy {
 
@@ -132,7 +132,7 @@ void StatusPages::get_member_metrics(const http::HttpReply& reply) {
                                   .host = member->authority,
                                   .tls = member->tls};
   member_ = std::make_unique<http::HttpClient>(reply.exchange().executor(), std::move(options));
-  member_->send({.target = "/metrics", .fields = {{rpc::kProxiedField, "true"}}, .timeout = kMemberMetricsTimeout},
+  member_->send({.target = "/metrics", .fields = {{grpc::kProxiedField, "true"}}, .timeout = kMemberMetricsTimeout},
                 [this](const absl::Status& status, const http::HttpResponse& response) {
                   respond_with_member_metrics(status, response);
                 });

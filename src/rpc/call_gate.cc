@@ -112,7 +112,7 @@ absl::StatusOr<api::CallContext> CallGate::context(const grpc::Call& call) const
   server::Authenticator::Credentials credentials{.token = token_of(call), .certificate = {}};
   // A gateway in front of the server has a certificate of its own, which doesn't belong to the user (GEN-16).
   if (common_name_ == CommonName::is_user && call.peer().certificate_verified && !call.metadata("grpcgateway-accept"))
-    credentials.certificate = call.metadata(kProxiedField) ? std::string_view() : call.peer().identity;
+    credentials.certificate = call.metadata(grpc::kProxiedField) ? std::string_view() : call.peer().identity;
   auto caller = authenticator_->identify(credentials);
   if (!caller.ok()) return caller.status();
   context.caller = *std::move(caller);

@@ -69,9 +69,6 @@ enum class MayQueue : uint8_t { no, yes };
 // Returns the metadata "token", or else "authorization", each without "Bearer "; nothing if there is neither (GEN-11).
 std::optional<std::string_view> token_of(const grpc::Call& call);
 
-// The proxy adds this metadata to its calls, so that its clients don't get the rights of its certificate.
-inline constexpr const char* kProxiedField = "holdfast-proxied";
-
 // Whether the common name of a verified client certificate identifies the user: --client-cert-auth (AUT-09).
 enum class CommonName : uint8_t { ignored, is_user };
 

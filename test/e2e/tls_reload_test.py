@@ -156,8 +156,8 @@ class TlsFiles(unittest.TestCase):
         self.addCleanup(proxy.stop)
         self.assertIn("permission denied", ctl(proxy.wait_for("started gRPC proxy"), "put", "a", "b").stderr)
         self.authority.issue("proxy", subject="/CN=root")
+        proxy.wait_for("non empty Common Name")  # without a handshake or a scrape
         self.assertEqual(metric(proxy.url + "/proxy/metrics", "holdfast_tls_files_invalid"), 1)
-        proxy.wait_for("non empty Common Name")
 
     def test_a_uri_names_a_peer_in_both_directions(self):
         cluster = Cluster(*[harness.HOLDFAST] * 3, peer_scheme="https",
