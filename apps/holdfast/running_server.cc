@@ -184,7 +184,6 @@ struct RunningServer::Parts {
   std::unique_ptr<member::Boot> boot;
   member::Member* member = nullptr;            // owned by `boot`
   std::unique_ptr<ProfileEndpoints> profiles;  // null without --enable-pprof
-  std::unique_ptr<rpc::AuditLog> key_log;      // null without --audit-key-log
   std::unique_ptr<rpc::AuditLog> audit;        // null without --audit-log
   std::unique_ptr<monitor::Traffic> traffic;
   std::unique_ptr<rpc::GrpcServices> services;
@@ -434,8 +433,9 @@ absl::Status RunningServer::bind_client_ports() {
   return absl::OkStatus();
 }
 
-static absl::StatusOr<rpc::AuditLog::Write> open_audit_file(const std::string& path, const config::ServerConfig& config,
-                                                            const env::Clock& clock, Logger& log) {
+static absl::StatusOr<rpc::AuditFile::Write> open_audit_file(const std::string& path,
+                                                             const config::ServerConfig& config,
+                                                             const env::Clock& clock, Logger& log) {
   auto opened = os::LogFile::open(path, rotation_settings(config.resolved.audit_log_rotation), clock);
   if (!opened.ok()) return opened.status();
   if (struct stat info{};
@@ -453,23 +453,18 @@ absl::Status RunningServer::open_audit_log() {
   if (config_.audit_log.empty()) return absl::OkStatus();
   Parts& w = *parts_;
   env::Executor& writer = w.audit_writer.emplace("audit", clock_);
-  const auto open = [&](std::unique_ptr<rpc::AuditLog>& log, const std::string& path,
-                        rpc::AuditLog::Prefixes prefixes) {
-    const auto write = open_audit_file(path, config_, clock_, log_);
-    if (write.ok())
-      log = std::make_unique<rpc::AuditLog>(
-          rpc::AuditLog::Parts{
-              .writer = writer, .write = *write, .metrics = w.metrics, .log = log_, .key_log = w.key_log.get()},
-          w.limits.audit_refusals, std::move(prefixes));
-    return write.status();
-  };
-  if (!config_.audit_key_log.empty())
-    RETURN_IF_ERROR(
-        open(w.key_log, config_.audit_key_log, {config_.audit_read_prefixes, config_.audit_write_prefixes}));
-  RETURN_IF_ERROR(open(w.audit, config_.audit_log, {}));
+  const auto write = open_audit_file(config_.audit_log, config_, clock_, log_);
+  RETURN_IF_ERROR(write.status());
+  const auto write_keys = config_.audit_key_log.empty() ? rpc::AuditFile::Write()
+                                                        : open_audit_file(config_.audit_key_log, config_, clock_, log_);
+  RETURN_IF_ERROR(write_keys.status());
   if (const auto both = tls::stamps_of({config_.audit_log, config_.audit_key_log});
       both[0].size >= 0 && both[0] == both[1])
     return invalid_argument("--audit-log and --audit-key-log are the same file");
+  w.audit = std::make_unique<rpc::AuditLog>(
+      rpc::AuditFile::Parts{.writer = writer, .write = *write, .metrics = w.metrics, .log = log_},
+      w.limits.audit_refusals,
+      rpc::AuditLog::KeyLog{*write_keys, config_.audit_read_prefixes, config_.audit_write_prefixes});
   log_.set_audit_sink(w.audit.get());
   // A signal handler can't write to the audit log.
   const absl::StatusOr<bool> has_crashed = w.files.exists(backend::suspect_path(w.settings.backend_path()));
@@ -495,12 +490,14 @@ absl::Status RunningServer::open_span_output() {
 absl::Status RunningServer::open_metrics_ports() {
   Parts& w = *parts_;
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
-      gateway::HttpEndpoints::Parts{.v3 = w.member->v3(),
-                                    .metrics = w.metrics,
-                                    .log = log_,
-                                    .metrics_text = [this](bool) { return metrics_page(MetricsPort::separate); },
-                                    .debug_vars = {},
-                                    .gateway = nullptr},
+      gateway::HttpEndpoints::Parts{
+          .v3 = w.member->v3(),
+          .metrics = w.metrics,
+          .log = log_,
+          .metrics_text =
+              [this](bool is_proxied) { return metrics_page(is_proxied ? MetricsPort::proxy : MetricsPort::separate); },
+          .debug_vars = {},
+          .gateway = nullptr},
       gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
   for (const auto& listener : w.metrics_listeners)
     RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
@@ -808,7 +805,6 @@ void RunningServer::stop() {
   w.backup.reset();
   log_.set_audit_sink(nullptr);
   w.audit.reset();  // writes the last lines
-  w.key_log.reset();
 }
 
 }  // namespace holdfast::app

@@ -6,6 +6,7 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/escaping.h"
+#include "base/check.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -95,35 +96,39 @@ void append_key(std::string& out, std::string_view name, std::string_view key, s
 
 }  // namespace
 
-AuditLog::AuditLog(Parts parts, limits::Limit refusals_per_minute, Prefixes prefixes)
-    : parts_(std::move(parts)),
+AuditLog::AuditLog(const AuditFile::Parts& parts, limits::Limit refusals_per_minute, KeyLog keys)
+    : writer_(parts.writer),
       refusals_per_minute_(refusals_per_minute),
-      prefixes_(std::move(prefixes)),
-      lost_metric_(parts_.metrics.counter("holdfast_audit_lost_lines_total",
-                                          "Lines that the audit log has lost, because it couldn't be written.")),
-      errors_metric_(parts_.metrics.counter("holdfast_audit_write_errors_total", "Failed writes to the audit log.")),
-      waiting_metric_(parts_.metrics.gauge("holdfast_audit_waiting_bytes",
-                                           "Size of the lines that the audit log has yet to write.")) {}
-
-AuditLog::~AuditLog() {
-  end_minute();
-  append(head("stop", "", "") + "}\n", kWaitingBytesMax);
-  if (flush() && flush()) return;  // the second one may report lost lines
-  MutexLock lock(mutex_);
-  parts_.log.error("the member stops, and the last lines of its audit log are lost",
-                   {{"lost-lines", lost_ + static_cast<uint64_t>(std::ranges::count(writing_, '\n'))}});
+      read_prefixes_(std::move(keys.read_prefixes)),
+      write_prefixes_(std::move(keys.write_prefixes)),
+      file_(parts) {
+  if (keys.write)
+    key_file_ = std::make_unique<AuditFile>(AuditFile::Parts{
+        .writer = writer_, .write = std::move(keys.write), .metrics = parts.metrics, .log = parts.log});
 }
 
+AuditLog::~AuditLog() { end_minute(); }
+
 void AuditLog::on_started(Index applied) {
-  if (parts_.key_log != nullptr) parts_.key_log->on_started(applied);
-  append(fmt::format("{},\"index\":{}}}\n", head("start", "", ""), applied.value), kWaitingBytesMax);
+  const std::string text = fmt::format("{},\"index\":{}}}\n", file_.head("start", "", ""), applied.value);
+  file_.append(text);
+  if (has_key_log()) key_file_->append(text);
+}
+
+void AuditLog::wait_until_written() {
+  file_.wait_until_written();
+  if (has_key_log()) key_file_->wait_until_written();
 }
 
 void AuditLog::on_proposed(uint64_t id, const api::CallContext& context) {
-  MutexLock lock(mutex_);
-  if (origins_.size() >= kOriginsMax) origins_.erase(origins_.begin());  // the oldest, which was never applied
-  origins_[id] = origin_of(context.caller.username, *context.client);
-  origins_[id].is_automatic = context.client == &limits::kOwnRequest;
+  const MutexLock lock(mutex_);
+  remember(origins_, id, context);
+}
+
+void AuditLog::remember(Origins& origins, uint64_t id, const api::CallContext& context) {
+  if (origins.size() >= kOriginsMax) origins.erase(origins.begin());  // the oldest, which was never applied
+  origins[id] = origin_of(context.caller.username, *context.client);
+  origins[id].is_automatic = context.client == &limits::kOwnRequest;
 }
 
 AuditLog::Origin AuditLog::origin_of(std::string_view user, const limits::Requester& client) {
@@ -138,21 +143,20 @@ AuditLog::Origin AuditLog::origin_of(const Event& event) {
 }
 
 void AuditLog::on_applied(Index index, const Event& event) {
-  append(line("change", event, origin_of(event), index), kWaitingBytesMax);
+  file_.append(line("change", event, origin_of(event), index));
 }
 
 void AuditLog::on_snapshot_installed(Index applied, Index snapshot) {
-  append(fmt::format("{},\"first_index\":{},\"last_index\":{}}}\n", head("gap", "", ""), applied.value + 1,
-                     snapshot.value),
-         kWaitingBytesMax);
+  file_.append(fmt::format("{},\"first_index\":{},\"last_index\":{}}}\n", file_.head("gap", "", ""), applied.value + 1,
+                           snapshot.value));
 }
 
-void AuditLog::on_allowed(const Event& event) { append(line("action", event, origin_of(event)), kWaitingBytesMax); }
+void AuditLog::on_allowed(const Event& event) { file_.append(line("action", event, origin_of(event))); }
 
 void AuditLog::on_refused(const Event& event) {
   const Origin origin = origin_of(event);
   if (admit_refusal(event.method, origin, event.client->client_id().host))
-    append(line("refusal", event, origin), kWaitingRefusalBytesMax);
+    file_.append(line("refusal", event, origin), Priority::low);
 }
 
 void AuditLog::on_refused(const grpc::Call& call, std::string_view user, const absl::Status& status) {
@@ -160,21 +164,20 @@ void AuditLog::on_refused(const grpc::Call& call, std::string_view user, const a
   const std::string_view method = called_method(call);
   if (!admit_refusal(method, origin, call.client_id().host)) return;
   const std::unique_ptr<Message> request = !user.empty() || method == kLoginMethod ? request_of(call) : nullptr;
-  append(line("refusal", {.method = method, .status = status, .request = request.get()}, origin),
-         kWaitingRefusalBytesMax);
+  file_.append(line("refusal", {.method = method, .status = status, .request = request.get()}, origin), Priority::low);
 }
 
 void AuditLog::on_handshake_refused(const std::string& remote, limits::HostId host, std::string_view error) {
   const Origin origin{"", remote};
   if (!admit(handshake, origin, host)) return;
   const absl::Status status = absl::UnauthenticatedError(abbreviate(error, kTextBytesMax));
-  append(line("refusal", {.method = kHandshake, .status = status}, origin), kWaitingRefusalBytesMax);
+  file_.append(line("refusal", {.method = kHandshake, .status = status}, origin), Priority::low);
 }
 
 // Some clients log in for each request, so logins have the rate limit of refusals.
 void AuditLog::on_login(const Event& event) {
   const Origin origin = origin_of(event.user, *event.client);
-  if (admit(successful_login, origin, {})) append(line("login", event, origin), kWaitingRefusalBytesMax);
+  if (admit(successful_login, origin, {})) file_.append(line("login", event, origin), Priority::low);
 }
 
 void AuditLog::on_automatic(Audited action, std::string_view reason, const std::vector<LogField>& fields) {
@@ -182,46 +185,46 @@ void AuditLog::on_automatic(Audited action, std::string_view reason, const std::
                                          "fence",   "leadership", "membership", "repair",          "restart",
                                          "restore", "setting",    "snapshot",   "version"};
   static_assert(std::size(kNames) == static_cast<size_t>(Audited::version) + 1);
-  std::string text =
-      fmt::format(R"({},"action":"{}","reason":)", head("automatic", "", ""), kNames[static_cast<size_t>(action)]);
+  std::string text = fmt::format(R"({},"action":"{}","reason":)", file_.head("automatic", "", ""),
+                                 kNames[static_cast<size_t>(action)]);
   holdfast::append_json_string(text, reason);
   text += R"(,"details":{)";
   for (const LogField& field : fields)
     text += fmt::format("{}\"{}\":{}", &field == fields.data() ? "" : ",", field.name, field.json);
-  append(text + "}}\n", kWaitingBytesMax);
+  file_.append(text + "}}\n");
 }
 
 bool AuditLog::audits(const KeyAccess& keys) const {
   const bool is_open = keys.end == std::string_view("\0", 1);
   return std::ranges::any_of(
-      keys.access == auth::Access::read ? prefixes_.read : prefixes_.write, [&](std::string_view prefix) {
+      keys.access == auth::Access::read ? read_prefixes_ : write_prefixes_, [&](std::string_view prefix) {
         return keys.key.starts_with(prefix) || (keys.key < prefix && (is_open || keys.end > prefix));
       });
 }
 
 bool AuditLog::on_key_access(const Event& event, std::span<const KeyAccess> keys) {
+  CHECK(has_key_log());
   const Origin origin = origin_of(event.user, *event.client);
   if (!event.status.ok()) {
-    if (!admit_refusal(event.method, origin, event.client->client_id().host)) return true;
+    if (!admit(origin.user.empty() ? anonymous_key_access : key_access, origin, event.client->client_id().host))
+      return true;
     keys = keys.first(std::min<size_t>(keys.size(), kListSizeMax));
-  } else {
-    // Otherwise a client could overflow the buffer to hide a request. A failed disk must not stop the service, though.
-    constexpr env::Duration kStallTime = std::chrono::seconds(5);
-    const MutexLock lock(mutex_);
-    if (waiting_bytes_ > kWaitingBytesMax / 4 && parts_.writer.now() - progressed_at_ < kStallTime) return false;
+  } else if (key_file_->is_congested()) {
+    return false;  // or a client could overflow the buffer to hide a request
   }
   append_access(event, origin, keys);
   return true;
 }
 
 void AuditLog::on_revocation_proposed(uint64_t id, const api::CallContext& context) {
-  if (parts_.key_log != nullptr && context.client != &limits::kOwnRequest) parts_.key_log->on_proposed(id, context);
+  if (!has_key_log() || context.client == &limits::kOwnRequest) return;
+  const MutexLock lock(mutex_);
+  remember(revocation_origins_, id, context);
 }
 
 void AuditLog::on_lease_revoked(uint64_t id, std::span<const std::string> keys) {
-  if (parts_.key_log != nullptr) return parts_.key_log->on_lease_revoked(id, keys);
   MutexLock lock(mutex_);
-  const auto proposed = origins_.extract(id);
+  const auto proposed = revocation_origins_.extract(id);
   lock.unlock();
   if (!proposed) return;  // not for a client of this member
   std::vector<KeyAccess> audited;
@@ -242,7 +245,7 @@ void AuditLog::append_access(const Event& event, const Origin& origin, std::span
       list += "},";
     }
     list.back() = ']';
-    append(line("access", event, origin, {}, list), event.status.ok() ? kWaitingBytesMax : kWaitingRefusalBytesMax);
+    key_file_->append(line("access", event, origin, {}, list), event.status.ok() ? Priority::high : Priority::low);
   }
 }
 
@@ -261,7 +264,7 @@ bool AuditLog::admit(Kind kind, const Origin& origin, limits::HostId host) {
   std::pair key(first.user, has_user ? limits::HostId() : host);
   MutexLock lock(mutex_);
   if (std::ranges::all_of(budgets_, [](const Budget& each) { return each.sources.empty(); }))
-    parts_.writer.post_after(std::chrono::minutes(1), [this] { end_minute(); });
+    writer_.post_after(std::chrono::minutes(1), [this] { end_minute(); });
   Budget& budget = budgets_[kind];
   if (budget.sources.size() >= kSourcesMax && !budget.sources.contains(key)) {
     first = {has_user ? "(others)" : "", "(others)"};
@@ -284,32 +287,25 @@ void AuditLog::end_minute() {
   MutexLock lock(mutex_);
   const Budgets ended = std::exchange(budgets_, {});
   lock.unlock();
-  constexpr std::string_view kNames[kKinds] = {"ordinary", "administrative",   "ordinary", "administrative",
-                                               "login",    "successful login", "handshake"};
+  constexpr std::string_view kNames[kKinds] = {"ordinary",       "administrative", "ordinary",
+                                               "administrative", "login",          "successful login",
+                                               "handshake",      "ordinary",       "ordinary"};
   for (size_t kind = 0; kind < kKinds; ++kind) {
     for (const auto& [key, source] : ended[kind].sources)
       if (source.suppressed > 0)
-        append(
-            fmt::format(R"({},"calls":"{}","count":{}}})", head("suppressed", source.first.user, source.first.remote),
-                        kNames[kind], source.suppressed) +
-                "\n",
-            kWaitingRefusalBytesMax);
+        (kind >= key_access ? *key_file_ : file_)
+            .append(fmt::format(R"({},"calls":"{}","count":{}}})",
+                                file_.head("suppressed", source.first.user, source.first.remote), kNames[kind],
+                                source.suppressed) +
+                        "\n",
+                    Priority::low);
   }
-}
-
-std::string AuditLog::head(std::string_view event, std::string_view user, std::string_view remote) const {
-  std::string text =
-      fmt::format(R"({{"ts":"{}","event":"{}","user":)", utc_text(parts_.writer.clock().unix_nanoseconds()), event);
-  holdfast::append_json_string(text, user);
-  text += ",\"remote\":";
-  holdfast::append_json_string(text, remote);
-  return text;
 }
 
 std::string AuditLog::line(std::string_view kind, const Event& event, const Origin& origin, Index index,
                            std::string_view more_fields) const {
   const size_t text_bytes_max = kind == "refusal" ? kRefusedTextBytesMax : kTextBytesMax;
-  std::string text = head(kind, abbreviate(origin.user, text_bytes_max), origin.remote);
+  std::string text = file_.head(kind, abbreviate(origin.user, text_bytes_max), origin.remote);
   if (!origin.certificate.empty()) holdfast::append_json_string(text.append(",\"certificate\":"), origin.certificate);
   if (origin.is_automatic) text += ",\"automatic\":true";
   text += fmt::format(R"(,"method":"{}","code":"{}")", event.method, absl::StatusCodeToString(event.status.code()));
@@ -323,59 +319,6 @@ std::string AuditLog::line(std::string_view kind, const Event& event, const Orig
     append_json(text.append(",\"request\":"), *request, Html::plain);
   }
   return text.append(more_fields) + "}\n";
-}
-
-void AuditLog::append(const std::string& line, size_t waiting_bytes_max) {
-  MutexLock lock(mutex_);
-  if (waiting_bytes_ + line.size() > waiting_bytes_max) {
-    if (lost_++ == 0) parts_.log.error("the audit log is losing lines, because it can't be written");
-    lost_metric_.increment();
-    return;
-  }
-  pending_ += line;
-  if (waiting_bytes_ == 0) progressed_at_ = parts_.writer.now();
-  waiting_bytes_ += line.size();
-  waiting_metric_.add(static_cast<double>(line.size()));
-  if (!std::exchange(scheduled_, true)) parts_.writer.post([this] { flush_until_done(); });
-}
-
-bool AuditLog::flush() {
-  MutexLock lock(mutex_);
-  writing_ += std::exchange(pending_, {});
-  lock.unlock();
-  std::string_view rest = writing_;
-  const absl::Status status = rest.empty() ? absl::OkStatus() : parts_.write(rest);
-  writing_ = std::string(rest);
-  if (!status.ok()) errors_metric_.increment();
-  if (is_failing_ == status.ok()) {
-    is_failing_ = !status.ok();
-    if (is_failing_)
-      parts_.log.error("failed to write the audit log", {{"error", message(status)}});
-    else
-      parts_.log.info("the audit log is written again");
-  }
-  lock.lock();
-  if (writing_.empty() && lost_ > 0)
-    pending_ += fmt::format("{},\"count\":{}}}\n", head("lost", "", ""), std::exchange(lost_, 0));
-  if (status.ok()) progressed_at_ = parts_.writer.now();
-  const size_t before = std::exchange(waiting_bytes_, writing_.size() + pending_.size());
-  waiting_metric_.add(static_cast<double>(waiting_bytes_) - static_cast<double>(before));
-  written_.notify_all();
-  return writing_.empty();
-}
-
-void AuditLog::wait_until_written() {
-  if (parts_.key_log != nullptr) parts_.key_log->wait_until_written();
-  MutexLock lock(mutex_);
-  written_.wait_for(lock, std::chrono::seconds(1),
-                    [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return waiting_bytes_ == 0; });
-}
-
-void AuditLog::flush_until_done() {
-  const env::Duration pause = flush() ? env::Duration::zero() : std::chrono::seconds(1);
-  MutexLock lock(mutex_);
-  scheduled_ = waiting_bytes_ > 0;
-  if (scheduled_) parts_.writer.post_after(pause, [this] { flush_until_done(); });
 }
 
 }  // namespace holdfast::rpc

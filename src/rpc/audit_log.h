@@ -2,14 +2,12 @@
 //   {"ts":"2026-01-02T15:04:05.000000Z","event":"change","user":"root","remote":"10.0.0.1:40312",
 //    "method":"/etcdserverpb.Auth/UserAdd","code":"OK","index":17,"request":{"name":"ann"}}
 // Passwords, tokens and values are never written, and long strings are truncated. Refusals beyond a limit are only counted.
-//
-// Thread-safe. Lines are written on an executor. While writes fail, lines are buffered in memory. Lines that overflow
-// the buffer are dropped, and their count is reported in a metric, in the server log and later in the audit log.
+// Thread-safe.
 #pragma once
 
 #include <array>
-#include <functional>
 #include <map>
+#include <memory>
 #include <span>
 #include <string>
 #include <vector>
@@ -18,9 +16,9 @@
 #include "base/log.h"
 #include "base/mutex.h"
 #include "env/executor.h"
-#include "env/metrics.h"
 #include "grpc/grpc_call.h"
 #include "limits/limit_table.h"
+#include "rpc/audit_file.h"
 
 namespace holdfast::rpc {
 
@@ -31,25 +29,12 @@ inline std::string_view called_method(const grpc::Call& call) {
 
 class AuditLog final : public api::Auditor, public AuditSink {
  public:
-  // Limits for the buffer of unwritten lines. Refusals and logins are dropped at the lower limit, so that they can't crowd
-  // out other lines.
-  static constexpr size_t kWaitingRefusalBytesMax = 4 << 20, kWaitingBytesMax = 32 << 20;
-
-  // Appends to the file and fsyncs it. Removes from `lines` what it has written, even if it fails.
-  using Write = std::function<absl::Status(std::string_view& lines)>;
-  struct Parts {
-    env::Executor& writer;
-    Write write;  // called on `writer`, and by the destructor
-    env::Metrics& metrics;
-    Logger& log;
-    // The log for key access (--audit-key-log), which is separate so that its volume can't rotate changes away. May be null.
-    AuditLog* key_log = nullptr;
+  // Key access has its own file (--audit-key-log), so that its volume can't rotate other events away.
+  struct KeyLog {
+    AuditFile::Write write;  // empty: no such file
+    std::vector<std::string> read_prefixes, write_prefixes;
   };
-  // --audit-read-prefixes and --audit-write-prefixes.
-  struct Prefixes {
-    std::vector<std::string> read, write;
-  };
-  AuditLog(Parts parts, limits::Limit refusals_per_minute, Prefixes prefixes = {});
+  AuditLog(const AuditFile::Parts& parts, limits::Limit refusals_per_minute, KeyLog keys = {});
   ~AuditLog() override;  // `writer` must have been stopped
 
   void on_started(Index applied) override;
@@ -73,9 +58,10 @@ class AuditLog final : public api::Auditor, public AuditSink {
     std::string_view key, end;  // `end` is a range_end of etcd's API
     auto operator<=>(const KeyAccess&) const = default;
   };
-  AuditLog* key_log() const { return parts_.key_log; }
+  bool has_key_log() const { return key_file_ != nullptr; }
   bool audits(const KeyAccess& keys) const;  // true if any of them can have an audited prefix
-  // If event.status, the result of the permission check, is an error, the line counts towards the limit for refusals. Returns false if the request must be refused, because lines arrive faster than a working disk accepts them.
+  // If event.status, the result of the permission check, is an error, the line counts towards the limit for refusals.
+  // Returns false if the request must be refused, because lines arrive faster than a working disk accepts them.
   [[nodiscard]] bool on_key_access(const Event& event, std::span<const KeyAccess> keys);
 
  private:
@@ -97,6 +83,8 @@ class AuditLog final : public api::Auditor, public AuditSink {
     login,
     successful_login,
     handshake,
+    key_access,  // these two are written to the key log
+    anonymous_key_access,
     kKinds
   };
   struct Budget {
@@ -104,39 +92,29 @@ class AuditLog final : public api::Auditor, public AuditSink {
     uint64_t written = 0;
   };
   using Budgets = std::array<Budget, kKinds>;
+  using Origins = std::map<uint64_t, Origin>;  // by request ID
+  using Priority = AuditFile::Priority;
 
+  static void remember(Origins& origins, uint64_t id, const api::CallContext& context);
   static Origin origin_of(std::string_view user, const limits::Requester& client);
   Origin origin_of(const Event& event);
   void append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys);
   bool admit_refusal(std::string_view method, const Origin& origin, limits::HostId host);
   bool admit(Kind kind, const Origin& origin, limits::HostId host);
   void end_minute();
-  std::string head(std::string_view event, std::string_view user, std::string_view remote) const;
   std::string line(std::string_view kind, const Event& event, const Origin& origin, Index index = {},
                    std::string_view more_fields = {}) const;
-  void append(const std::string& line, size_t waiting_bytes_max);
-  // Returns false if lines remain.
-  bool flush();
-  void flush_until_done();
 
-  const Parts parts_;
+  env::Executor& writer_;
   const limits::Limit refusals_per_minute_;
-  const Prefixes prefixes_;
-  env::Counter& lost_metric_;
-  env::Counter& errors_metric_;
-  env::Gauge& waiting_metric_;
-  std::string writing_;  // belongs to the writer, like the next one
-  bool is_failing_ = false;
+  const std::vector<std::string> read_prefixes_, write_prefixes_;
+  AuditFile file_;
+  std::unique_ptr<AuditFile> key_file_;
 
   Mutex mutex_;
-  CondVar written_;
-  std::map<uint64_t, Origin> origins_ ABSL_GUARDED_BY(mutex_);  // of proposed changes, by request id
+  Origins origins_ ABSL_GUARDED_BY(mutex_);             // of proposed changes
+  Origins revocation_origins_ ABSL_GUARDED_BY(mutex_);  // separate, because any user can flood it
   Budgets budgets_ ABSL_GUARDED_BY(mutex_);
-  std::string pending_ ABSL_GUARDED_BY(mutex_);
-  size_t waiting_bytes_ ABSL_GUARDED_BY(mutex_) = 0;    // of pending_ and writing_
-  uint64_t lost_ ABSL_GUARDED_BY(mutex_) = 0;           // lines, not yet reported in the file
-  env::Instant progressed_at_ ABSL_GUARDED_BY(mutex_);  // when the buffer was last empty, or written
-  bool scheduled_ ABSL_GUARDED_BY(mutex_) = false;
 };
 
 }  // namespace holdfast::rpc

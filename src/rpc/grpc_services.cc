@@ -10,8 +10,8 @@ GrpcServices::GrpcServices(Parts parts, Options options)
       replies_(parts.log, {.warning_unary_request_duration = options.warning_unary_request_duration}),
       leader_(parts.member, parts.executor, options.election_timeout),
       stream_failures_(parts.metrics, parts.log),
-      key_audit_(options.audit != nullptr && options.audit->key_log() != nullptr
-                     ? std::make_unique<KeyAudit>(*options.audit->key_log(), parts.authenticator->permissions())
+      key_audit_(options.audit != nullptr && options.audit->has_key_log()
+                     ? std::make_unique<KeyAudit>(*options.audit, parts.authenticator->permissions())
                      : nullptr),
       rpc_{parts.services,   gate_,          replies_, leader_,         health_, options.during_defragment,
            stream_failures_, audit_refusal_, metrics_, key_audit_.get()} {

@@ -42,7 +42,8 @@ struct AuditLogTest : testing::Test {
                   .write = [this](std::string_view& lines) { return write(lines); },
                   .metrics = metrics,
                   .log = log},
-                 {2}};
+                 {2},
+                 {.write = [this](std::string_view& lines) { return write(lines); }}};
 };
 
 TEST_F(AuditLogTest, AChangeHasItsOriginAndNoSecret) {
@@ -97,7 +98,7 @@ TEST_F(AuditLogTest, RefusalsBeyondTheLimitAreCounted) {
 TEST_F(AuditLogTest, ChangesWaitWhileTheDiskIsFullAndAreCountedIfTheyAreLost) {
   capacity = 10;
   const std::string user(1000, 'u');
-  constexpr size_t kChanges = AuditLog::kWaitingBytesMax / 1000;
+  constexpr size_t kChanges = AuditFile::kWaitingBytesMax / 1000;
   for (size_t i = 1; i <= kChanges; ++i) audit.on_applied(Index(i), {.method = "/M", .user = user});
   writer.run();
   EXPECT_EQ(metrics.value("holdfast_audit_write_errors_total{}"), 1);
