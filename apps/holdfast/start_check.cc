@@ -76,9 +76,10 @@ class StartCheck {
     report_.begin("ports");
     check_ports();
     report_.begin("certificates");
-    check_certificates();
+    const LoadedTls loaded_tls(config_, report_);
+    check_certificates(loaded_tls.state());
     report_.begin("security");
-    const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, LoadedTls(config_, report_));
+    const SecuritySummary protection = describe_security(config_, UsersAndRoles::unknown, loaded_tls);
     protection.is_exposed ? report_.warning(protection.text) : report_.note(protection.text);
     report_.begin("disk");
     check_disk(settings_.data_dir);
@@ -131,8 +132,7 @@ class StartCheck {
     if (report_.expect(status)) report_.good(fmt::format("can listen for {} on {}", use, address));
   }
 
-  void check_certificates() {
-    LoadedTls::State loaded = LoadedTls(config_, report_).state();
+  void check_certificates(LoadedTls::State loaded) {
     if (!report_.failed()) report_.expect(loaded.error);  // check_ports() reports the files of the listeners
     report_.expect(loaded.handshake_error);
     describe_port("clients", client_tls_, config_.advertise_client_urls);
