@@ -42,10 +42,8 @@ def settings(*values):
 
 
 class Templates(unittest.TestCase):
-    def render(self, *values, chart=CHART, secrets=("auth.rbac.existingSecret=root", "auth.peer.issuerRef.name=peers")):
-        """`secrets` are the defaults for the sections of `auth` that `values` doesn't mention."""
-        values = [*(each for each in secrets if ".".join(each.split(".")[:2]) not in ",".join(values)), *values]
-        return subprocess.run([HELM, "template", "db", chart, *settings(*values)], capture_output=True, text=True)
+    def render(self, *values, chart=CHART):
+        return subprocess.run([HELM, "template", "db", chart, *settings("auth.rbac.rootPassword=pw", *values)], capture_output=True, text=True)
 
     def test_lint(self):
         subprocess.run([HELM, "lint", "--strict", CHART], check=True)
@@ -89,15 +87,14 @@ class Templates(unittest.TestCase):
 
     def test_open_peer_port_needs_consent(self):
         for value in ("auth.peer.secureTransport=false", "auth.peer.useAutoTLS=true", "auth.peer.existingSecret=s",
-                      "extraEnvVars[0].name=HOLDFAST_PEER_TRUSTED_CA_FILE,auth.peer.issuerRef.name=i",
+                      "extraEnvVars[0].name=HOLDFAST_PEER_TRUSTED_CA_FILE",
                       "auth.client.secureTransport=true,auth.client.issuerRef.name=i,auth.peer.issuerRef.name=i,auth.peer.issuerRef.kind=Issuer",
                       "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.peer.existingSecret=s,auth.peer.caFilename=ca"):
             self.assertIn("allowInsecure=true", self.render(value).stderr, value)
             self.assertEqual(self.render(value, "auth.peer.allowInsecure=true").returncode, 0, value)
 
-    def test_no_secret_is_generated_without_a_cluster(self):
-        for value in "auth.rbac.existingSecret=s", "auth.peer.issuerRef.name=i":
-            self.assertIn("can't read the cluster", self.render(value, secrets=()).stderr)
+    def test_no_password_is_generated_without_a_cluster(self):
+        self.assertIn("can't read the cluster", self.render("auth.rbac.rootPassword=").stderr)
 
     def test_own_secrets_make_the_output_reproducible(self):
         first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i").stdout for _ in range(2))
@@ -242,7 +239,7 @@ class Cluster(unittest.TestCase):
         self.assertFalse([labels for labels in self.allowed_labels(2379) if labels.items() <= parents_pod.items()])
         self.assertIn("use https peer URLs", self.upgrade(PLAIN_PEERS, check=False).stderr)
 
-        # A new CA during a rolling update.
+        # A new CA during a rolling update, as with `helm template`.
         members, pods = self.members(), self.ready_pods()
         self.api.call("DELETE", "secrets/holdfast-peer-tls")
         self.upgrade("logLevel=warn")
@@ -300,6 +297,10 @@ class Cluster(unittest.TestCase):
         self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
         self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
         self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
+        rendered = self.helm("template", "holdfast", CHART, *settings("auth.rbac.rootPassword=pw")).stdout
+        applied = subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply",
+                                  "--dry-run=server", "-f-"], input=rendered, capture_output=True, text=True)
+        self.assertIn("updates to statefulset spec", applied.stderr)
         self.helm("upgrade", "holdfast", CHART, "--reset-then-reuse-values", *settings(PLAIN_PEERS))
         self.wait(lambda: len(self.ready_pods() - pods) == 3 and self.members() == members)
 

@@ -169,7 +169,15 @@ spec:
   {{- with .Values.persistence }}
   {{- if .enabled }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - metadata:
+        name: data
+        {{- /* Under `helm template`, validate.yaml can't see that the members use http. Claim templates are immutable, so this
+               annotation makes Kubernetes reject the update, which would lose the quorum. `helm upgrade` leaves it as it is. */}}
+        {{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+        {{- $marker := "holdfast/created-with-generated-peer-tls" }}
+        {{- if empty $running | ternary (include "holdfast.generatesPeerCertificate" $) (dig "spec" "volumeClaimTemplates" list $running | toJson | contains $marker) }}
+        annotations: { {{- $marker }}: "true"}
+        {{- end }}
       spec:
         accessModes: {{ toJson .accessModes }}
         {{- with .storageClass }}
