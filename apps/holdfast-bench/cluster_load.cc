@@ -9,6 +9,7 @@
 #include "base/errors.h"
 #include "client/async_client.h"
 #include "client/client.h"
+#include "client/encoding.h"
 #include "client/watcher.h"
 #include "client_grpc/network_transport.h"
 #include "fmt/format.h"
@@ -158,7 +159,7 @@ class ClusterLoad {
         pb::WatchCreateRequest request;
         request.set_key(resource.prefix);
         request.set_range_end(resource.end());
-        request.set_start_revision(revision_ + 1);
+        request.set_start_revision(client::revision_after(revision_));
         request.set_prev_kv(true);
         watches_.push_back(std::make_shared<ResourceWatch>(resource, thread_.clock(), result_, event_delays_));
         watchers_.emplace_back(client, client::CallOptions()).add(request, watches_.back());

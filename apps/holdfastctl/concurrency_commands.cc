@@ -5,6 +5,8 @@
 
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/terminal.h"
+#include "base/errors.h"
+#include "client/encoding.h"
 #include "client/txn.h"
 #include "fmt/format.h"
 #include "recipes/election.h"
@@ -93,7 +95,7 @@ class KeyGuard {
   static pb::WatchCreateRequest deletions_of(const pb::RangeResponse& own) {
     pb::WatchCreateRequest request;
     request.set_key(own.kvs(0).key());
-    request.set_start_revision(own.header().revision() + 1);
+    request.set_start_revision(client::revision_after(own.header().revision()));
     request.add_filters(pb::WatchCreateRequest::NOPUT);
     return request;
   }

@@ -1,5 +1,6 @@
 #include "recipes/mirror.h"
 
+#include "client/encoding.h"
 #include "client/txn.h"
 
 namespace holdfast::recipes {
@@ -25,7 +26,7 @@ absl::StatusOr<pb::RangeResponse> Mirror::next_page(const client::CallOptions& o
 }
 
 client::Stream<pb::WatchResponse> Mirror::changes(const client::CallOptions& options) {
-  return client_.watch(client::watch_prefix(prefix_, revision_ + 1), options);
+  return client_.watch(client::watch_prefix(prefix_, client::revision_after(revision_)), options);
 }
 
 }  // namespace holdfast::recipes

@@ -271,7 +271,7 @@ void V3Discovery::wait_for_members() {
 
 void V3Discovery::watch_members() {
   store_.watch(
-      members_prefix_, revision_ + 1,
+      members_prefix_, std::min(revision_, INT64_MAX - 1) + 1,
       [this](std::vector<DiscoveryStore::Pair> pairs) {
         retries_ = 0;
         for (const DiscoveryStore::Pair& pair : pairs) add(pair);
