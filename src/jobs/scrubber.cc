@@ -69,6 +69,7 @@ void Scrubber::on_start() {
     return;
   wire::Reader fields(body.bytes);
   if (!fields.next(time) || !fields.next(phase) || !fields.next(segment) || !fields.next(position)) return;
+  if (time.varint > INT64_MAX || phase.varint > static_cast<uint64_t>(Phase::database)) return;
   progress_ = {static_cast<int64_t>(time.varint), static_cast<Phase>(phase.varint), segment.varint,
                std::string(position.bytes)};
   is_urgent_ = fields.next(urgent) && urgent.varint != 0;

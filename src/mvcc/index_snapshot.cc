@@ -6,7 +6,6 @@
 #include <span>
 #include <string>
 
-#include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
@@ -120,15 +119,17 @@ struct Chunk {
   }
 
   // If `state` isn't null, it supplies what an old chunk lacks, except for corrupt records.
+  // Stops at a malformed record. visit_summaries() then counts too few, and reports corruption at startup.
   void visit(backend::Engine::Reader* state, absl::FunctionRef<void(const RecordSummary&)> visitor) const {
     const size_t crc_bytes = record_numbers == kRecordNumbers ? sizeof(uint32_t) : 0;
     uint64_t main = 0;
     std::string key;
     for (std::string_view rest = records; !rest.empty();) {
       uint64_t numbers[kRecordNumbers] = {};
-      for (uint64_t& number : std::span(numbers, record_numbers)) CHECK(wire::consume_varint(rest, number));
+      for (uint64_t& number : std::span(numbers, record_numbers))
+        if (!wire::consume_varint(rest, number)) return;
       const auto [step, sub, age, version, lease, shared, others, value_bytes, overhead] = numbers;
-      CHECK(shared <= key.size() && others <= rest.size() && crc_bytes <= rest.size() - others);
+      if (shared > key.size() || others > rest.size() || crc_bytes > rest.size() - others) return;
       main += step;
       key.erase(shared).append(rest.substr(crc_bytes, others));
       RecordSummary record{.id = {{static_cast<int64_t>(main), static_cast<int64_t>(sub / 2)}, sub % 2 == 1},
