@@ -10,21 +10,19 @@
 #include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <charconv>
 #include <cstring>
 #include <deque>
 #include <fstream>
-#include <iterator>
 #include <map>
 #include <memory>
 #include <optional>
 #include <span>
-#include <sstream>
 #include <utility>
 
 #include "base/text.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
+#include "net/resolver_files.h"
 
 namespace holdfast::net {
 namespace {
@@ -38,48 +36,11 @@ constexpr int kRounds = 4;
 // Some networks drop the queries for one family of addresses. After this time, the other family's response is enough.
 constexpr auto kBothFamiliesWait = std::chrono::milliseconds(400);
 
-// The parts of /etc/resolv.conf that c-ares would ignore or treat differently from Go.
-struct Settings {
-  std::vector<std::string> servers;
-  std::optional<std::vector<std::string>> domains;
-  int dots_min = 1;
-  int timeout_seconds = 5, attempts = 2;  // for each server
-  bool only_tcp = false;
-};
-
-void read_option(std::string_view option, Settings& settings) {
-  const auto read = [&](std::string_view name, int& value, int min, int max) {
-    if (!option.starts_with(name)) return;
-    std::from_chars(option.data() + name.size(), option.data() + option.size(), value);
-    value = std::clamp(value, min, max);
-  };
-  read("ndots:", settings.dots_min, 0, 15);
-  read("timeout:", settings.timeout_seconds, 1, 30);
-  read("attempts:", settings.attempts, 1, 5);
-  if (option == "use-vc" || option == "usevc" || option == "tcp") settings.only_tcp = true;
-}
-
-Settings read_settings() {
-  Settings settings;
-  std::ifstream file("/etc/resolv.conf");
-  for (std::string line; std::getline(file, line);) {
-    std::istringstream words(line);
-    std::string keyword;
-    words >> keyword;
-    const std::vector<std::string> values(std::istream_iterator<std::string>{words}, {});
-    if (keyword == "search" || keyword == "domain") settings.domains = values;
-    if (keyword == "nameserver" && !values.empty()) settings.servers.push_back(values.front());
-    if (keyword == "options")
-      for (const std::string& option : values) read_option(option, settings);
-  }
-  return settings;
-}
-
 // Runs one query of c-ares in an io_context. Its timer and its waits for sockets keep it alive.
 class Query : public std::enable_shared_from_this<Query> {
  public:
   // Skips the name servers before `first_server`.
-  Query(asio::io_context& io, const Settings& settings, size_t first_server = 0)
+  Query(asio::io_context& io, const ResolverSettings& settings, size_t first_server = 0)
       : io_(io),
         timer_(io),
         deadline_(began_ + std::chrono::seconds(settings.timeout_seconds * settings.attempts) *
@@ -258,29 +219,13 @@ class Query : public std::enable_shared_from_this<Query> {
   std::vector<env::NameResolver::Service> services_;
 };
 
-// Returns each address of /etc/hosts with each of its names. c-ares would stop at the first line with an address, and
-// some versions merge lines that share a name.
-std::vector<std::pair<asio::ip::address, std::string>> read_hosts_file() {
-  std::vector<std::pair<asio::ip::address, std::string>> hosts;
-  std::ifstream file("/etc/hosts");
-  for (std::string line; std::getline(file, line);) {
-    std::istringstream words(line.substr(0, line.find('#')));
-    std::string word;
-    words >> word;
-    error_code error;
-    const asio::ip::address address = asio::ip::make_address(word, error);
-    while (!error && words >> word) hosts.emplace_back(address, word);
-  }
-  return hosts;
-}
-
 Addresses local_addresses(const std::string& host) {
   const auto plain = [](const std::string& name) {
     return ascii_lower(name.substr(0, name.find_last_not_of('.') + 1));
   };
   const std::string wanted = plain(host);
   Addresses addresses;
-  for (const auto& [address, name] : read_hosts_file())
+  for (const auto& [address, name] : parse_hosts(std::ifstream("/etc/hosts")))
     if (plain(name) == wanted) addresses.push_back(address);
   if (addresses.empty() && (wanted == "localhost" || wanted.ends_with(".localhost")))
     addresses = {asio::ip::address_v4::loopback(), asio::ip::address_v6::loopback()};
@@ -289,7 +234,7 @@ Addresses local_addresses(const std::string& host) {
 
 // Returns the absolute names that the search list makes of `host`, in Go's order. c-ares would give up at the first
 // domain whose server is broken.
-std::deque<std::string> names_to_try(const std::string& host, const Settings& settings) {
+std::deque<std::string> names_to_try(const std::string& host, const ResolverSettings& settings) {
   if (host.ends_with('.')) return {host};
   std::deque<std::string> names;
   const auto add_domain = [&](std::string_view domain) {
@@ -315,7 +260,7 @@ std::string_view reason(int status) {
 // The state of a look-up between its queries.
 struct Search {
   std::string host;
-  Settings settings;
+  ResolverSettings settings;
   std::deque<std::string> names;
   size_t first_server = 0;
   int status = ARES_SUCCESS;  // the most informative error so far
@@ -344,7 +289,7 @@ void try_next_name(asio::io_context& io, Search search) {
 // Runs `find` for the names that the search list makes of `host`, until one has records.
 void search_dns(asio::io_context& io, const std::string& host, decltype(Search::find) find,
                 decltype(Search::done) done) {
-  const Settings settings = read_settings();
+  const ResolverSettings settings = parse_resolv_conf(std::ifstream("/etc/resolv.conf"));
   try_next_name(io, {.host = host,
                      .settings = settings,
                      .names = names_to_try(host, settings),
@@ -391,10 +336,10 @@ absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
 void look_up_names(asio::io_context& io, const asio::ip::address& address,
                    std::function<void(const std::vector<std::string>&)> done) {
   std::vector<std::string> names;
-  for (auto& [listed, name] : read_hosts_file())
+  for (auto& [listed, name] : parse_hosts(std::ifstream("/etc/hosts")))
     if (listed == address) names.push_back(std::move(name));
   if (!names.empty()) return asio::post(io, [names = std::move(names), done = std::move(done)] { done(names); });
-  const auto query = std::make_shared<Query>(io, read_settings());
+  const auto query = std::make_shared<Query>(io, parse_resolv_conf(std::ifstream("/etc/resolv.conf")));
   query->find_names(address);
   query->wait([done = std::move(done)](const Query& found) { done(found.names()); });
 }
