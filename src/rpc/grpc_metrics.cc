@@ -69,9 +69,10 @@ void GrpcMetrics::prepare(const grpc::GrpcServer& server) {
                                         "Total number of RPC stream messages received on the server.", labels);
     method.sent = &metrics_.counter("grpc_server_msg_sent_total",
                                     "Total number of gRPC stream messages sent by the server.", labels);
+    env::Labels with_code = labels;
+    with_code.emplace_back("grpc_code", "");
     for (size_t code = 0; code < kCodes; ++code) {
-      env::Labels with_code = labels;
-      with_code.emplace_back("grpc_code", kCodeNames[code]);
+      with_code.back().second = kCodeNames[code];
       method.handled[code] = &metrics_.counter(
           "grpc_server_handled_total",
           "Total number of RPCs completed on the server, regardless of success or failure.", with_code);
