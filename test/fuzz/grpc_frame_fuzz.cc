@@ -23,9 +23,9 @@ struct Result {
 
 constexpr size_t kLimit = 4096;
 
-Result read_all(std::string_view bytes, size_t step) {
+Result read_all(std::string_view bytes, size_t step, std::string_view encoding) {
   MessageReader reader;
-  reader.reset(kLimit, "gzip");
+  reader.reset(kLimit, encoding);
   Result result;
   while (!bytes.empty() && !result.failed) {
     std::string_view piece = bytes.substr(0, step);
@@ -33,7 +33,7 @@ Result read_all(std::string_view bytes, size_t step) {
     while (!piece.empty()) {
       auto event = reader.consume(piece);
       CHECK(reader.buffered_bytes() <= kLimit);
-      if (event == MessageReader::Event::message) result.messages.emplace_back(reader.message());
+      if (event == MessageReader::Event::message) reader.take_message(result.messages.emplace_back());
       if (event == MessageReader::Event::failed) {
         result.failed = true;
         break;
@@ -49,7 +49,11 @@ Result read_all(std::string_view bytes, size_t step) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0) return 0;
   std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
-  CHECK(read_all(bytes, SIZE_MAX) == read_all(bytes, 1 + data[0]));
+  for (const char* encoding : {"gzip", data[0] % 2 == 0 ? "identity" : "other"})
+    CHECK(read_all(bytes, SIZE_MAX, encoding) == read_all(bytes, 1 + data[0], encoding));
+  std::string prefix(MessageReader::kPrefixBytes, '\0');
+  holdfast::grpc::write_message_prefix(prefix.data(), bytes.size());
+  CHECK(bytes.size() > kLimit || read_all(prefix.append(bytes), SIZE_MAX, "").messages.at(0) == bytes);
 
   std::string encoded = holdfast::grpc::percent_encode(bytes);
   std::string decoded = holdfast::percent_decode(encoded);
@@ -57,6 +61,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   CHECK(holdfast::decode_base64(holdfast::encode_base64(bytes)) == bytes);
   (void)holdfast::decode_base64(bytes);
   (void)holdfast::go_quote(bytes);
+  (void)holdfast::grpc::is_grpc_content_type(bytes);
   (void)holdfast::grpc::grpc_code(bytes);
   if (auto timeout = holdfast::grpc::parse_grpc_timeout(bytes); timeout.ok()) {
     CHECK(timeout->count() >= 0);

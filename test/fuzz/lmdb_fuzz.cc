@@ -5,6 +5,7 @@
 #include "backend/lmdb_engine.h"
 #include "backend/lmdb_file.h"
 #include "backend/lmdb_state.h"
+#include "base/crc32c.h"
 #include "os/posix_file_system.h"
 #include "sim/sim_disk.h"
 #include "test/fuzz/fuzz_input.h"
@@ -49,6 +50,15 @@ void read_as_member(env::File& file, const std::string& map) {
   lmdb::Pages pages = found->state.pages;
   pages.map = map.data();
   const lmdb::Tree& tree = found->state.trees[lmdb::kKeyTree];
+  for (uint64_t id = 0; pages.page_bytes == kPageBytes && id < map.size() / kPageBytes; ++id)
+    lmdb::visit_leaf_nodes(
+        pages, std::string_view(map).substr(id * kPageBytes, kPageBytes), id, [](auto) { return true; },
+        [](auto, auto stored) { crc32c(stored); });
+  lmdb::TreeCursor walk(pages, tree);
+  while (walk.next().value_or(false)) {
+    crc32c(walk.value_in_map());  // reads each byte
+    for (const std::string_view value : walk.values_at_similar_pages()) crc32c(value);
+  }
   lmdb::LastLeaf last;
   for (const int revision : {1, 7, 14, 20}) {
     const RevisionKeyBytes key(RevisionPair{revision, 0});
@@ -61,6 +71,7 @@ void read_as_member(env::File& file, const std::string& map) {
 }
 
 void read_as_donor(env::FileSystem& disk) {
+  open_corrupt_lmdb_file(disk, "/db").IgnoreError();
   for (const CorruptValue& value : find_corrupt_values(disk, "/db")) value.is_original(std::string(300, 'v'));
   if (const auto file = open_donor_lmdb_file(disk, "/db"); file.ok())
     scan_readable(**file, {}, [](std::string_view, std::string_view) { return true; });

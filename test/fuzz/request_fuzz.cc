@@ -7,6 +7,7 @@
 #include <string_view>
 
 #include "api/checks.h"
+#include "api/entry_references.h"
 #include "api/go_protobuf.h"
 #include "api/raft_request.h"
 #include "api/request_views.h"
@@ -26,6 +27,7 @@ constexpr size_t kShallowBytes = 100;
 // Checks run on requests as they come; they must stand anything that can be parsed.
 void check_fields(const pb::InternalRaftRequest& message) {
   (void)api::check_txn_request(message.txn(), 128);
+  (void)api::find_overlaps(message.txn(), 1);
   (void)api::check_range_stream_request(api::view_of(message.range()));
   (void)api::check_put_request(api::view_of(message.put()));
 }
@@ -48,7 +50,9 @@ std::optional<Message> as_go_reads(std::string_view bytes) {
 
 void check_entry(std::string_view bytes) {
   api::ParsedRequest parsed;
+  parsed.parse(bytes, /*may_be_old=*/false);  // a member reuses the object
   const bool understood = parsed.parse(bytes);
+  CHECK(bytes.find(api::expected_key(bytes)) != std::string_view::npos);
   if (membership::parse_v2_request(bytes)) return;
   const auto message = as_go_reads<pb::InternalRaftRequest>(bytes);
   // Names that are no UTF-8 are no concern of the short way.
@@ -56,6 +60,7 @@ void check_entry(std::string_view bytes) {
   check_fields(*message);
   CHECK(understood == (message->id() != 0 || message->has_header()));
   if (!understood) return;
+  (void)api::lease_references(parsed);
   CHECK(parsed.id() == (message->id() != 0 ? message->id() : message->header().id()));
   CHECK(parsed.caller().username == message->header().username());
   CHECK(parsed.caller().revision == message->header().auth_revision());
@@ -74,6 +79,7 @@ void check_put(std::string_view bytes) {
   CHECK(view.has_value() == message.has_value());
   if (!view) return;
   CHECK(view->bytes == bytes && view->key == message->key() && view->value == message->value());
+  CHECK(api::is_canonical(*view) == (message->ByteSizeLong() == bytes.size()));
   CHECK(view->lease.value == message->lease() && view->prev_kv == message->prev_kv());
   CHECK(view->ignore_value == message->ignore_value() && view->ignore_lease == message->ignore_lease());
 }

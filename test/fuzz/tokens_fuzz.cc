@@ -22,7 +22,11 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   second.restore(first.save());
   CHECK(second.save() == first.save());
   CHECK(!first.identify(bytes, 1) || first.size() > 0);
+  const std::string token = first.assign("ann", "abcdefghijklmnop", 7);
+  first.identify(token, 1);
+  first.identify(bytes, 1);
   clock.advance(std::chrono::seconds(301));
+  CHECK(!first.identify(bytes, 1));
   first.remove_expired();
   CHECK(first.save().empty());
   return 0;

@@ -1,16 +1,21 @@
 // Reads arbitrary bytes as the only segment of a log, and as a snapshot file. There must be no crash and no read beyond
 // the input. A log that can be read in one pass must also be readable in two, and after a repair, with at least the
 // same entries. The first byte selects the kind of file.
+#include <algorithm>
 #include <cstdint>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "base/check.h"
 #include "base/crc32c.h"
 #include "base/wire.h"
 #include "sim/sim_disk.h"
 #include "test/wal/wal_fixture.h"
+#include "wal/replay.h"
 #include "wal/salvaged_log.h"
 #include "wal/snap_file.h"
+#include "wal/sync_point.h"
 #include "wal/wal.h"
 
 namespace {
@@ -80,6 +85,64 @@ std::string as_records(std::string_view bytes) {
   return std::string(writer.buffered()).append(bytes);
 }
 
+// Writes two segments with sync points and a witness. Each three bytes of the input then corrupt one of the files. No
+// reader may return an entry that wasn't written.
+void try_corrupt_log(std::string_view faults) {
+  const auto entry_at = [](uint64_t index) { return wal::entry(index, 1, std::string(index * 200, 'v')); };
+  std::vector<std::pair<std::string, std::string>> files;
+  wal::Witness witness{.metadata = wal::encode(wal::Metadata{})};
+  wal::RecordWriter writer;
+  for (const uint64_t sequence : {0, 1}) {
+    writer.put_crc();
+    writer.put(wal::RecordType::metadata, witness.metadata);
+    if (sequence == 0) writer.put(wal::RecordType::snapshot, wal::encode(wal::SnapshotRecord{}));
+    for (const uint64_t index : {2 * sequence + 1, 2 * sequence + 2}) {
+      const raft::HardState state = wal::state(1, 1, index);
+      writer.put_entry(entry_at(index));
+      writer.put(wal::RecordType::state, raft::encoded(state));
+      witness.point = {7, {sequence, writer.buffered().size()}, state, {Term(1), Index(index)}, {}};
+      std::string point;
+      wal::encode(witness.point, point);
+      writer.put_crc(point);
+    }
+    files.emplace_back("/wal/" + wal::SegmentName{sequence, Index(3 * sequence)}.text(), writer.buffered());
+    writer.clear();
+  }
+  files.emplace_back("/witness", wal::encode(witness));
+
+  std::vector<std::pair<std::string, size_t>> unreadable;
+  for (; faults.size() >= 3; faults.remove_prefix(3)) {
+    const auto byte = [&](size_t i) -> size_t { return static_cast<uint8_t>(faults[i]); };
+    auto& [path, bytes] = files[byte(0) % files.size()];
+    const size_t kind = byte(0) / files.size() % 12, at = (byte(1) << 8 | byte(2)) % bytes.size();
+    if (kind < 8) bytes[at] = static_cast<char>(bytes[at] ^ 1 << kind);
+    if (kind == 8) bytes.resize(at + 1);
+    if (kind == 9) bytes.replace(at / 512 * 512, 512, 512, '\0');
+    if (kind == 10) bytes.resize(4096);
+    if (kind == 11) unreadable.emplace_back(path, at);
+  }
+  sim::SimDisk disk(1);
+  wal::TestWorld test(disk);
+  CHECK(disk.create_directories("/wal").ok());
+  for (const auto& [path, bytes] : files) CHECK((*disk.open(path, env::OpenMode::create))->write_at(0, bytes).ok());
+  for (const auto& [path, at] : unreadable) disk.make_unreadable(path, at);
+
+  const auto check = [&](const raft::Entry& entry) {
+    CHECK(entry.index <= Index(4) && entry == entry_at(entry.index.value));
+  };
+  wal::read_metadata(test.world, "/wal").IgnoreError();
+  wal::visit_readable_entries(disk, "/wal", check).IgnoreError();
+  if (auto salvaged = wal::salvage(disk, "/wal", "/witness"); salvaged.ok()) {
+    salvaged->fragments.merge(
+        wal::read_fragments(disk, "/wal", Index(1), Index(4), 1000).value_or(wal::LogFragments()));
+    std::ranges::for_each(salvaged->fragments.trace({}, salvaged->last).entries, check);
+  }
+  if (const auto entries = wal::read_entries(test.world, "/wal", {}); entries.ok())
+    std::ranges::for_each(*entries, check);
+  if (const auto opened = wal::Wal::open_newest(test.world, {.segment_bytes = 4096}, "/wal"); opened.ok())
+    std::ranges::for_each(opened->contents.entries, check);
+}
+
 void try_snapshot_file(std::string_view bytes) {
   const auto snapshot = wal::decode_snapshot_file(bytes);
   if (!snapshot.ok()) return;
@@ -105,8 +168,9 @@ void try_small_files(std::string_view bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   if (size == 0 || size > 64 * 1024) return 0;
   const std::string_view bytes(reinterpret_cast<const char*>(data) + 1, size - 1);
-  if (data[0] % 3 == 0) try_log(bytes);
-  if (data[0] % 3 == 1) try_log(as_records(bytes));
-  if (data[0] % 3 == 2) try_small_files(bytes);
+  if (data[0] % 4 == 0) try_log(bytes);
+  if (data[0] % 4 == 1) try_log(as_records(bytes));
+  if (data[0] % 4 == 2) try_small_files(bytes);
+  if (data[0] % 4 == 3) try_corrupt_log(bytes);
   return 0;
 }
