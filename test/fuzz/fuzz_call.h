@@ -1,7 +1,6 @@
-// FuzzCall makes a gRPC call inside the process and collects its responses. run_steps() drives an I/O thread for it.
+// FuzzCall makes a gRPC call inside the process and collects its responses.
 #pragma once
 
-#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -10,6 +9,7 @@
 #include "google/protobuf/descriptor.h"
 #include "grpc/local_call.h"
 #include "net/io_thread.h"
+#include "test/fuzz/fuzz_input.h"
 
 namespace holdfast {
 
@@ -19,6 +19,17 @@ inline const google::protobuf::MethodDescriptor& method_at(std::string path) {
   const auto* method = google::protobuf::DescriptorPool::generated_pool()->FindMethodByName(path.substr(1));
   CHECK(method != nullptr, "{}", path);
   return *method;
+}
+
+// Chooses a service and then one of its methods, so that a new method doesn't change the meaning of the seeds.
+inline std::string choose_path(FuzzInput& input) {
+  constexpr const char* kServices[] = {"etcdserverpb.KV",   "etcdserverpb.Watch",   "etcdserverpb.Lease",
+                                       "etcdserverpb.Auth", "etcdserverpb.Cluster", "etcdserverpb.Maintenance",
+                                       "v3lockpb.Lock",     "v3electionpb.Election"};
+  const auto& service = *google::protobuf::DescriptorPool::generated_pool()->FindServiceByName(
+      kServices[input.below(std::size(kServices))]);
+  return "/" + service.full_name() + "/" +
+         service.method(static_cast<int>(input.below(service.method_count())))->name();
 }
 
 class FuzzCall final : public grpc::LocalClient {
@@ -31,6 +42,16 @@ class FuzzCall final : public grpc::LocalClient {
   }
   ~FuzzCall() override { call->cancel(); }
 
+  // Does something with a call that has sent its first request.
+  void proceed(FuzzInput& input) {
+    const size_t action = input.below(8);
+    if (action == 0) return call->cancel();
+    if (action == 1) return call->report_outbox(input.below(2) << 24);  // the client stops or resumes reading
+    if (!method.client_streaming()) return;
+    if (action == 2) return call->half_close();
+    call->send(action == 3 ? input.bytes(input.below(32)) : input.message(*method.input_type()));
+  }
+
   void on_message(std::string_view head, std::string_view tail) override { responses.append(head).append(tail); }
   void on_end(const absl::Status& result) override { status = result; }
 
@@ -39,12 +60,5 @@ class FuzzCall final : public grpc::LocalClient {
   std::string responses;
   std::optional<absl::Status> status;
 };
-
-// Calls `step` on the thread, once in each round, until it returns false.
-inline void run_steps(net::IoThread& thread, const std::function<bool()>& step) {
-  std::function<void()> next = [&] { step() ? thread.post([&] { next(); }) : thread.stop(); };
-  thread.post([&] { next(); });
-  thread.run();
-}
 
 }  // namespace holdfast

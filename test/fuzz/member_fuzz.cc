@@ -1,10 +1,14 @@
 // Drives a whole member through its gRPC services with valid but odd requests, while auth is on. The callers are root,
 // a user with permissions on some keys, an unauthenticated client and one with a forged token. The member must not
 // crash, and only root may read the secret or change users, until root itself has changed them.
+//
+// Each input gets a new member, so that a failure can be repeated. The first byte selects its settings.
 #include <deque>
 
 #include "absl/strings/escaping.h"
 #include "backend/memory_engine.h"
+#include "base/crc32c.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 #include "google/protobuf/text_format.h"
 #include "json/reader.h"
@@ -16,6 +20,7 @@
 #include "sim/sim_disk.h"
 #include "test/fuzz/fuzz_call.h"
 #include "test/fuzz/fuzz_input.h"
+#include "test/fuzz/fuzz_steps.h"
 #include "test/manual_executor.h"
 #include "test/throwing_process.h"
 
@@ -30,6 +35,36 @@ struct FixedRandom final : env::RandomSource {
   uint64_t next() override { return random.next(); }
   Random random{1};
 };
+
+struct Proposed {
+  api::Command command;
+  std::string request;
+};
+
+// Returns the entries that create some keys and two users, and log both in.
+std::vector<Proposed> first_entries() {
+  using enum api::Command;
+  std::vector<Proposed> entries;
+  const auto add = [&](api::Command command, google::protobuf::Message&& request, const std::string& text) {
+    CHECK(google::protobuf::TextFormat::ParseFromString(text, &request));
+    entries.push_back({command, request.SerializeAsString()});
+  };
+  SeededSecrets secrets;
+  const std::string hash = absl::Base64Escape(*auth::hash_password("pw", auth::kMinBcryptCost, secrets));
+  add(put, pb::PutRequest(), fmt::format("key: 'secret' value: '{}'", kSecret));
+  for (const char* key : {"b", "a", "a/1"}) add(put, pb::PutRequest(), fmt::format("key: '{0}' value: '{0}'", key));
+  for (const char* name : {"root", "ann"}) {
+    add(auth_user_add, pb::AuthUserAddRequest(), fmt::format("name: '{}' hashedPassword: '{}'", name, hash));
+    add(auth_role_add, pb::AuthRoleAddRequest(), fmt::format("name: '{}'", name));
+    add(auth_user_grant_role, pb::AuthUserGrantRoleRequest(), fmt::format("user: '{0}' role: '{0}'", name));
+  }
+  add(auth_role_grant_permission, pb::AuthRoleGrantPermissionRequest(),
+      "name: 'ann' perm {permType: READWRITE key: 'a' range_end: 'c'}");
+  add(auth_enable, pb::AuthEnableRequest(), "");
+  add(authenticate, pb::InternalAuthenticateRequest(), "name: 'root' simple_token: 'aaaaaaaaaaaaaaaa'");
+  add(authenticate, pb::InternalAuthenticateRequest(), "name: 'ann' simple_token: 'bbbbbbbbbbbbbbbb'");
+  return entries;
+}
 
 class MemberRun {
  public:
@@ -47,7 +82,7 @@ class MemberRun {
     grpc_.emplace(grpc::GrpcOptions(), &services_->observer());
     watch_->register_on(*grpc_);
     services_->register_all(*grpc_);
-    set_up_auth();
+    set_up();
     run_steps(*thread_, [this] { return step(); });
     // The store and the backend must be destroyed on their executor.
     tasks_.post([this] {
@@ -69,10 +104,11 @@ class MemberRun {
     config.initial_cluster = {{"one", {"http://one"}}};
     config.advertise_peer_urls = {"http://one"};
     config.wal_segment_bytes = 4096;
-    config.snapshot_count = 10;
+    config.snapshot_count = 20;
     config.quota_backend_bytes = 200'000;
     config.bcrypt_cost = auth::kMinBcryptCost;
     config.auditor = &audit_;
+    choose_settings(config);
     const auto open_engine = [this](const std::string& path) -> absl::StatusOr<std::unique_ptr<backend::Engine>> {
       CHECK(disk_.open(path, env::OpenMode::create_or_open).ok());
       return backend::make_memory_engine(std::make_shared<backend::MemoryImage>());
@@ -84,40 +120,38 @@ class MemberRun {
     member_->start({.ready = [this] { ready_ = true; }, .removed = [] {}});
   }
 
-  // Proposes the entries directly, because four runs of bcrypt would take longer than all the rest.
-  std::string propose(api::Command command, const google::protobuf::Message& request) {
-    std::string token;
-    member_->proposer().propose({.reply_on = &tasks_}, command, request.SerializeAsString(),
-                                [&](std::unique_ptr<apply::Result> result) {
-                                  CHECK(result->status.ok(), "{}", result->status.ToString());
-                                  token = result->as<pb::AuthenticateResponse>().token();
-                                });
-    tasks_.run();
-    return token;
-  }
-  template <class Request>
-  static Request parsed(const std::string& text) {
-    Request request;
-    CHECK(google::protobuf::TextFormat::ParseFromString(text, &request));
-    return request;
-  }
-  void set_up_auth() {
-    using enum api::Command;
-    static const std::string hash = absl::Base64Escape(*auth::hash_password("pw", auth::kMinBcryptCost, secrets_));
-    propose(put, parsed<pb::PutRequest>(fmt::format("key: 'secret' value: '{}'", kSecret)));
-    for (const char* name : {"root", "ann"}) {
-      propose(auth_user_add,
-              parsed<pb::AuthUserAddRequest>(fmt::format("name: '{}' hashedPassword: '{}'", name, hash)));
-      propose(auth_role_add, parsed<pb::AuthRoleAddRequest>(fmt::format("name: '{}'", name)));
-      propose(auth_user_grant_role, parsed<pb::AuthUserGrantRoleRequest>(fmt::format("user: '{0}' role: '{0}'", name)));
+  void choose_settings(cluster::MemberConfig& config) {
+    const uint8_t settings = input_.byte();
+    config.thresholds.sort_surplus_pairs = 1;
+    if ((settings & 1) != 0) config.thresholds.response_copied_bytes = config.thresholds.watch_response_bytes = 1;
+    if ((settings & 2) != 0) {
+      config.first_prefix_rules = "a/ limit=1kB";
+      config.read_prefix_rules = [rules = config.first_prefix_rules] { return rules; };
     }
-    propose(auth_role_grant_permission, parsed<pb::AuthRoleGrantPermissionRequest>(
-                                            "name: 'ann' perm {permType: READWRITE key: 'a' range_end: 'c'}"));
-    propose(auth_enable, pb::AuthEnableRequest());
-    tokens_ = {
-        propose(authenticate, parsed<pb::InternalAuthenticateRequest>("name: 'root' simple_token: 'aaaaaaaaaaaaaaaa'")),
-        propose(authenticate, parsed<pb::InternalAuthenticateRequest>("name: 'ann' simple_token: 'bbbbbbbbbbbbbbbb'")),
-        "", "aaaaaaaaaaaaaaab.1"};
+    if ((settings & 4) == 0) return;
+    config.maintains_database = true;
+    config.thresholds.scrub_pause_ms = 0;
+    const std::string progress = input_.bytes(input_.below(32));
+    std::string file;
+    wire::Writer(file).put_bytes(1, progress);
+    wire::Writer(file).put_uint64(2, crc32c(progress));
+    CHECK(disk_.create_directories(config.member_dir()).ok());
+    CHECK(env::replace_file(disk_, config.member_dir() + "/scrub", file).ok());
+  }
+
+  // Proposes the entries directly and in one batch, because bcrypt and Raft would take longer than all the rest.
+  void set_up() {
+    static const std::vector<Proposed> entries = first_entries();
+    for (const Proposed& entry : entries)
+      member_->proposer().propose({.reply_on = &tasks_}, entry.command, entry.request,
+                                  [this, &entry](std::unique_ptr<apply::Result> result) {
+                                    CHECK(result->status.ok(), "{}", result->status.ToString());
+                                    if (entry.command == api::Command::authenticate)
+                                      tokens_.push_back(result->as<pb::AuthenticateResponse>().token());
+                                  });
+    tasks_.run();
+    CHECK(tokens_.size() == 2);
+    tokens_.insert(tokens_.end(), {"", "aaaaaaaaaaaaaaab.1"});
     auth_revision_ = member_->permissions().revision();
   }
 
@@ -146,20 +180,14 @@ class MemberRun {
 
   void act() {
     const size_t action = input_.below(16);
-    if (action == 0) return pass(std::chrono::seconds(input_.below(8)));
-    if (action < 4 && !calls_.empty()) {
-      FuzzCall& earlier = *calls_[input_.below(calls_.size())].second;
-      if (action == 1) return earlier.call->cancel();
-      if (earlier.method.client_streaming()) earlier.call->send(input_.message(*earlier.method.input_type()));
-      return;
-    }
-    const grpc::MethodInfo& method = grpc_->method_at(input_.below(grpc_->method_count()));
-    if (method.service.starts_with("grpc.health")) return;
-    const size_t caller = action % tokens_.size();
-    root_changed_users_ = root_changed_users_ || (caller == 0 && method.service == "etcdserverpb.Auth");
+    if (action == 0) return pass_time(*thread_, clock_, std::chrono::seconds(input_.below(8)));
+    if (action < 4 && !calls_.empty()) return calls_[input_.below(calls_.size())].second->proceed(input_);
+    const std::string path = choose_path(input_);
+    const size_t caller = action % (action < 8 ? tokens_.size() : 2);  // mostly root or ann
+    root_changed_users_ = root_changed_users_ || (caller == 0 && path.starts_with("/etcdserverpb.Auth/"));
     FuzzCall& call =
-        *calls_.emplace_back(caller, std::make_unique<FuzzCall>(*grpc_, *thread_, method.path, tokens_[caller])).second;
-    call.call->send(input_.message(*call.method.input_type()));
+        *calls_.emplace_back(caller, std::make_unique<FuzzCall>(*grpc_, *thread_, path, tokens_[caller])).second;
+    call.call->send(action == 15 ? input_.bytes(input_.below(32)) : input_.message(*call.method.input_type()));
   }
 
   void check() const {

@@ -1,5 +1,6 @@
 // Gives the gRPC proxy and the client library odd responses from their cluster: well-formed messages with any content,
 // raw bytes, and errors, in any order. There must be no crash and no endless loop.
+#include <algorithm>
 #include <deque>
 
 #include "client/candidate.h"
@@ -9,6 +10,7 @@
 #include "test/client/fake_transport.h"
 #include "test/fuzz/fuzz_call.h"
 #include "test/fuzz/fuzz_input.h"
+#include "test/fuzz/fuzz_steps.h"
 
 namespace {
 
@@ -50,18 +52,22 @@ class ProxyRun {
 
   void act() {
     const size_t action = input_.below(16);
-    if (action == 0) return transport_.pass(std::chrono::milliseconds(20 * input_.byte()));
+    if (action == 0) {
+      const std::chrono::milliseconds time(20 * input_.byte());
+      pass_time(thread_, clock_, time);
+      return transport_.pass(time);
+    }
     if (action == 1) return use_library();
     if (action < 5) return start_call(action == 2 ? "token" : "");
-    if (action < 7 && !calls_.empty()) {
-      FuzzCall& earlier = *calls_[input_.below(calls_.size())];
-      if (!earlier.method.client_streaming()) return earlier.call->cancel();
-      return earlier.call->send(input_.message(*earlier.method.input_type()));
-    }
-    auto& waiting = transport_.servers["one"].calls;
+    if (action < 7 && !calls_.empty()) return calls_[input_.below(calls_.size())]->proceed(input_);
+    // The method comes first, so that an inserted call doesn't redirect the responses that follow.
+    const std::string path = choose_path(input_);
+    auto waiting = transport_.servers["one"].calls;
     std::erase_if(waiting, [](const auto& call) { return !call->open(); });
+    const auto is_other = [&](const auto& call) { return call->head.path != path; };
+    if (!std::ranges::all_of(waiting, is_other)) std::erase_if(waiting, is_other);
     if (waiting.empty()) return;
-    client::FakeCall& call = *waiting[input_.below(waiting.size())];
+    client::FakeCall& call = *waiting[waiting.size() - 1 - input_.below(waiting.size())];
     const auto& method = method_at(call.head.path);
     using enum EtcdError;
     constexpr EtcdError kErrors[] = {no_leader, invalid_auth_token, user_empty,       compacted, lease_not_found,
@@ -73,7 +79,7 @@ class ProxyRun {
   }
 
   void start_call(const std::string& token) {
-    const std::string& path = server_.method_at(input_.below(server_.method_count())).path;
+    const std::string path = choose_path(input_);
     FuzzCall& call = *calls_.emplace_back(std::make_unique<FuzzCall>(server_, thread_, path, token));
     call.call->send(input_.message(*call.method.input_type()));
   }
@@ -82,15 +88,21 @@ class ProxyRun {
   void use_library() {
     const size_t choice = input_.below(5);
     if (choice == 0) return client_.sync({}, [](const absl::Status&) {});
-    if (choice == 1)
-      return observers_.emplace_back(client_, watcher_, "a").next(leader_, std::nullopt, [](const absl::Status&) {});
+    if (choice == 1) return observe(observers_.emplace_back(client_, watcher_, "a"));
     candidates_.emplace_back(client_, watcher_,
                              client::Candidate::Request{static_cast<client::Candidate::Goal>(choice - 2), "a", 1},
                              client::CallOptions(), [](const absl::Status&) {});
   }
 
+  void observe(client::AsyncObserver& observer) {
+    observer.next(leader_, std::chrono::seconds(4), [this, &observer](const absl::Status& status) {
+      if (status.ok()) transport_.tasks.post([this, &observer] { observe(observer); });
+    });
+  }
+
   FuzzInput input_;
   const uint8_t settings_;
+  const bool logs_messages_ = settings_ >= 240;  // rarely, because it is slow
   env::NullMetrics metrics_;
   NullLogger log_;
   ManualClock clock_;
@@ -98,7 +110,7 @@ class ProxyRun {
   grpc::GrpcServer server_{{}};
   client::FakeTransport transport_;
   client::AsyncClient client_{transport_, options()};
-  const proxy::Upstream upstream_{client_, metrics_, log_, (settings_ & 4) != 0 ? "a" : "", (settings_ & 16) != 0};
+  const proxy::Upstream upstream_{client_, metrics_, log_, (settings_ & 4) != 0 ? "a" : "", logs_messages_};
   std::optional<client::Leasing> leasing_;
   std::optional<proxy::Forwarder> forwarder_;
   proxy::WatchProxy watches_{upstream_, server_};
