@@ -1,13 +1,14 @@
-# holdfast_fuzz(name SOURCES ... DEPENDS library...): a libFuzzer binary with HOLDFAST_FUZZ. Otherwise a unit test that
-# runs the corpus and mutations of it from a fixed seed.
+# holdfast_fuzz(name [MUTANTS count] SOURCES ... DEPENDS library...): a libFuzzer binary with HOLDFAST_FUZZ.
+# Otherwise a unit test that runs the corpus and mutations of it from a fixed seed.
 function(holdfast_fuzz name)
-  holdfast_app(${name} PROFILE test ${ARGN})
+  cmake_parse_arguments(FUZZ "" "MUTANTS" "" ${ARGN})
+  holdfast_app(${name} PROFILE test ${FUZZ_UNPARSED_ARGUMENTS})
   if(HOLDFAST_FUZZ)
     target_link_options(${name} PRIVATE -fsanitize=fuzzer)
     add_dependencies(fuzz_targets ${name})
   else()
     target_link_libraries(${name} PRIVATE replay_driver)
-    holdfast_command_test(${name} COMMAND ${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name} PARTS unit)
+    holdfast_command_test(${name} COMMAND ${name} ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name} ${FUZZ_MUTANTS} PARTS unit)
   endif()
 endfunction()
 
@@ -31,7 +32,7 @@ holdfast_fuzz(http2_fuzz SOURCES http2_fuzz.cc DEPENDS grpc)
 holdfast_fuzz(json_fuzz SOURCES json_fuzz.cc DEPENDS gateway)
 holdfast_fuzz(jwt_fuzz SOURCES jwt_fuzz.cc DEPENDS auth)
 holdfast_fuzz(lmdb_fuzz SOURCES lmdb_fuzz.cc DEPENDS backend os proto sim_disk)
-holdfast_fuzz(member_fuzz SOURCES member_fuzz.cc DEPENDS member rpc sim_disk)
+holdfast_fuzz(member_fuzz MUTANTS 1000 SOURCES member_fuzz.cc DEPENDS member rpc sim_disk)
 holdfast_fuzz(membership_fuzz SOURCES membership_fuzz.cc DEPENDS membership)
 holdfast_fuzz(status_fuzz SOURCES status_fuzz.cc DEPENDS startup server doctor)
 holdfast_fuzz(peer_stream_fuzz SOURCES peer_stream_fuzz.cc DEPENDS peer)
@@ -45,3 +46,7 @@ holdfast_fuzz(wal_fuzz SOURCES wal_fuzz.cc DEPENDS wal sim_disk)
 holdfast_fuzz(websocket_fuzz SOURCES websocket_fuzz.cc DEPENDS http)
 holdfast_fuzz(value_fuzz SOURCES value_fuzz.cc ${CMAKE_SOURCE_DIR}/apps/holdfastctl/kubernetes_object.cc
               DEPENDS monitor client)
+holdfast_fuzz(local_input_fuzz SOURCES local_input_fuzz.cc ${CMAKE_SOURCE_DIR}/apps/holdfastctl/kv_requests.cc
+              DEPENDS member cli client net os sim_disk)
+holdfast_fuzz(peer_port_fuzz MUTANTS 1000 SOURCES peer_port_fuzz.cc DEPENDS peer sim_disk)
+holdfast_fuzz(services_fuzz MUTANTS 1000 SOURCES services_fuzz.cc DEPENDS s3 startup sim_disk)

@@ -89,7 +89,8 @@ int main(int argc, char** argv) {
   for (const std::string& input : corpus) run(input);
   if (corpus.empty()) corpus.emplace_back("\1");
   holdfast::Random random(20261125);
-  for (int i = 0; i < kMutants; ++i) {
+  const int mutants = argc > 2 ? std::stoi(argv[2]) : kMutants;
+  for (int i = 0; i < mutants; ++i) {
     std::string input = corpus[random.below(corpus.size())];
     for (uint64_t n = 1 + random.below(8); n > 0; --n) mutate(input, corpus, random);
     run(input);
