@@ -8,6 +8,7 @@ import pathlib
 import re
 import struct
 import unittest
+import urllib.request
 
 import harness
 import rpc
@@ -254,7 +255,10 @@ class Members(MonitorCase):
         cluster = self.new_cluster(1, "--traffic-metrics=always")
         rules = pathlib.Path(cluster.folder, "rules")
         rules.write_text("/tenant/ limit=1MB")
-        member = cluster.members[0].start(f"--prefix-quotas-file={rules}").wait_ready()
+        port, = harness.free_ports(1)
+        member = cluster.members[0].start(f"--prefix-quotas-file={rules}", f"--listen-metrics-urls=http://127.0.0.1:{port}").wait_ready()
+        with urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{port}/metrics", headers={"holdfast-proxied": "true"})) as page:
+            self.assertNotIn(b"/tenant/", page.read())
         proxy = Proxy(member.url)
         self.addCleanup(proxy.stop)
         self.assertIn(b"/tenant/", fetch(member.client_port, "/metrics")[1])

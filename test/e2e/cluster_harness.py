@@ -136,6 +136,10 @@ class Member:
             raise AssertionError(f"{self.name}: etcdctl {arguments}: {result.stderr}\n{self.log()}")
         return result
 
+    def etcdctl_error(self, *arguments):
+        """Returns the error message, or "". Unlike check=False alone, it waits long for the server's response."""
+        return self.etcdctl("--dial-timeout=30s", *arguments, check=False, timeout="30s").stderr
+
     def etcdctl_when_healthy(self, *arguments):
         """Repeats the command until it succeeds, and returns its output. A cluster refuses changes of its members until
         its connections are five seconds old (CLU-04)."""

@@ -36,8 +36,8 @@ class Load:
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class Membership(unittest.TestCase):
-    def start(self, count):
-        cluster = Cluster(*[harness.HOLDFAST] * count).start()
+    def start(self, count, *flags):
+        cluster = Cluster(*[harness.HOLDFAST] * count, flags=flags).start()
         self.addCleanup(cluster.close)
         return cluster
 
@@ -52,7 +52,7 @@ class Membership(unittest.TestCase):
 
         def try_it():
             end[:] = [by.etcdctl("member", "add", member.name, f"--peer-urls={member.peer_url}", *more,
-                                 check=False)]
+                                 "--dial-timeout=30s", check=False, timeout="30s")]
             return "unhealthy cluster" not in end[0].stderr
         harness_wait(try_it, 20, lambda: end[0].stderr)
         if check:
@@ -73,25 +73,25 @@ class Membership(unittest.TestCase):
         self.assertIn("too many learner members in cluster",
                       self.add(first, Member(cluster, "x", harness.HOLDFAST), "--learner", check=False).stderr)
         self.assertIn("can only promote a learner member which is in sync with leader",
-                      first.etcdctl("member", "promote", self.id_of(first, learner), check=False).stderr)
+                      first.etcdctl_error("member", "promote", self.id_of(first, learner)))
         learner.start(state="existing")
         harness_wait(lambda: learner.etcdctl("endpoint", "status", check=False).returncode == 0, 20,
                      learner.log, learner)
         harness_wait(lambda: learner.status().get("isLearner", False), 20, learner.log)
         load = Load(first, second)
         self.addCleanup(load.end)
-        self.assertIn("rpc not supported for learner", learner.etcdctl("put", "a", "b", check=False).stderr)
+        self.assertIn("rpc not supported for learner", learner.etcdctl_error("put", "a", "b"))
         # Through a follower, which forwards the request.
         def promote():
             follower = next(m for m in (first, second) if not m.leads())
-            result = follower.etcdctl("member", "promote", self.id_of(first, learner), check=False)
-            return result.returncode == 0
+            follower.etcdctl_error("member", "promote", self.id_of(first, learner))
+            return "true" not in first.etcdctl("member", "list").stdout  # the column "is learner"
         harness_wait(promote, 20, learner.log)
-        self.assertIn("can only promote a learner member",
-                      first.etcdctl("member", "promote", self.id_of(first, learner), check=False).stderr)
+        self.assertIn("can only promote a learner member\n",
+                      first.etcdctl_error("member", "promote", self.id_of(first, learner)))
         learner.wait_ready().put("by", "a voter")
+        harness_wait(lambda: load.acknowledged, 60, first.log)
         acknowledged = load.end()
-        self.assertGreater(len(acknowledged), 0)
         cluster.assert_equal_hashes(self)
         for number in acknowledged:
             self.assertEqual(learner.get(f"load-{number}"), str(number))
@@ -107,7 +107,7 @@ class Membership(unittest.TestCase):
         rest[0].put("after", "removal")
         self.assertEqual(rest[1].get("after"), "removal")
         # An id can't be used again. With its old data the member can't return (CLU-07).
-        self.assertIn("member not found", rest[0].etcdctl("member", "remove", gone, check=False).stderr)
+        self.assertIn("member not found", rest[0].etcdctl_error("member", "remove", gone))
         leader.start()
         self.assertEqual(leader.process.wait(30), 0, leader.log())
 
@@ -130,7 +130,7 @@ class Membership(unittest.TestCase):
         lost.start()
         self.assertNotEqual(lost.process.wait(20), 0)
         self.assertRegex(lost.log(), f"member {old} has already been bootstrapped")
-        rest[0].etcdctl("member", "remove", old)
+        rest[0].etcdctl_when_healthy("member", "remove", old)
         self.add(rest[0], lost)
         # The flags must contain the current members.
         cluster.members.append(Member(cluster, "stranger", harness.HOLDFAST))
@@ -154,10 +154,9 @@ class Membership(unittest.TestCase):
         follower.start().wait_ready()
         leader.put("k", "v")
         self.assertEqual(follower.get("k"), "v")
-        taken = leader.etcdctl("member", "update", leader.hex_id(), f"--peer-urls={follower.peer_url}", check=False)
-        self.assertIn("Peer URLs already exists", taken.stderr)
-        self.assertIn("member not found", leader.etcdctl("member", "update", "1234", "--peer-urls=http://127.0.0.1:1",
-                                                         check=False).stderr)
+        taken = leader.etcdctl_error("member", "update", leader.hex_id(), f"--peer-urls={follower.peer_url}")
+        self.assertIn("Peer URLs already exists", taken)
+        self.assertIn("member not found", leader.etcdctl_error("member", "update", "1234", "--peer-urls=http://127.0.0.1:1"))
 
     # OPS-07: more members may be down than up; changes that would make this worse are rejected.
     def test_the_quorum_is_protected(self):
@@ -166,21 +165,21 @@ class Membership(unittest.TestCase):
         up = [m for m in cluster.members if m is not down]
         down.stop()
         fresh = Member(cluster, "fresh", harness.HOLDFAST)
-        refused = up[0].etcdctl("member", "add", fresh.name, f"--peer-urls={fresh.peer_url}", check=False)
-        self.assertIn("unhealthy cluster", refused.stderr)
-        refused = up[0].etcdctl("member", "remove", up[1].hex_id(), check=False)
-        self.assertIn("unhealthy cluster", refused.stderr)
+        refused = up[0].etcdctl_error("member", "add", fresh.name, f"--peer-urls={fresh.peer_url}")
+        self.assertIn("unhealthy cluster", refused)
+        refused = up[0].etcdctl_error("member", "remove", up[1].hex_id())
+        self.assertIn("unhealthy cluster", refused)
 
     # MNT-09 OPS-11
     def test_leadership_moves_on_request_and_at_shutdown(self):
-        cluster = self.start(3)
+        cluster = self.start(3, "--election-timeout=3000")  # another election would change the term
         leader, (first, second) = cluster.leader(), cluster.followers()
         endpoints = ",".join(m.url for m in cluster.members)
         moved = leader.etcdctl("--endpoints", endpoints, "move-leader", first.hex_id())
         self.assertIn("Leadership transferred", moved.stdout)
         self.assertTrue(first.leads())
         self.assertIn("bad leader transferee",
-                      leader.etcdctl("--endpoints", endpoints, "move-leader", "1234", check=False).stderr)
+                      leader.etcdctl_error("--endpoints", endpoints, "move-leader", "1234"))
         term = first.status()["raftTerm"]
         first.stop()
         self.assertTrue(first.has_said("leadership transfer finished"), first.log())

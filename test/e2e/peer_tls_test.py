@@ -43,7 +43,7 @@ class PeerTls(unittest.TestCase):
             return False
 
     def test_replicates_and_fails_over(self):
-        cluster = self.start(*[harness.HOLDFAST] * 3)
+        cluster = self.start(*[harness.HOLDFAST] * 3, flags=[*self.flags, "--election-timeout=3000"])
         leader = cluster.leader()
         leader.etcdctl("put", "k", stdin="x" * 500_000)
         self.assertEqual([len(m.get("k")) for m in cluster.members], [500_000] * 3)
@@ -72,6 +72,7 @@ class PeerTls(unittest.TestCase):
         context.load_cert_chain(*certificate)
         context.minimum_version = context.maximum_version = version
         context.set_ciphers(ciphers)
+        flags += ("--election-timeout=30000",)  # it also limits the handshake
         cluster = Cluster(harness.HOLDFAST, harness.HOLDFAST, flags=[*self.flags, *flags], peer_scheme="https")
         with contextlib.closing(cluster), socket.create_server(("127.0.0.1", cluster.members[1].peer_port)) as listener:
             listener.settimeout(60)
