@@ -65,6 +65,10 @@ std::shared_ptr<tls::CredentialLoader> LoadedTls::add(tls::CredentialFiles files
   return loader;
 }
 
+void LoadedTls::reload() const {
+  for (const Entry& entry : entries_) entry.loader->load().IgnoreError();
+}
+
 LoadedTls::State LoadedTls::state() const {
   State state;
   std::set<const tls::CredentialLoader*> counted;

@@ -40,6 +40,7 @@ class LoadedTls {
     std::map<std::string, tls::Validity> validities;  // of the certificate whose expiry will break handshakes
   };
   State state() const;
+  void reload() const;  // the loaders log any errors
   // `metrics` must be a new registry for each scrape.
   void export_to(env::Metrics& metrics) const;
 

@@ -307,9 +307,9 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   config::warn_if_unoptimized(*log);
   log->info("started gRPC proxy", {{"address", settings.listen_address}});
   os::notify_systemd("READY=1");
-  // Reloads the TLS files, so that a revocation ends open connections even if no new one arrives.
+  // A revocation must end open connections even if no new one arrives.
   constexpr timespec kReloadInterval{.tv_sec = 5};
-  while (sigtimedwait(&signals, nullptr, &kReloadInterval) < 0) loaded_tls.state();
+  while (sigtimedwait(&signals, nullptr, &kReloadInterval) < 0) loaded_tls.reload();
   log->info("stop listening gRPC proxy client requests", {{"address", settings.listen_address}});
 }
 
