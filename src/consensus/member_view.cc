@@ -45,9 +45,17 @@ void BackendOperations::defragment(env::Executor& reply_on, Done done) {
     // Shared because the backend's callback must be copyable; called once.
     auto shared = std::make_shared<Done>(std::move(done));
     // Otherwise it would copy the history that a watcher has retained.
-    after_compactions(member_, apply_, member_.store()->request_space(apply_.now()), [this, &reply_on, shared] {
-      backend_->defragment(
-          [&reply_on, shared](const absl::Status& status) { reply_on.post([shared, status] { (*shared)(status); }); });
+    const mvcc::SpaceWait wait = member_.store()->request_space(mvcc::SpaceIn::database, apply_.now());
+    after_compactions(member_, apply_, wait, [this, &reply_on, shared, wait] {
+      // It runs even then, because the compaction may be waiting for disk space.
+      const bool is_stalled = member_.store()->compaction_progress(mvcc::SpaceIn::database).freed < wait.target;
+      backend_->defragment([&reply_on, shared, is_stalled](absl::Status status) {
+        if (is_stalled)
+          status.Update(
+              absl::AbortedError("etcdserver: defragmented, but a stalled compaction still holds space; defragment "
+                                 "again after it has finished"));
+        reply_on.post([shared, status] { (*shared)(status); });
+      });
     });
   });
 }

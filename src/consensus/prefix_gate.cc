@@ -335,8 +335,9 @@ PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind
 // A watcher of another prefix may be delaying the compaction that frees this one.
 [[gnu::noinline]] bool PrefixGate::waits_for_compaction(Proposal& proposal) {
   if (compaction_progress_.freed >= compacted_) return false;
-  if (!proposal.space_wait) proposal.space_wait = parts_.store()->request_space(now_);
-  return !proposal.space_wait->is_over(compaction_progress_, now_);
+  if (!proposal.space_wait) proposal.space_wait = parts_.store()->request_space(mvcc::SpaceIn::index, now_);
+  return now_ - proposal.space_wait->began < mvcc::SpaceWait::kWriteWaitMax &&
+         !proposal.space_wait->is_over(compaction_progress_, now_);
 }
 
 void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {

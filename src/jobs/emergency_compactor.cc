@@ -84,7 +84,7 @@ void EmergencyCompactor::run() {
   if (!is_full || parts_.member.leader() != parts_.member.member_id()) return;
   const std::shared_ptr<mvcc::Store> store = parts_.member.store();
   if (!is_used_by_kubernetes(store->index())) return;
-  store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  store->expedite_compactions(mvcc::CompactionUrgency::critical);
   if (is_busy_ || store->is_compacting()) return run_after(kStepInterval);
   if (parts_.executor.now() < statuses_expire_) return decide();
   is_busy_ = true;

@@ -49,8 +49,7 @@ void SpaceMonitor::run() {
   stops_puts_ = disk_full && (stops_puts_ || has_alarm());
   parts_.publish(disk_full, stops_puts_);
   warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
-  if (disk_full || warned_percent_ > 0)
-    parts_.member.store()->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  expedite_compactions(used, disk_full);
   if (busy_ || !parts_.member.leader()) return;
   const bool alarm = has_alarm();
   if (!disk_full) {
@@ -67,6 +66,22 @@ void SpaceMonitor::run() {
       if (!stopped() && disk_was_full_) decide_about_full_disk(statuses);
     });
   }
+}
+
+// A compaction that waits for slow clients must free its space before the alarm, not after it.
+void SpaceMonitor::expedite_compactions(double used, bool disk_full) {
+  constexpr double kCriticalPartOfQuota = 0.9;
+  constexpr uint64_t kDiskMarginFactor = 4;
+  const auto is_almost_low = [this](const std::string& directory) {
+    const absl::StatusOr<env::DiskSpace> space = parts_.files.disk_space(directory);
+    return space.ok() && space->available_bytes < kDiskMarginFactor * space->low_bytes();
+  };
+  const std::shared_ptr<mvcc::Store> store = parts_.member.store();
+  if (!store->is_compacting()) return;
+  if (disk_full || used >= kCriticalPartOfQuota || std::ranges::any_of(options_.directories, is_almost_low))
+    store->expedite_compactions(mvcc::CompactionUrgency::critical);
+  else if (warned_percent_ > 0)
+    store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
 }
 
 // Each member publishes its own state before it queries the others, so two of them can't both count on the other.

@@ -66,6 +66,7 @@ class SpaceMonitor : public PeriodicJob {
   double used_part_of_quota() const;
   void warn_about_quota(double used);
   bool is_disk_full();
+  void expedite_compactions(double used, bool disk_full);
   void decide_about_full_disk(const cluster::MemberStatuses& statuses);
   void raise();
   void step_down();

@@ -19,6 +19,7 @@ constexpr env::Duration kReaderPoll = std::chrono::milliseconds(1);
 constexpr env::Duration kPinPoll = std::chrono::milliseconds(50);
 // The same for corrupt pages, until the database is replaced.
 constexpr env::Duration kCorruptionPoll = std::chrono::seconds(5);
+constexpr env::Duration kSleepSlice = std::chrono::milliseconds(250);
 // A wait for pins is logged after this time.
 constexpr env::Duration kLongWait = std::chrono::seconds(1);
 // Number of index steps in one task, so that the executor can run other tasks in between.
@@ -151,10 +152,10 @@ void Compactor::start_next() {
   if (!running_ && snapshot_requested_ && !core_.backend.disk_full()) extend_snapshot();
 }
 
-// Watchers and pins share one total.
-CompactionDelay::Allowance Compactor::allowance() {
-  if (core_.backend.disk_full()) core_.delay.raise(CompactionUrgency::needs_space, Revision(jobs_.front()->at));
-  return core_.delay.for_response(Revision(core_.finished));
+// No peer can repair a corrupt record that only this member retains, and it would fail each snapshot.
+void Compactor::expedite_if_storage_fails() {
+  if (core_.backend.disk_full() || !core_.backend.corruption().empty())
+    core_.delay.raise(CompactionUrgency::critical, Revision(jobs_.front()->at));
 }
 
 void Compactor::report_progress() { core_.compaction_advanced_at = core_.environment.background.now(); }
@@ -162,7 +163,8 @@ void Compactor::report_progress() { core_.compaction_advanced_at = core_.environ
 bool Compactor::waits_for_watchers(const CompactionJob& job) {
   if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
   const env::Duration waited = core_.environment.background.now() - job.requested;
-  if (waited >= allowance().total) {
+  expedite_if_storage_fails();
+  if (waited >= core_.delay.for_watcher(Revision(job.at)).total) {
     core_.options.compaction_delay_ms.count_action();
     return false;
   }
@@ -241,8 +243,9 @@ void Compactor::wait_for_readers() {
   if (!core_.gate.old_side_is_empty()) return core_.post_step_after(kReaderPoll, &Compactor::wait_for_readers);
   const CompactionJob& job = *jobs_.front();
   const env::Instant now = core_.environment.background.now();
-  const Pins::CompactionClearance clearance =
-      core_.pins.clear_below(Revision(job.at), now - job.requested, now, allowance(), core_.options);
+  expedite_if_storage_fails();
+  const Pins::CompactionClearance clearance = core_.pins.clear_below(
+      Revision(job.at), now - job.requested, now, core_.delay.for_response(Revision(job.at)), core_.options);
   if (clearance == Pins::CompactionClearance::waiting) {
     report_long_wait(now - began_, "clients that haven't read large answers");
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
@@ -331,8 +334,16 @@ bool Compactor::agrees_with_index() const {
 }
 
 void Compactor::sleep_then_walk() {
-  const bool is_awaited = core_.delay.has_urgency(CompactionUrgency::blocks_request, Revision(core_.finished));
-  core_.post_step_after(is_awaited ? env::Duration::zero() : core_.options.compaction_sleep_interval, &Compactor::walk);
+  sleep_left_ = core_.options.compaction_sleep_interval;
+  continue_sleep();
+}
+
+// Sleeps in slices, so that a request can end a long --compaction-sleep-interval.
+void Compactor::continue_sleep() {
+  if (core_.delay.has_urgency(CompactionUrgency::blocks_request, Revision(jobs_.front()->at))) sleep_left_ = {};
+  const env::Duration slice = std::min(sleep_left_, kSleepSlice);
+  sleep_left_ -= slice;
+  core_.post_step_after(slice, sleep_left_ > env::Duration::zero() ? &Compactor::continue_sleep : &Compactor::walk);
 }
 
 void Compactor::finish() {

@@ -22,7 +22,6 @@
 #include "backend/backend.h"
 #include "base/task.h"
 #include "env/clock.h"
-#include "mvcc/compaction_delay.h"
 #include "mvcc/key_value.h"
 
 namespace holdfast::mvcc {
@@ -79,7 +78,7 @@ class Compactor {
     int64_t kept_before = 0, kept_at = 0;  // records before and at the compaction's revision
   };
   void start_next();
-  CompactionDelay::Allowance allowance();
+  void expedite_if_storage_fails();
   void report_progress();
   bool waits_for_watchers(const CompactionJob& job);
   void poll_watchers();
@@ -91,6 +90,7 @@ class Compactor {
   void begin_walk();
   void walk();
   void sleep_then_walk();
+  void continue_sleep();
   void finish();
   void extend_snapshot();
   void on_snapshot_extended();
@@ -108,7 +108,7 @@ class Compactor {
   // State of the running job.
   env::Instant began_, step_began_;
   bool wait_reported_ = false;
-  env::Duration longest_pause_{};
+  env::Duration longest_pause_{}, sleep_left_{};
   std::string index_position_;
   std::vector<RevisionPair> removed_;
   Progress progress_;

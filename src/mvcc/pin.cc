@@ -218,7 +218,8 @@ Pins::CompactionClearance Pins::clear_below(Revision at, env::Duration waited, e
       options.compaction_delay_ms.count_action();
       pin->revoke();
       for (const auto& response : pin->responses()) response->discard();
-      if (pin->partly_saved_ && waited < allowance.total) return CompactionClearance::saving;
+      if (pin->partly_saved_ && waited < std::chrono::milliseconds(options.compaction_delay_ms.value))
+        return CompactionClearance::saving;
     }
   }
   return clearance;

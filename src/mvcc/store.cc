@@ -166,12 +166,14 @@ ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
 ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }
 void Store::retain(std::weak_ptr<const std::atomic<Revision>> oldest) { core_->pins.retain(std::move(oldest)); }
 CompactionDelay::Allowance Store::watcher_allowance() const {
-  return core_->delay.for_watcher(Revision(core_->retained));
+  return core_->delay.for_watcher(Revision(core_->retained + 1));
 }
 void Store::expedite_compactions(CompactionUrgency urgency) { core_->delay.raise(urgency, compacted_revision()); }
-SpaceWait Store::request_space(env::Instant now) {
+SpaceWait Store::request_space(SpaceIn where, env::Instant now) {
   const SpaceWait wait{compacted_revision(), now};
-  core_->delay.raise(CompactionUrgency::blocks_request, wait.target);
+  core_->delay.raise(CompactionUrgency::critical, wait.target);
+  // The last compaction frees the index before its deletions begin.
+  core_->delay.raise(CompactionUrgency::blocks_request, where == SpaceIn::index ? wait.target - 1 : wait.target);
   return wait;
 }
 CompactionProgress Store::compaction_progress(SpaceIn where) const {

@@ -297,7 +297,7 @@ class Store {
   // Shortens that allowance for the compactions that have been requested so far.
   void expedite_compactions(CompactionUrgency urgency);
   // Expedites the pending compactions for a request that needs their space.
-  SpaceWait request_space(env::Instant now);
+  SpaceWait request_space(SpaceIn where, env::Instant now);
   CompactionProgress compaction_progress(SpaceIn where) const;
   Revision current_revision() const;    // revision of the last finished write transaction; 1 for a new store
   Revision compacted_revision() const;  // -1: never compacted

@@ -176,7 +176,8 @@ TEST_F(UnreadResponseWithLittleMemory, ReturnsWhatItHasSavedInVain) {
   }();
   delete_and_compact();
   EXPECT_GT(memory.held(), 0);
-  wait(kPinIdleMax * 3 / 2);
+  store->expedite_compactions(mvcc::CompactionUrgency::critical);
+  wait(std::chrono::seconds(5));
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(read_whole(*std::exchange(small, {})).ok());
   EXPECT_EQ(memory.held(), 0);
@@ -220,7 +221,7 @@ TEST_F(UnreadResponseWithMemory, IsNotSavedWithoutALostRecord) {
                                    std::string(backend->view().get({10, 0}).value())};
   lose_record({10, 0});
   delete_and_compact();
-  EXPECT_EQ(read_whole(*pairs).status(), backend::corrupt_read_error());
+  EXPECT_TRUE(absl::IsUnavailable(read_whole(*pairs).status()));
   pairs.reset();
   wait(std::chrono::seconds(5));
   EXPECT_FALSE(compacted) << "without its tombstone, a repair of the record would revive the key";
@@ -259,9 +260,12 @@ TEST_F(UnreadResponse, DelaysACompactionOnlyForALimitedTime) {
   EXPECT_TRUE(compacted);
 }
 
-TEST_F(UnreadResponse, IsGivenUpWhenSpaceIsNeeded) {
+TEST_F(UnreadResponse, IsGivenUpWhenSpaceRunsOut) {
   delete_and_compact();
   store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  wait(std::chrono::seconds(5));
+  EXPECT_FALSE(compacted);
+  store->expedite_compactions(mvcc::CompactionUrgency::critical);
   wait(std::chrono::seconds(1));
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
@@ -271,7 +275,7 @@ TEST_F(UnreadResponseWithMemory, IsSavedEvenIfAWatcherHasUsedUpTheDelay) {
   const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
   store->retain(watcher);
   delete_and_compact();
-  store->expedite_compactions(mvcc::CompactionUrgency::needs_space);
+  store->expedite_compactions(mvcc::CompactionUrgency::critical);
   wait(std::chrono::seconds(1));
   EXPECT_TRUE(compacted);
   EXPECT_TRUE(read_whole(*pairs).ok());

@@ -97,6 +97,19 @@ TEST_F(SpaceMonitorTest, WarnsFrom80PercentOn) {
   EXPECT_THAT(w_.log.lines()[0], testing::HasSubstr("used-percent=81"));
 }
 
+TEST_F(SpaceMonitorTest, EndsTheRetentionForWatchersBeforeTheDiskIsFull) {
+  const std::shared_ptr<mvcc::Store> store = w_.member.store();
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(0));
+  store->retain(watcher);
+  ASSERT_TRUE(store->compact(store->current_revision(), {}).ok());
+  start();
+  EXPECT_GT(store->watcher_allowance().total, mvcc::CompactionDelay::kUrgentDelay);
+  disk_.space.available_bytes = 3 * disk_.space.low_bytes();
+  w_.world.pass(seconds(1));
+  EXPECT_TRUE(!store->is_compacting() || store->watcher_allowance().total == mvcc::CompactionDelay::kUrgentDelay);
+  EXPECT_FALSE(has_alarm());
+}
+
 TEST_F(SpaceMonitorTest, ClearsItsAlarmWhenThereIsSpaceAgain) {
   raise();
   w_.member.size = kQuota;

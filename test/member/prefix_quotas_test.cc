@@ -41,7 +41,7 @@ class Prefixes : public testing::Test {
   void compact_slowly() {
     w.config.paces_compaction = false;
     w.config.compaction_batch_limit = 1;
-    w.config.compaction_sleep_interval = 1s;
+    w.config.compaction_sleep_interval = 1h;
   }
   std::string in_order() {
     w.run_for(6s);
@@ -108,15 +108,7 @@ TEST_F(Prefixes, ALongEarlierCompactionCausesNoRefusal) {
   outcomes();
   put("/t/k", 1000);
   EXPECT_EQ(outcomes(), "+");
-}
-
-TEST(SpaceWait, LastsAsLongAsTheCompactionAdvances) {
-  const env::Instant began = env::Instant() + 1h;
-  const mvcc::SpaceWait wait{Revision(9), began};
-  EXPECT_FALSE(wait.is_over({Revision(5), {}}, began + 1s));
-  EXPECT_FALSE(wait.is_over({Revision(5), began + 59s}, began + 60s));
-  EXPECT_TRUE(wait.is_over({Revision(5), began + 50s}, began + 60s));
-  EXPECT_TRUE(wait.is_over({Revision(9), began}, began));
+  EXPECT_TRUE(w.member->info().store()->is_compacting()) << "the last one keeps its pauses";
 }
 
 TEST_F(Prefixes, AWriteThatCannotFitDoesNotExpediteACompaction) {
@@ -140,7 +132,7 @@ TEST_F(Prefixes, FrequentCompactionsThatAreBlockedDontPostponeARefusal) {
   compact();
   w.run_for(200ms);
   put("/t/new", 1000);
-  for (int i = 0; i < 15; ++i, w.run_for(200ms)) {
+  for (int i = 0; i < 25; ++i, w.run_for(200ms)) {
     if (i == 5) {
       EXPECT_EQ(std::ranges::count(responses, '-'), 0);
     }
@@ -166,6 +158,20 @@ TEST_F(Prefixes, ADefragmentationDoesNotCopyWhatAWatcherRetains) {
   });
   outcomes();
   EXPECT_EQ(was_compacting, false);
+}
+
+TEST_F(Prefixes, ADefragmentationReportsAStalledCompaction) {
+  boot("");
+  put("k", 1000, 3);
+  outcomes();
+  const mvcc::ReadTxn blocks_compactions = w.member->info().store()->read();
+  compact();
+  outcomes();
+  absl::Status status;
+  w.member->v3().defragment(w.context(), limits::kOwnRequest,
+                            [&](const absl::StatusOr<std::string>& response) { status = response.status(); });
+  w.run_for(2 * mvcc::SpaceWait::kTimeout);
+  EXPECT_TRUE(absl::IsAborted(status)) << status;
 }
 
 TEST_F(Prefixes, AFullPrefixRefusesGrowthThenUpdatesThenDeletions) {

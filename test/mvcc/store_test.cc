@@ -405,6 +405,35 @@ TEST_F(StoreTest, HashWithoutLiveKeysIsTheSameDuringACompaction) {
   EXPECT_EQ(store->hash_kv(Revision(0))->hash, during);
 }
 
+TEST_F(StoreTest, CorruptionEndsTheRetentionForWatchers) {
+  const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
+  store->retain(watcher);
+  put("a", "1");
+  ASSERT_TRUE(store->compact(put("a", "2"), {}).ok());
+  backend->entry_boundary();
+  for (int i = 0; i < 10; ++i) pass(std::chrono::seconds(1));
+  ASSERT_TRUE(store->is_compacting());
+  backend->view().report_corruption("a retained record").IgnoreError();
+  for (int i = 0; i < 10; ++i) pass(std::chrono::seconds(1));
+  EXPECT_FALSE(store->is_compacting());
+}
+
+TEST_F(StoreTest, ASpaceWaitLastsAsLongAsTheCompactionAdvances) {
+  close();
+  options.paces_compaction = false;
+  options.compaction_batch_limit = 1;
+  options.compaction_sleep_interval = SpaceWait::kTimeout / 2;  // stands for a slow disk
+  open();
+  for (int i = 0; i < 10; ++i) put("a", "v");
+  const SpaceWait wait{store->current_revision(), background.now()};
+  ASSERT_TRUE(store->compact(wait.target, {}).ok());
+  backend->entry_boundary();
+  while (!wait.is_over(store->compaction_progress(SpaceIn::database), background.now()))
+    pass(std::chrono::milliseconds(50));
+  EXPECT_FALSE(store->is_compacting());
+  EXPECT_GT(background.now() - wait.began, 2 * SpaceWait::kTimeout);
+}
+
 TEST_F(StoreTest, CompactionHashEqualsHashBeforeCompaction) {  // MNT-07; etcd's TestCompactionHash
   auto pick = [](int64_t i) -> std::string {
     if (i % 142 == 30) return "zenek";
