@@ -16,7 +16,7 @@ namespace {
 
 using backend::Bucket;
 
-// Leaves headroom for more revisions than a cluster can ever add.
+// Leaves headroom for more revisions, and more versions of a key, than a cluster can ever add.
 constexpr int64_t kRevisionMax = INT64_MAX / 4 * 3;
 
 // Checks the records of one database, which must come in the order of their keys.
@@ -68,7 +68,7 @@ class RecordCheck {
     backend::RevisionKey id;
     mvcc::KeyValueView pair;
     return mvcc::decode_record(key, value, id, pair) && id.revision.main < kRevisionMax &&
-           std::exchange(last_, id.revision) < id.revision;
+           pair.version < kRevisionMax && std::exchange(last_, id.revision) < id.revision;
   }
 
   backend::RevisionPair last_{-1, 0};
