@@ -47,15 +47,13 @@ void BackendOperations::defragment(env::Executor& reply_on, Done done) {
     // Otherwise it would copy the history that a watcher has retained.
     const mvcc::SpaceWait wait = member_.store()->request_space(mvcc::SpaceIn::database, apply_.now());
     after_compactions(member_, apply_, wait, [this, &reply_on, shared, wait] {
-      // It runs even then, because the compaction may be waiting for disk space.
-      const bool is_stalled = member_.store()->compaction_progress(mvcc::SpaceIn::database).freed < wait.target;
-      backend_->defragment([&reply_on, shared, is_stalled](absl::Status status) {
-        if (is_stalled)
-          status.Update(
-              absl::AbortedError("etcdserver: defragmented, but a stalled compaction still holds space; defragment "
-                                 "again after it has finished"));
+      const auto respond = [&reply_on, shared](const absl::Status& status) {
         reply_on.post([shared, status] { (*shared)(status); });
-      });
+      };
+      if (member_.store()->compaction_progress(mvcc::SpaceIn::database).freed < wait.target)
+        return respond(absl::AbortedError(
+            "etcdserver: a compaction has stalled; check the disk and the server log, then defragment again"));
+      backend_->defragment(respond);
     });
   });
 }

@@ -140,11 +140,12 @@ void Compactor::start_next() {
       if (done) done();
       continue;
     }
-    const CompactionJob& job = *jobs_.front();
+    CompactionJob& job = *jobs_.front();
     if (waits_for_watchers(job)) break;
     core_.retained.store(job.at, std::memory_order_seq_cst);
     running_ = true;
     began_ = core_.environment.background.now();
+    if (job.has_waited) job.requested = began_;  // pins need their own time, to be saved
     longest_pause_ = {};
     deleted_ = 0;
     turn_gate();
@@ -160,7 +161,7 @@ void Compactor::expedite_if_storage_fails() {
 
 void Compactor::report_progress() { core_.compaction_advanced_at = core_.environment.background.now(); }
 
-bool Compactor::waits_for_watchers(const CompactionJob& job) {
+bool Compactor::waits_for_watchers(CompactionJob& job) {
   if (job.at <= core_.retained.load() || !core_.pins.retains_below(Revision(job.at))) return false;
   const env::Duration waited = core_.environment.background.now() - job.requested;
   expedite_if_storage_fails();
@@ -171,7 +172,7 @@ bool Compactor::waits_for_watchers(const CompactionJob& job) {
   coverage_probe<"mvcc.compaction_waits_for_watchers">();
   report_long_wait(waited, "watchers that are behind");
   if (!std::exchange(polls_watchers_, true)) core_.post_step_after(kPinPoll, &Compactor::poll_watchers);
-  return true;
+  return job.has_waited = true;
 }
 
 void Compactor::poll_watchers() {

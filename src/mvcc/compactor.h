@@ -43,6 +43,7 @@ struct CompactionJob {
   Task done;
   bool durable = false;  // `at` is on disk as the scheduled revision, so the job may start
   env::Instant requested;
+  bool has_waited = false;  // for watchers
 };
 
 // All methods run on the bulk executor, with StoreCore's step mutex held.
@@ -80,7 +81,7 @@ class Compactor {
   void start_next();
   void expedite_if_storage_fails();
   void report_progress();
-  bool waits_for_watchers(const CompactionJob& job);
+  bool waits_for_watchers(CompactionJob& job);
   void poll_watchers();
   void report_long_wait(env::Duration waited, std::string_view whom);
   bool agrees_with_index() const;

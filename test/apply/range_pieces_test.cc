@@ -154,6 +154,10 @@ TEST_F(UnreadResponseWithMemory, IsSavedByACompaction) {
 
 struct UnreadResponseWithLittleMemory : UnreadResponse {
   UnreadResponseWithLittleMemory() : UnreadResponse(4 * (3 * kDefaultPieceBytes)) {}
+  std::unique_ptr<Pieces> select_one_key() {
+    mvcc::ReadTxn txn = store->read();
+    return std::move(select_pairs(txn, {.key = "k1"}, 2, nullptr)->pairs);
+  }
 };
 
 TEST_F(UnreadResponseWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
@@ -170,10 +174,7 @@ TEST_F(UnreadResponseWithLittleMemory, SavesOnlyWhatCompactionsDelete) {
 }
 
 TEST_F(UnreadResponseWithLittleMemory, ReturnsWhatItHasSavedInVain) {
-  std::unique_ptr<Pieces> small = [&] {
-    mvcc::ReadTxn txn = store->read();
-    return std::move(select_pairs(txn, {.key = "k1"}, 2, nullptr)->pairs);
-  }();
+  std::unique_ptr<Pieces> small = select_one_key();
   delete_and_compact();
   EXPECT_GT(memory.held(), 0);
   store->expedite_compactions(mvcc::CompactionUrgency::critical);
@@ -271,14 +272,14 @@ TEST_F(UnreadResponse, IsGivenUpWhenSpaceRunsOut) {
   EXPECT_TRUE(absl::IsUnavailable(pairs->read(read)));
 }
 
-TEST_F(UnreadResponseWithMemory, IsSavedEvenIfAWatcherHasUsedUpTheDelay) {
+TEST_F(UnreadResponseWithLittleMemory, HasItsOwnTimeAfterAWatcherHasUsedUpTheDelay) {
+  const std::unique_ptr<Pieces> small = select_one_key();
   const auto watcher = std::make_shared<std::atomic<Revision>>(Revision(1));
   store->retain(watcher);
   delete_and_compact();
-  store->expedite_compactions(mvcc::CompactionUrgency::critical);
-  wait(std::chrono::seconds(1));
+  for (int i = 0; i < 2; ++i) wait(kDelayMax);
   EXPECT_TRUE(compacted);
-  EXPECT_TRUE(read_whole(*pairs).ok());
+  EXPECT_TRUE(read_whole(*small).ok());
 }
 
 TEST_F(UnreadResponse, FailsIfARecordIsLost) {
