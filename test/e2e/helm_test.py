@@ -43,7 +43,7 @@ def settings(*values):
 
 class Templates(unittest.TestCase):
     def render(self, *values, chart=CHART):
-        return subprocess.run([HELM, "template", "db", chart, *settings("auth.rbac.rootPassword=pw", *values)], capture_output=True, text=True)
+        return subprocess.run([HELM, "template", "db", chart, *settings(*values)], capture_output=True, text=True)
 
     def test_lint(self):
         subprocess.run([HELM, "lint", "--strict", CHART], check=True)
@@ -93,9 +93,6 @@ class Templates(unittest.TestCase):
             self.assertIn("allowInsecure=true", self.render(value).stderr, value)
             self.assertEqual(self.render(value, "auth.peer.allowInsecure=true").returncode, 0, value)
 
-    def test_no_password_is_generated_without_a_cluster(self):
-        self.assertIn("can't read the cluster", self.render("auth.rbac.rootPassword=").stderr)
-
     def test_own_secrets_make_the_output_reproducible(self):
         first, second = (self.render("auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i").stdout for _ in range(2))
         self.assertIn("kind: StatefulSet", first)
@@ -106,7 +103,7 @@ class Templates(unittest.TestCase):
             shutil.copytree(CHART, f"{parent}/charts/holdfast")
             pathlib.Path(parent, "Chart.yaml").write_text(
                 "{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: holdfast, version: '*', condition: holdfast.enabled}]}")
-            values = "global.region=x,holdfast.enabled=true,holdfast.auth.rbac.existingSecret=s,holdfast.auth.peer.issuerRef.name=i"
+            values = "global.region=x,holdfast.enabled=true"
             self.assertIn("kind: NetworkPolicy", self.render(values, chart=parent).stdout)
             self.assertIn("schema", self.render(values, "holdfast.replicas=1", chart=parent).stderr)
 
@@ -252,6 +249,18 @@ class Cluster(unittest.TestCase):
         self.helm("install", "holdfast", CHART, *settings("replicaCount=4"))
         self.wait(lambda: self.members() == members and "saved" in self.ctl("get", "key").stdout)
 
+    def sync(self, *flags, values=()):
+        """Applies the output of `helm template`, as Argo CD does."""
+        return subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply", *flags,
+                               "-f-"], input=self.helm("template", "holdfast", CHART, *settings(*values)).stdout, capture_output=True, text=True)
+
+    def test_a_sync_keeps_the_generated_password(self):
+        self.assertNotIn("immutable", self.helm("install", "holdfast", CHART, "--dry-run=server").stdout)
+        self.sync(values=["replicaCount=0"]).check_returncode()
+        password = self.secret("holdfast")
+        self.assertIn("field is immutable", self.sync(values=["replicaCount=0"]).stderr)
+        self.assertEqual(self.secret("holdfast"), password)
+
     def test_replacing_the_peer_ca(self):
         self.api.call("POST", "secrets", {"metadata": {"name": "holdfast-peer-tls"}})
         self.assertIn("didn't generate", self.helm("install", "holdfast", CHART, check=False).stderr)
@@ -297,10 +306,7 @@ class Cluster(unittest.TestCase):
         self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
         self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
         self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
-        rendered = self.helm("template", "holdfast", CHART, *settings("auth.rbac.rootPassword=pw")).stdout
-        applied = subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply",
-                                  "--dry-run=server", "-f-"], input=rendered, capture_output=True, text=True)
-        self.assertIn("updates to statefulset spec", applied.stderr)
+        self.assertIn("updates to statefulset spec", self.sync("--dry-run=server").stderr)
         self.helm("upgrade", "holdfast", CHART, "--reset-then-reuse-values", *settings(PLAIN_PEERS))
         self.wait(lambda: len(self.ready_pods() - pods) == 3 and self.members() == members)
 

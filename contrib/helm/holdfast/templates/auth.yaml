@@ -12,6 +12,10 @@ metadata:
   labels: {{- include "holdfast.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep  # as the volumes stay, which need this password
+{{- /* Without access to the cluster, each rendering has a new password. With access, lookup returns an object even for an empty list. */}}
+{{- if not (or $.Values.auth.rbac.rootPassword (lookup "v1" "Service" $.Release.Namespace "")) }}
+immutable: true  # if an update is rejected, set auth.rbac.existingSecret; it would have replaced the root password
+{{- end }}
 data:
   {{ $rbac.existingSecretPasswordKey }}: {{ $rbac.rootPassword | default $stored | default (randAlphaNum 32) | toString | b64enc }}
 {{- end }}

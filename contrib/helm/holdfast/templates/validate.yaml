@@ -30,13 +30,6 @@
 {{- end }}
 {{- end }}
 
-{{- /* With access to the cluster, lookup returns a list object even if the list is empty. */}}
-{{- $rbac := .Values.auth.rbac }}
-{{- $generatesPassword := and $rbac.create (not (or $rbac.existingSecret $rbac.rootPassword)) }}
-{{- if and $generatesPassword (not (lookup "v1" "Service" .Release.Namespace "")) }}
-{{- fail "Helm can't read the cluster, so each rendering would replace the generated root password and lock you out. Set auth.rbac.existingSecret. For a preview, add --dry-run=server" }}
-{{- end }}
-
 {{- /* The members store their peer URLs. Only a cluster with a single pod can change its scheme or CA in a rolling update. */}}
 {{- $scheme := include "holdfast.scheme" $peer }}
 {{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
