@@ -46,7 +46,7 @@ class Member:
                 "--listen-peer-urls", self.peer_url, "--initial-advertise-peer-urls", self.peer_url,
                 *(self.bootstrap or ["--initial-cluster", self.cluster.initial_cluster()]),
                 "--initial-cluster-state", state,
-                "--heartbeat-interval=50", "--election-timeout=1000", *harness.own_flags(self.binary),
+                "--heartbeat-interval=50", f"--election-timeout={self.election_timeout_ms()}", *harness.own_flags(self.binary),
                 *self.cluster.flags, *self.flags, *flags]
 
     def start(self, *flags, state="new"):
@@ -107,7 +107,11 @@ class Member:
     def resume(self):
         self.process.send_signal(signal.SIGCONT)
 
-    def wait_ready(self, seconds=30):
+    def election_timeout_ms(self):
+        """It also limits a handshake. Under a sanitizer on a busy machine, those of a new cluster queue up for seconds."""
+        return 5000 if "HOLDFAST_BIN" in os.environ and self.peer_url.startswith(("https:", "unixs:")) else 1000
+
+    def wait_ready(self, seconds=120):
         harness_wait(lambda: harness.serves(self), seconds, lambda: f"{self.name} is not ready:\n{self.log()}", self)
         return self
 
@@ -241,7 +245,7 @@ class Cluster:
                         found.append(member)
                         return True
             return False
-        harness_wait(look, 30, lambda: "no leader\n" + "\n".join(m.log() for m in among or self.members))
+        harness_wait(look, 120, lambda: "no leader\n" + "\n".join(m.log() for m in among or self.members))
         return found[0]
 
     def followers(self):

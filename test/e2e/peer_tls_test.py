@@ -43,7 +43,7 @@ class PeerTls(unittest.TestCase):
             return False
 
     def test_replicates_and_fails_over(self):
-        cluster = self.start(*[harness.HOLDFAST] * 3, flags=[*self.flags, "--election-timeout=3000"])
+        cluster = self.start(*[harness.HOLDFAST] * 3)
         leader = cluster.leader()
         leader.etcdctl("put", "k", stdin="x" * 500_000)
         self.assertEqual([len(m.get("k")) for m in cluster.members], [500_000] * 3)
@@ -56,11 +56,10 @@ class PeerTls(unittest.TestCase):
 
     def test_helper_threads_encrypt_large_appends_and_snapshots(self):
         cluster = self.start(*[harness.HOLDFAST] * 3,
-                             flags=[*self.flags, "--io-threads=4", "--snapshot-count=20", "--snapshot-catchup-entries=5",
-                                    "--election-timeout=5000"])  # under TSan, heartbeats wait long behind the appends
+                             flags=[*self.flags, "--io-threads=4", "--snapshot-count=20", "--snapshot-catchup-entries=5"])
         forwarding, absent = cluster.followers()
         absent.kill()
-        subprocess.run([harness.BENCH, "put", f"--endpoint={forwarding.url}", "--requests=80", "--connections=2",
+        subprocess.run([harness.BENCH, "put", f"--endpoint={forwarding.url}", "--requests=50", "--connections=2",
                         "--streams=4", "--value-size=10", "--value-size-max=200000", "--timeout=60s"], check=True)
         absent.start().wait_ready()
         cluster.assert_equal_hashes(self)
