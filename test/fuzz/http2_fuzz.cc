@@ -45,11 +45,11 @@ grpc::GrpcOptions small_limits() {
 
 struct Service final : http::HttpHandler {
   explicit Service(ManualClock& clock) : grpc(small_limits()) {
-    grpc.register_unary("/E/T", [&clock](grpc::UnaryCallRef call) {
+    grpc.register_unary("/E/T", [&clock](const grpc::UnaryCallRef& call) {
       clock.advance(std::chrono::milliseconds(20));  // the session must delay the next calls
       call->finish("slow");
     });
-    grpc.register_unary("/E/L", [](grpc::UnaryCallRef call) {
+    grpc.register_unary("/E/L", [](const grpc::UnaryCallRef& call) {
       call->add_header("a-bin", std::string(call->request()));
       if (!call->repeat_if_held_back()) call->finish(std::string(100'000, 'a'));  // more than the client's window
     });
