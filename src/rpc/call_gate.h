@@ -1,4 +1,4 @@
-// Checks each gRPC call before its method runs, and creates the context in which the method runs (etcd
+// CallGate checks each gRPC call before its method runs, and creates the context in which the method runs (etcd
 // v3rpc/interceptor.go). There is no capability check (GEN-07), because every cluster version that a member can join
 // supports the v3 API. ClientVersions counts the requests by client API version. Free functions return a call's token
 // and validate UTF-8.

@@ -1,4 +1,4 @@
-// CountingRandom returns 1, 2, 3 and so on.
+// CountingRandom is a deterministic env::RandomSource for fuzz targets. It returns 1, 2, 3 and so on.
 #pragma once
 
 #include <cstdint>

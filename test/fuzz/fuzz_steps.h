@@ -1,4 +1,4 @@
-// These functions drive an I/O thread round by round, on the calling thread.
+// These functions run the event loop of a net::IoThread one iteration ("round") at a time, on the calling thread.
 #pragma once
 
 #include <algorithm>
