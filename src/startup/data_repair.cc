@@ -112,6 +112,10 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
 void DataRepair::begin_round() {
   peers_.survey([this](RepairPeers::Survey survey) {
     survey_ = std::move(survey);
+    // For example, a peer that finishes its startup between the survey's two requests responds only to the second.
+    has_failed_request_ = survey_.old_urls == 0 && std::ranges::any_of(survey_.running, [this](const auto& peer) {
+                            return std::ranges::count(survey_.donors, peer.first) == 0;
+                          });
     is_for_log_ ? recover_log() : rebuild_database(0, {});
   });
 }
@@ -119,6 +123,9 @@ void DataRepair::begin_round() {
 bool DataRepair::is_overdue() const {
   return parts_.executor.now() - began_ >= kPatienceElectionTimeouts * config_.election_timeout();
 }
+
+// A whole database is expensive, so a peer that may have the lost data gets another chance first.
+bool DataRepair::should_ask_again() const { return has_failed_request_ && !is_overdue(); }
 
 void DataRepair::end_round(const std::string& obstacle) {
   if (local_.peer_urls.empty())
@@ -204,7 +211,6 @@ void DataRepair::recover_log() {
   // The peers that have responded may have what the torn tail held.
   if (local_.log.end == wal::LogEnd::torn) std::ranges::reverse(plan_.targets);
   missing_ = Index(UINT64_MAX);
-  has_failed_request_ = false;
   complete_log(0, 0);
 }
 
@@ -254,7 +260,7 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
 void DataRepair::on_log_incomplete() {
   const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
   if (may_drop_torn_tail()) return drop_torn_tail();
-  if (local_.log.corruption.ok() || (has_failed_request_ && !is_overdue())) return end_round(obstacle);
+  if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
     coverage_probe<"startup.wal_repaired_with_snapshot">();
     bases_ = {std::move(snapshot)};
@@ -350,14 +356,17 @@ void DataRepair::rebuild_database(size_t donor, std::vector<backend::StoredRecor
   if (std::exchange(first_gap_, progress->gaps.front().from) != progress->gaps.front().from) donor = 0;  // progress
   const size_t donors = survey_.donors.size();
   const auto is_lease = [](const backend::Gap& gap) { return gap.bucket == backend::Bucket::lease; };
-  if (donor >= (std::ranges::any_of(progress->gaps, is_lease) ? 2 * donors : donors))
-    return replace_database(fmt::format("no reachable member has the lost records of the bucket \"{}\"",
-                                        backend::name(progress->gaps.front().bucket)));
+  if (donor >= (std::ranges::any_of(progress->gaps, is_lease) ? 2 * donors : donors)) {
+    const std::string obstacle = fmt::format("no reachable member has the lost records of the bucket \"{}\"",
+                                             backend::name(progress->gaps.front().bucket));
+    return should_ask_again() ? end_round(obstacle) : replace_database(obstacle);
+  }
   const bool aligns = donor >= donors;
   for (backend::Gap& gap : progress->gaps)
     if (aligns && is_lease(gap)) gap.records_max = UINT64_MAX;
   peers_.send({survey_.donors[donor % donors]}, {.kind = Kind::gaps, .gaps = progress->gaps},
               [this, donor, aligns, gaps = progress->gaps](RepairPeers::Responses responses) {
+                has_failed_request_ |= !responses.front().ok();
                 auto records = std::move(responses.front()).value_or(cluster::RepairResponse()).records;
                 if (aligns) align_leases(local_, gaps, records);
                 rebuild_database(donor + 1, std::move(records));

@@ -54,6 +54,7 @@ class DataRepair {
   void finish(absl::Status status);
   void give_up(std::string_view reason);
   bool is_overdue() const;
+  bool should_ask_again() const;
   void fetch_database(Index needed, const std::string& obstacle, UniqueFunction<void(raft::Snapshot)> fetched);
 
   bool may_drop_torn_tail() const;
@@ -88,9 +89,9 @@ class DataRepair {
 
   // The current round.
   RepairPeers::Survey survey_;
+  bool has_failed_request_ = false;  // in this round
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
-  bool has_failed_request_ = false;
 };
 
 }  // namespace holdfast::startup

@@ -57,6 +57,7 @@ class PeerRelay:
 
     def __init__(self, member):
         self.sizes = []
+        self.repair_requests_to_drop = 0
         self.port, = harness.free_ports(1)
         member.flags.append(f"--listen-peer-urls=http://127.0.0.1:{self.port}")
         self.listener = socket.create_server(("127.0.0.1", member.peer_port))
@@ -73,6 +74,9 @@ class PeerRelay:
         with source, contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 18):
+                if self.repair_requests_to_drop > 0 and b"/holdfast/repair" in data:
+                    self.repair_requests_to_drop -= 1
+                    break
                 self.sizes.append(len(data))
                 target.sendall(data)
             target.shutdown(socket.SHUT_RDWR)
@@ -178,7 +182,24 @@ class Scrub(WalCase):
             member.start()
         for member in members:
             self.assertIn("found 400 leases", ctl(member.wait_ready(), "lease", "list").stdout)
-            self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0)
+            self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0, member.log())
+
+    def test_a_failed_request_does_not_cost_a_whole_database(self):
+        cluster, lease = self.new_cluster(2), 0x1122334455667788
+        member, donor = cluster.members
+        relay = PeerRelay(donor)
+        self.addCleanup(relay.listener.close)
+        cluster.start()
+        with connect(member) as client:
+            client.LeaseGrant(ID=lease, TTL=3000)
+        for _ in range(2):  # so that the previous commit has the same lease page
+            member.put("key", "value")
+            commit(member)
+        member.kill()
+        zero_page(member, lease.to_bytes(8, "big"))
+        relay.repair_requests_to_drop = 1  # like a donor that finishes its startup in the middle of the survey
+        self.assertIn("found 1 leases", ctl(member.start().wait_ready(), "lease", "list").stdout)
+        self.assertEqual([member.metric(f'holdfast_backend_repairs_total{{kind="{kind}"}}') for kind in ("page", "database")], [1, 0])
 
     def test_corruption_that_remains_is_an_error(self):
         member = fill(self.single(ON_REQUEST))
