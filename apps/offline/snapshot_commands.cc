@@ -17,7 +17,6 @@
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/text.h"
-#include "base/wire.h"
 #include "datadir/cluster_identity.h"
 #include "datadir/file_names.h"
 #include "fmt/format.h"
@@ -31,27 +30,12 @@
 
 namespace holdfast::utl {
 
-namespace {
-
-// Returns the field `key` of a stored KeyValue.
-std::optional<std::string_view> key_of(std::string_view record) {
-  wire::Reader reader(record);
-  std::string_view key;
-  wire::Field field;
-  while (reader.next(field))
-    if (field.number == 1) key = field.bytes;
-  if (!reader.ok()) return std::nullopt;
-  return key;
-}
-
-}  // namespace
-
 absl::StatusOr<DecodedRecord> parse_stored_record(std::string_view stored_key, std::string_view value) {
   DecodedRecord record;
-  const auto key = key_of(value);
-  if (!backend::parse_revision_key(stored_key, record.at) || !key)
+  mvcc::KeyValueView pair;
+  if (!backend::parse_revision_key(stored_key, record.at) || !mvcc::decode(value, pair))
     return make_status(absl::StatusCode::kDataLoss, "a record of bucket \"key\" can't be understood");
-  record.key = *key;
+  record.key = pair.key;
   record.value = value;
   return record;
 }

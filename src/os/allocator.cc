@@ -44,6 +44,8 @@ absl::Status no_heap_profiles() {
   return absl::UnimplementedError("heap profiles need /proc and a jemalloc that samples, as Debian's does on amd64");
 }
 
+}  // namespace
+
 // The dump starts with "heap_v2/PERIOD". Each line "@ ADDRESS..." is followed by "t*: OBJECTS: BYTES".
 Profile parse_heap_dump(std::istream& dump) {
   Profile profile{.sample_types = {{"inuse_objects", "count"}, {"inuse_space", "bytes"}},
@@ -65,8 +67,6 @@ Profile parse_heap_dump(std::istream& dump) {
   }
   return profile;
 }
-
-}  // namespace
 
 HeapUsage read_heap_usage() {
   // A new epoch refreshes jemalloc's statistics.

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <cstdint>
+#include <iosfwd>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
@@ -28,5 +29,7 @@ void release_old_free_pages();
 absl::Status start_heap_sampling();
 // Estimates from these samples where the memory in use was allocated. Blocks for some milliseconds.
 absl::StatusOr<Profile> read_heap_profile();
+// Converts the text of jemalloc's prof.dump. Skips malformed samples.
+Profile parse_heap_dump(std::istream& dump);
 
 }  // namespace holdfast::os

@@ -13,26 +13,26 @@ namespace holdfast::os {
 namespace {
 
 // Name of the interface of the default route with the lowest metric; empty if there is none.
-std::string default_interface_v4() {
-  std::ifstream table("/proc/net/route");
+std::string default_interface_v4(const std::string& root) {
+  std::ifstream table(root + "/proc/net/route");
   std::string best;
   unsigned long best_metric = std::numeric_limits<unsigned long>::max();
   for (std::string line; std::getline(table, line);) {
     std::istringstream columns(line);
-    std::string interface, destination, gateway, flags, references, use, metric, mask;
+    std::string interface, destination, gateway, flags, references, use, mask;
+    unsigned long metric = 0;
     columns >> interface >> destination >> gateway >> flags >> references >> use >> metric >> mask;
     if (destination != "00000000" || mask != "00000000") continue;
-    const unsigned long value = std::stoul(metric);
-    if (value < best_metric) {
+    if (metric < best_metric) {
       best = interface;
-      best_metric = value;
+      best_metric = metric;
     }
   }
   return best;
 }
 
-std::string default_interface_v6() {
-  std::ifstream table("/proc/net/ipv6_route");
+std::string default_interface_v6(const std::string& root) {
+  std::ifstream table(root + "/proc/net/ipv6_route");
   for (std::string line; std::getline(table, line);) {
     std::istringstream columns(line);
     std::string destination, prefix, word, interface;
@@ -68,9 +68,9 @@ std::string address_of(const std::string& interface, int family) {
 
 }  // namespace
 
-absl::StatusOr<std::string> find_default_host() {
-  if (std::string host = address_of(default_interface_v4(), AF_INET); !host.empty()) return host;
-  if (std::string host = address_of(default_interface_v6(), AF_INET6); !host.empty()) return host;
+absl::StatusOr<std::string> find_default_host(const std::string& root) {
+  if (std::string host = address_of(default_interface_v4(root), AF_INET); !host.empty()) return host;
+  if (std::string host = address_of(default_interface_v6(root), AF_INET6); !host.empty()) return host;
   return absl::NotFoundError("could not find default host");
 }
 

@@ -7,7 +7,7 @@
 
 namespace holdfast::os {
 
-// Returns an address of the interface with the default route, or NotFound.
-absl::StatusOr<std::string> find_default_host();
+// Returns an address of the interface with the default route, or NotFound. `root` is prefixed to paths, for tests.
+absl::StatusOr<std::string> find_default_host(const std::string& root = "");
 
 }  // namespace holdfast::os

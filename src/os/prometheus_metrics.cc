@@ -233,20 +233,26 @@ std::string PrometheusMetrics::render() {
 
 namespace {
 
+uint64_t number_or_zero(std::string_view text) {
+  uint64_t number = 0;
+  std::from_chars(text.data(), text.data() + text.size(), number);
+  return number;
+}
+
 // Returns the fields of /proc/self/stat after the command's name, which may contain spaces. [0] is field 3, the state.
-std::vector<std::string> stat_fields() {
+std::vector<uint64_t> stat_fields(const std::string& root) {
   std::string line;
-  std::getline(std::ifstream("/proc/self/stat"), line);
+  std::getline(std::ifstream(root + "/proc/self/stat"), line);
   const size_t end = line.rfind(')');
-  std::vector<std::string> fields;
+  std::vector<uint64_t> fields;
   if (end == std::string::npos) return fields;
   std::istringstream rest(line.substr(end + 1));
-  for (std::string field; rest >> field;) fields.push_back(field);
+  for (std::string field; rest >> field;) fields.push_back(number_or_zero(field));
   return fields;
 }
 
-double boot_unix_seconds() {
-  std::ifstream stat("/proc/stat");
+double boot_unix_seconds(const std::string& root) {
+  std::ifstream stat(root + "/proc/stat");
   for (std::string word; stat >> word;)
     if (double seconds = 0; word == "btime" && stat >> seconds) return seconds;
   return 0;
@@ -264,16 +270,16 @@ uint64_t count_descriptors() {
 
 // Two lines begin with "IpExt:": the first has the names, the second the values. Go's client library reads the same
 // ones.
-void read_network_octets(ProcessUsage& usage) {
-  std::ifstream file("/proc/self/net/netstat");
+void read_network_octets(const std::string& root, ProcessUsage& usage) {
+  std::ifstream file(root + "/proc/self/net/netstat");
   std::string names_line, values_line;
   while (std::getline(file, names_line) && std::getline(file, values_line)) {
     if (!names_line.starts_with("IpExt:")) continue;
     std::istringstream names(names_line), values(values_line);
     std::string name, value;
     while (names >> name && values >> value) {
-      if (name == "InOctets") usage.network_received_bytes = std::stoull(value);
-      if (name == "OutOctets") usage.network_sent_bytes = std::stoull(value);
+      if (name == "InOctets") usage.network_received_bytes = number_or_zero(value);
+      if (name == "OutOctets") usage.network_sent_bytes = number_or_zero(value);
     }
   }
 }
@@ -285,22 +291,22 @@ uint64_t descriptor_limit() {
   return getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : UINT64_MAX;
 }
 
-ProcessUsage read_process_usage() {
+ProcessUsage read_process_usage(const std::string& root) {
   ProcessUsage usage;
   const double ticks = static_cast<double>(sysconf(_SC_CLK_TCK));
   // proc(5): utime is field 14, stime 15, num_threads 20, starttime 22, vsize 23, rss 24.
-  if (const auto fields = stat_fields(); fields.size() > 21) {
-    usage.cpu_seconds = (std::stod(fields[11]) + std::stod(fields[12])) / ticks;
-    usage.threads = std::stoull(fields[17]);
-    usage.start_unix_seconds = boot_unix_seconds() + std::stod(fields[19]) / ticks;
-    usage.virtual_bytes = std::stoull(fields[20]);
-    usage.resident_bytes = std::stoull(fields[21]) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
+  if (const auto fields = stat_fields(root); fields.size() > 21) {
+    usage.cpu_seconds = static_cast<double>(fields[11] + fields[12]) / ticks;
+    usage.threads = fields[17];
+    usage.start_unix_seconds = boot_unix_seconds(root) + static_cast<double>(fields[19]) / ticks;
+    usage.virtual_bytes = fields[20];
+    usage.resident_bytes = fields[21] * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
   }
   usage.open_descriptors = count_descriptors();
   rlimit limit{};
   usage.descriptors_max = descriptor_limit();
   if (getrlimit(RLIMIT_AS, &limit) == 0) usage.virtual_bytes_max = limit.rlim_cur;
-  read_network_octets(usage);
+  read_network_octets(root, usage);
   return usage;
 }
 

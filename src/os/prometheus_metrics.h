@@ -93,8 +93,8 @@ struct ProcessUsage {
   uint64_t descriptors_max = 0;
   double start_unix_seconds = 0;
 };
-// Reads /proc/self. Values that can't be read stay 0.
-ProcessUsage read_process_usage();
+// Reads /proc/self. Values that can't be read stay 0. `root` is prefixed to paths, for tests.
+ProcessUsage read_process_usage(const std::string& root = "");
 // Returns how many files the process may open; UINT64_MAX if there is no limit.
 uint64_t descriptor_limit();
 

@@ -24,6 +24,9 @@
 #include "mvcc/index_snapshot.h"
 #include "mvcc/store.h"
 #include "net/resolver_files.h"
+#include "os/allocator.h"
+#include "os/default_host.h"
+#include "os/prometheus_metrics.h"
 #include "os/resources.h"
 #include "sim/sim_disk.h"
 #include "startup/copy_check.h"
@@ -64,11 +67,17 @@ void parse_system_files(const std::string& text) {
   static const TemporaryDirectory root;
   std::filesystem::remove(root.file("text"));  // ext4 would flush a file that is overwritten
   const std::string path = root.write("text", text);
-  if (std::filesystem::create_directories(root.file("proc/self")))
+  if (std::filesystem::create_directories(root.file("proc/self/net")) &&
+      std::filesystem::create_directory(root.file("proc/net")))
     for (const char* name : {"proc/self/cgroup", "proc/self/mountinfo", "cpu.max", "cpu.cfs_quota_us",
-                             "cpu.cfs_period_us", "memory.max", "memory.limit_in_bytes"})
+                             "cpu.cfs_period_us", "memory.max", "memory.limit_in_bytes", "proc/self/stat",
+                             "proc/self/net/netstat", "proc/stat", "proc/net/route", "proc/net/ipv6_route"})
       std::filesystem::create_symlink(path, root.file(name));
   CHECK(os::cgroup_cpu_quota(root.path()) != 0U && os::cgroup_memory_limit(root.path()) != 0U);
+  os::read_process_usage(root.path());
+  os::find_default_host(root.path()).IgnoreError();
+  std::istringstream dump(text);
+  os::parse_heap_dump(dump);
 }
 
 void parse_state_files(const std::string& text) {
