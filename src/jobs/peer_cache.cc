@@ -39,7 +39,8 @@ void PeerCache::query(const membership::MemberRecord& member) {
           const env::Duration took = parts_.executor.now() - began;
           if (status->id != id || !status->leader || !status->can_vote() || took > 2 * kTimeout)
             return void(queried_at_.erase(id));
-          peer = {status->mount_points, static_cast<int64_t>(status->compacts_at_bytes)};
+          peer.mount_points = status->mount_points;
+          peer.quota = static_cast<int64_t>(status->compacts_at_bytes);
           if (status->unix_ms > 0 && status->unix_ms < INT64_MAX / 2'000'000)
             peer.clock_offset = status->unix_ms * 1'000'000 - (began + took / 2).nanoseconds;
         }
