@@ -21,8 +21,10 @@ class LoadedTls {
   // Covers the ports of `config` that use TLS, and the connections to peers. `log` must outlive the loaders.
   LoadedTls(const config::ServerConfig& config, Logger& log);
   // Adds other files, with the flags that name them. The result is shared with the caller's connections.
+  // `expected` has the names that the other side presumably requires of the certificate.
   std::shared_ptr<tls::CredentialLoader> add(tls::CredentialFiles files, std::string certificate_flag,
-                                             std::string authorities_flag, tls::TlsSide side);
+                                             std::string authorities_flag, tls::TlsSide side,
+                                             const tls::TlsRestrictions& expected = {});
 
   // Makes a listener or client use the loader for its files, if there is one.
   void attach(auto& options) const {
@@ -38,9 +40,12 @@ class LoadedTls {
     // Both by flag, such as "peer-cert-file".
     std::map<std::string, tls::Certificates> certificates;
     std::map<std::string, tls::Validity> validities;  // of the certificate whose expiry will break handshakes
+    // By the flag of the CAs; null without a list. Shared with the loaders.
+    std::map<std::string, std::shared_ptr<const tls::SerialNumbers>> revoked;
   };
   State state() const;
-  void reload() const;  // the loaders log any errors
+  absl::Status check_at_startup() const;  // returns State::error, and logs State::handshake_error
+  void reload() const;                    // the loaders log any errors
   // `metrics` must be a new registry for each scrape.
   void export_to(env::Metrics& metrics) const;
 

@@ -37,6 +37,7 @@ struct ProxySettings {
   config::ServerConfig server = config::default_config();  // for the flags that a member has, too
   SrvDiscovery discovery;
   client::TlsOptions cluster_tls;
+  std::string cluster_crl_file;
   std::string listen_address = "127.0.0.1:23790";
   std::string metrics_url;
   std::string data_dir = "default.proxy";
@@ -75,6 +76,7 @@ std::vector<cli::Flag> proxy_flags(ProxySettings& s) {
       {"cert", &s.cluster_tls.certificate_file, "`FILE` with the certificate for the cluster, without a common name"},
       {"key", &s.cluster_tls.key_file, "`FILE` with the key of --cert"},
       {"cacert", &s.cluster_tls.ca_file, "`FILE` with the CAs that verify members"},
+      {"cluster-crl-file", &s.cluster_crl_file, "`FILE` with the revoked certificates of members"},
       {"insecure-skip-tls-verify", &s.skip_verification, "accept any certificate of a member; for tests only"},
       {"cert-file", &tls.cert_file, "`FILE` with the certificate for clients"},
       {"key-file", &tls.key_file, "`FILE` with the key of --cert-file"},
@@ -121,6 +123,8 @@ void check_proxy_settings(const ProxySettings& s) {
   // Otherwise clients that were meant to need a certificate would be served without one.
   const bool verifies_clients = !tls.trusted_ca_file.empty() || !tls.crl_file.empty();
   require(!verifies_clients || !tls.empty(), "--trusted-ca-file and --client-crl-file need --cert-file and --key-file");
+  require(s.cluster_crl_file.empty() || (!s.cluster_tls.ca_file.empty() && !s.skip_verification),
+          "--cluster-crl-file needs --cacert, without --insecure-skip-tls-verify");
   require(s.cluster_tls.certificate_file.empty() == s.cluster_tls.key_file.empty(),
           "--cert and --key must both be present");
 }
@@ -298,9 +302,12 @@ void serve_proxy(const ProxySettings& settings, const sigset_t& signals) {
   if (options.cluster.tls) {
     tls::CredentialFiles files = client::credential_files(options.cluster);
     files.forbids_common_name = true;
+    files.revocations = settings.cluster_crl_file;
     options.credentials = loaded_tls.add(std::move(files), "cert", "cacert", tls::TlsSide::client);
-    require_ok(options.credentials->load().status());
   }
+  require_ok(loaded_tls.check_at_startup());
+  if (const config::TlsFiles& tls = settings.server.client_tls; !tls.crl_file.empty() && tls.trusted_ca_file.empty())
+    log->error("--client-crl-file has no effect, because clients need no certificate; set --trusted-ca-file");
   if (settings.server.enable_pprof) proxy.enable_profiles();
   proxy.bind(proxy_ports(settings, clock, *log));
   if (!proxy.start(options, signals)) return;

@@ -230,7 +230,8 @@ template <class T, class Read>
 void CredentialLoader::refresh(Part<T>& part, const std::vector<std::string>& paths, Read read) {
   // Taken before the files are read, so that a change in between is noticed next time.
   const std::vector<FileStamp> before = std::exchange(part.stamps, stamps_of(paths));
-  const bool may_be_transient = message(part.error).starts_with("open ");  // such as a lack of file descriptors
+  // File descriptors may become available, and a refused renewal is accepted once the previous certificate expires.
+  const bool may_be_transient = message(part.error).starts_with("open ") || absl::IsFailedPrecondition(part.error);
   if (before == part.stamps && !may_be_transient) return;
   absl::StatusOr<T> value = read();
   // Go skips a malformed block, so it doesn't prevent a start. In a changed file, it suggests an interrupted copy.
@@ -252,10 +253,28 @@ void CredentialLoader::refresh(Part<T>& part, const std::vector<std::string>& pa
                 {{"error", message(part.error)}});
 }
 
+void CredentialLoader::add_renewal_check(LeafCheck check) {
+  const MutexLock lock(mutex_);
+  renewal_checks_.push_back(std::move(check));
+}
+
+absl::StatusOr<Credentials::KeyPair> CredentialLoader::read_renewal() const {
+  absl::StatusOr<Credentials::KeyPair> renewed = read_key_pair(files_);
+  if (!renewed.ok() || pair_.value == nullptr) return renewed;
+  absl::Status defect;
+  for (const LeafCheck& check : renewal_checks_) {
+    if (!check(pair_.value->chain.front().get()).ok()) return renewed;
+    defect.Update(check(renewed->chain.front().get()));
+  }
+  if (!defect.ok()) return failed_precondition(message(defect));
+  return renewed;
+}
+
 absl::StatusOr<Credentials> CredentialLoader::load() {
   const MutexLock lock(mutex_);
   if (!files_.certificate.empty())
-    refresh(pair_, {files_.certificate, files_.key}, [&] { return read_key_pair(files_); });
+    refresh(pair_, {files_.certificate, files_.key},
+            [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return read_renewal(); });
   if (pair_.value == nullptr) RETURN_IF_ERROR(pair_.error);
   if (files_.authorities)
     refresh(authorities_, {*files_.authorities}, [&path = *files_.authorities] { return read_authorities(path); });

@@ -5,6 +5,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <set>
@@ -82,6 +83,9 @@ class CredentialLoader {
   explicit CredentialLoader(CredentialFiles files, Logger* log = nullptr) : files_(std::move(files)), log_(log) {}
 
   const CredentialFiles& files() const { return files_; }
+  // A renewed certificate that fails a check doesn't replace one that still passes all checks.
+  using LeafCheck = std::function<absl::Status(X509*)>;
+  void add_renewal_check(LeafCheck check);
   // Reads the files that have changed, which blocks. Returns INVALID_ARGUMENT with the name of a file if the key pair or
   // the CAs have never been usable.
   absl::StatusOr<Credentials> load();
@@ -97,11 +101,13 @@ class CredentialLoader {
   };
   template <class T, class Read>
   void refresh(Part<T>& part, const std::vector<std::string>& paths, Read read) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::StatusOr<Credentials::KeyPair> read_renewal() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CredentialFiles files_;
   Logger* const log_;
   std::atomic<uint64_t> generation_ = 0;
   Mutex mutex_;
+  std::vector<LeafCheck> renewal_checks_ ABSL_GUARDED_BY(mutex_);
   Part<Credentials::KeyPair> pair_ ABSL_GUARDED_BY(mutex_);
   Part<Credentials::Authorities> authorities_ ABSL_GUARDED_BY(mutex_);
   Part<SerialNumbers> revoked_ ABSL_GUARDED_BY(mutex_);

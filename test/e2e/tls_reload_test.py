@@ -1,5 +1,6 @@
 """Tests that check, startup, reloads, findings and metrics judge TLS files alike, and tests revocation and URI identities."""
 import contextlib
+import functools
 import http.client
 import json
 import pathlib
@@ -111,11 +112,31 @@ class TlsFiles(unittest.TestCase):
             put(self.server, "k")
             self.assertEqual([gets_event(stream) for stream in streams], expected)
 
-    def test_a_certificate_that_clients_refuse_is_reported(self):
+    def test_a_certificate_that_clients_refuse_does_not_replace_a_good_one(self):
+        issue = functools.partial(self.authority.issue, "server")
+        issue(usage="clientAuth")
+        self.start()  # as etcd does
+        self.assertEqual(self.metric("holdfast_tls_files_invalid"), 1)
+        context = ssl.create_default_context(cafile=self.ca)
+        context.load_cert_chain(*self.authority.issue("client"))
+        for renew in lambda: issue(usage="clientAuth"), lambda: issue(kind=["rsa:512"]), lambda: self.authority.expire("server"):
+            issue()
+            self.assertEqual(self.metric("holdfast_tls_files_invalid"), 0)
+            renew()
+            self.assertEqual(self.metric("holdfast_tls_files_invalid"), 1)
+            urllib.request.urlopen(self.url + "/version", timeout=60, context=context).close()
+
+    def test_the_proxy_refuses_a_revoked_member(self):
         self.start()
-        for defect in {"usage": "clientAuth"}, {"kind": ["rsa:512"]}, {}:
-            self.authority.issue("server", **defect)
-            self.assertEqual(self.metric("holdfast_tls_files_invalid"), len(defect), defect)
+        certificate, key = self.authority.issue("proxy", subject="/O=test")
+        self.authority.issue("other")
+        proxy = Proxy(self.url, f"--cacert={self.ca}", f"--cert={certificate}", f"--key={key}",
+                      f"--cluster-crl-file={self.authority.revoke('other')}")
+        self.addCleanup(proxy.stop)
+        ctl(proxy.wait_for("started gRPC proxy"), "put", "a", "b").check_returncode()
+        self.authority.revoke("server")
+        self.assertEqual(metric(proxy.url + "/proxy/metrics", "holdfast_tls_files_invalid"), 0)  # reloads at once
+        self.assertNotEqual(ctl(proxy, "--command-timeout=1s", "put", "a", "c").returncode, 0)
 
     def test_certs_revokes_for_holdfast_and_etcd(self):
         for number, binary in enumerate([harness.HOLDFAST, "etcd"]):
@@ -165,7 +186,12 @@ class TlsFiles(unittest.TestCase):
         self.addCleanup(cluster.close)
         for member, name in zip(cluster.members, ("etcd", "etcd", "app")):
             certificate, key = self.authority.issue(member.name, f"URI:spiffe://example.org/{name}", subject="/O=test")
-            member.start(f"--peer-cert-file={certificate}", f"--peer-key-file={key}")
+            member.flags = [f"--peer-cert-file={certificate}", f"--peer-key-file={key}"]
+            member.start()
         member = cluster.members[0].wait_ready()
         for text in "client certificate authentication failed", "none of the allowed names":
             harness_wait(lambda: member.has_said(text), 60, member.log)
+        self.authority.issue(member.name, "URI:spiffe://example.org/app", subject="/O=test")
+        self.assertEqual(member.metric("holdfast_tls_files_invalid"), 1)
+        cluster.members[1].kill()
+        cluster.members[1].start().wait_ready()  # which needs the previous certificate
