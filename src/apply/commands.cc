@@ -141,7 +141,12 @@ void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   }
   // Sorted, so that the deletions get the same sub revisions on all members (TRP-28).
   const std::vector<std::string> keys = state.leases.keys_of(id);
-  if (api::Auditor* auditor = state.environment.auditor) auditor->on_lease_revoked(call.request.id(), keys);
+  if (api::Auditor* auditor = state.environment.auditor)
+    auditor->on_lease_revoked({.method = api::method_of(api::Command::lease_revoke),
+                               .user = call.request.caller().username,
+                               .request = &call.request.message().lease_revoke(),
+                               .id = call.request.id()},
+                              keys);
   mvcc::WriteTxn txn = state.store->write();
   for (const std::string& key : keys) txn.delete_range(key, {});
   state.leases.revoke(id);

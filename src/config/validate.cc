@@ -172,8 +172,13 @@ absl::Status check_bootstrap(ServerConfig& config) {
 
 // A setting that protects or records something must not be silently ineffective.
 absl::Status check_access(ServerConfig& config) {
-  for (auto* list : {&config.audit_read_prefixes, &config.audit_write_prefixes, &config.peer_tls.allowed_uris})
+  for (auto* list : {&config.audit_read_prefixes, &config.audit_write_prefixes, &config.peer_tls.allowed_uris}) {
     std::erase(*list, "");
+    for (const std::string& item : *list)
+      if (item.starts_with(' '))
+        return refuse(
+            fmt::format("the prefix or URI {} begins with a space; separate items with commas only", go_quote(item)));
+  }
   if (config.audit_key_log.empty() != (config.audit_read_prefixes.empty() && config.audit_write_prefixes.empty()))
     return refuse("set --audit-key-log together with --audit-read-prefixes or --audit-write-prefixes");
   if (!config.audit_key_log.empty() && (config.audit_log.empty() || config.audit_log == config.audit_key_log))

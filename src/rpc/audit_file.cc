@@ -86,8 +86,12 @@ void AuditFile::flush_until_done() {
   if (scheduled_) parts_.writer.post_after(pause, [this] { flush_until_done(); });
 }
 
+bool AuditFile::is_stalled() {
+  const MutexLock lock(mutex_);
+  return waiting_bytes_ > 0 && parts_.writer.now() - progressed_at_ >= kStallTime;
+}
+
 bool AuditFile::is_congested() {
-  constexpr env::Duration kStallTime = std::chrono::seconds(5);
   const MutexLock lock(mutex_);
   return waiting_bytes_ > kWaitingBytesMax / 4 && parts_.writer.now() - progressed_at_ < kStallTime;
 }

@@ -18,6 +18,7 @@ namespace holdfast::rpc {
 class AuditFile {
  public:
   static constexpr size_t kWaitingBytesMax = 32 << 20;  // the size of the buffer
+  static constexpr env::Duration kStallTime = std::chrono::seconds(5);
   // Lines with a low priority may use only the first eighth of the buffer, so that they can't crowd out the others.
   enum class Priority : uint8_t { low, high };
 
@@ -38,6 +39,7 @@ class AuditFile {
   void append(const std::string& line, Priority priority = Priority::high);
   // True if lines arrive faster than the disk accepts them, but false once the disk has stopped accepting any.
   bool is_congested();
+  bool is_stalled();          // true if lines are waiting, and writes have failed or hung for kStallTime
   void wait_until_written();  // blocks for at most a second
 
  private:

@@ -120,6 +120,8 @@ void AuditLog::wait_until_written() {
   if (has_key_log()) key_file_->wait_until_written();
 }
 
+bool AuditLog::is_stalled() { return file_.is_stalled() || (has_key_log() && key_file_->is_stalled()); }
+
 void AuditLog::on_proposed(uint64_t id, const api::CallContext& context) {
   const MutexLock lock(mutex_);
   remember(origins_, id, context);
@@ -136,8 +138,12 @@ AuditLog::Origin AuditLog::origin_of(std::string_view user, const limits::Reques
 }
 
 AuditLog::Origin AuditLog::origin_of(const Event& event) {
-  MutexLock lock(mutex_);
-  auto proposed = origins_.extract(event.id);
+  const MutexLock lock(mutex_);
+  return take_origin(origins_, event);
+}
+
+AuditLog::Origin AuditLog::take_origin(Origins& origins, const Event& event) {
+  auto proposed = origins.extract(event.id);
   if (proposed && (event.user.empty() || proposed.mapped().user == event.user)) return std::move(proposed.mapped());
   return origin_of(event.user, *event.client);
 }
@@ -217,20 +223,21 @@ bool AuditLog::on_key_access(const Event& event, std::span<const KeyAccess> keys
 }
 
 void AuditLog::on_revocation_proposed(uint64_t id, const api::CallContext& context) {
-  if (!has_key_log() || context.client == &limits::kOwnRequest) return;
+  if (!has_key_log()) return;
   const MutexLock lock(mutex_);
   remember(revocation_origins_, id, context);
 }
 
-void AuditLog::on_lease_revoked(uint64_t id, std::span<const std::string> keys) {
+// The keys are known only at apply. Every member records them, because the proposer may have crashed by then.
+void AuditLog::on_lease_revoked(const Event& event, std::span<const std::string> keys) {
+  if (!has_key_log()) return;
   MutexLock lock(mutex_);
-  const auto proposed = revocation_origins_.extract(id);
+  const Origin origin = take_origin(revocation_origins_, event);
   lock.unlock();
-  if (!proposed) return;  // not for a client of this member
   std::vector<KeyAccess> audited;
   for (const std::string& key : keys)
     if (const KeyAccess deletion{auth::Access::write, key, {}}; audits(deletion)) audited.push_back(deletion);
-  append_access({.method = api::method_of(api::Command::lease_revoke)}, proposed.mapped(), audited);
+  append_access(event, origin, audited);
 }
 
 void AuditLog::append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys) {
