@@ -6,6 +6,7 @@
 #include "api/quota.h"
 #include "apply/alarm_store.h"
 #include "apps/holdfast/security_summary.h"
+#include "auth/password.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/flag_table.h"
@@ -77,6 +78,7 @@ constexpr const char* kCheckedMetrics[] = {kSyncMetric,
                                            "holdfast_backend_repairs_total",
                                            "holdfast_wal_corrupt",
                                            "holdfast_backup_losses_total",
+                                           "holdfast_audit_lost_lines_total",
                                            "holdfast_scrub_last_completed_timestamp_seconds"};
 constexpr env::Duration kSampleSpan = std::chrono::minutes(5), kSampleDistance = std::chrono::seconds(10);
 // A new member needs time for its first scrub.
@@ -123,6 +125,23 @@ void Inspection::read_metrics(doctor::MemberReport& report) {
   report.memory_limit = static_cast<int64_t>(os::available_memory());
 }
 
+std::optional<cluster::Finding> Inspection::check_root_password() {
+  if (tls::stamps_of({parts_.config.root_password_file}).front().size < 0) return std::nullopt;  // no file, or a pipe
+  const auto users = parts_.users.state();
+  const auto& root = users->users.find(auth::kRoot);
+  if (!users->enabled || root == nullptr) return std::nullopt;
+  const auto password = auth::read_password_file(parts_.files, parts_.config.root_password_file);
+  if (!password.ok()) return std::nullopt;  // SettingsWatch reports it
+  if (const std::pair login(*password, root->user().password); std::exchange(checked_root_login_, login) != login)
+    root_password_matches_ = auth::check_password(login.first, login.second);
+  if (root_password_matches_) return std::nullopt;
+  return cluster::Finding{
+      cluster::Severity::warning, "root-password-differs",
+      fmt::format("The --root-password-file of {} doesn't contain root's password.", parts_.config.name),
+      "The file takes effect only while auth is disabled. Clients that use it can't log in.",
+      "Correct the file, or run `holdfastctl user passwd root`."};
+}
+
 doctor::MemberReport Inspection::inspect() {
   doctor::MemberReport report;
   observe(report);
@@ -132,6 +151,17 @@ doctor::MemberReport Inspection::inspect() {
   if (const auto finding = check_stored_peer_url(parts_.config, self.id, self.members)) findings.push_back(*finding);
   if (parts_.users.enabled())
     if (const auto finding = check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
+  if (const auto finding = check_root_password()) findings.push_back(*finding);
+  if (parts_.audit != nullptr && parts_.audit->is_stalled())
+    findings.push_back({cluster::Severity::critical, "audit-fails",
+                        fmt::format("{} can't write its audit log.", self.name),
+                        "It keeps serving, and loses lines once its buffer is full or it stops.",
+                        "Check the file's disk or reader. The server log has the error of a failed write."});
+  if (const double lost = report.metrics["holdfast_audit_lost_lines_total"]; lost > 0)
+    findings.push_back({cluster::Severity::warning, "audit-incomplete",
+                        fmt::format("{} has lost {:.0f} lines of its audit log since its start.", self.name, lost),
+                        "Some requests aren't recorded.",
+                        "Look for the `lost` events in the file, and check its disk or reader."});
   if (parts_.member.prefix_quotas().database_room().growth <
       std::min(static_cast<int64_t>(parts_.config.max_request_bytes), report.status.dbsizequota() / 20))
     findings.push_back(

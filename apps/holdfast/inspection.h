@@ -18,6 +18,7 @@
 #include "member/member.h"
 #include "os/prometheus_metrics.h"
 #include "os/zap_logger.h"
+#include "rpc/audit_log.h"
 
 namespace holdfast::app {
 
@@ -40,6 +41,7 @@ class Inspection {
     std::function<void(holdfastpb::InspectResponse&)> describe_backup;
     const LoadedTls& loaded_tls;
     const server::Authenticator& users;
+    rpc::AuditLog* audit;  // null without --audit-log
   };
   explicit Inspection(Parts parts) : parts_(std::move(parts)) {}
 
@@ -52,6 +54,7 @@ class Inspection {
 
  private:
   void read_metrics(doctor::MemberReport& report);
+  std::optional<cluster::Finding> check_root_password();
 
   const Parts parts_;
   const env::Instant started_ = parts_.clock.now();
@@ -59,7 +62,9 @@ class Inspection {
     env::Instant time;
     std::map<std::string, double> metrics;
   };
-  std::deque<Sample> samples_;  // of the last minutes
+  std::deque<Sample> samples_;                              // of the last minutes
+  std::pair<std::string, std::string> checked_root_login_;  // password and hash, to avoid repeating bcrypt
+  bool root_password_matches_ = true;
   std::optional<env::Instant> measured_at_;
   absl::StatusOr<std::vector<env::Duration>> syncs_;
 };

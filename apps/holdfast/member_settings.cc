@@ -6,6 +6,7 @@
 
 #include "api/quota.h"
 #include "apps/holdfast/client_ports.h"
+#include "auth/password.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
 #include "cluster/desired_members.h"
@@ -159,6 +160,11 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
                                 cluster::MemberConfig& member) {
   member.bcrypt_cost = static_cast<int>(std::min<uint64_t>(config.bcrypt_cost, INT_MAX));
   member.auth_token_ttl = std::chrono::seconds(std::min<uint64_t>(config.auth_token_ttl_seconds, UINT32_MAX));
+  if (!config.root_password_file.empty()) {
+    const absl::StatusOr<std::string> password = auth::read_password_file(files, config.root_password_file);
+    if (!password.ok()) return invalid_argument(fmt::format("--root-password-file: {}", message(password.status())));
+    member.root_password = *password;
+  }
   const auto invalid = [](const absl::Status& reason) {
     return invalid_argument(fmt::format("--auth-token: {}", message(reason)));
   };

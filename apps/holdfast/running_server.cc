@@ -144,6 +144,7 @@ struct RunningServer::Parts {
   }
 
   const LoadedTls loaded_tls;
+  bool defers_metrics_ports = false;                // until the member is ready
   net::ListenerOptions::OnRefusal audit_handshake;  // empty without --audit-log
   const size_t cpus = os::available_cpus();
   os::PrometheusMetrics metrics;
@@ -243,16 +244,15 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   RETURN_IF_ERROR(open_peer_server());
   RETURN_IF_ERROR(bind_client_ports());
   RETURN_IF_ERROR(bind_metrics_ports());
-  const LoadedTls::State certificates = parts_->loaded_tls.state();
-  RETURN_IF_ERROR(certificates.error);
-  if (const absl::Status& error = certificates.handshake_error; !error.ok())
-    log_.error("TLS handshakes will fail until a file is replaced", {{"error", message(error)}});
+  RETURN_IF_ERROR(parts_->loaded_tls.check_at_startup());
   parts_->io.start();
   create_boot();
   RETURN_IF_ERROR(open_member(interrupted));
   open_findings();
-  // The probes on these ports report "starting" until a restored member has a second voter.
-  if (!parts_->boot->is_restored_alone()) RETURN_IF_ERROR(open_metrics_ports());
+  // The probes on these ports report "starting" until a restored member has a second voter, or auth is enabled.
+  parts_->defers_metrics_ports = parts_->boot->is_restored_alone() ||
+                                 (!config_.root_password_file.empty() && !parts_->member->authenticator().enabled());
+  if (!parts_->defers_metrics_ports) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
@@ -605,7 +605,8 @@ void RunningServer::open_findings() {
                                                                 .clock = clock_,
                                                                 .describe_backup = describe_backup,
                                                                 .loaded_tls = w.loaded_tls,
-                                                                .users = w.member->authenticator()});
+                                                                .users = w.member->authenticator(),
+                                                                .audit = w.audit.get()});
   w.member->publish_health({.settings = w.settings_watch->shared_settings()});
   w.findings = std::make_unique<doctor::FindingMonitor>(doctor::FindingMonitor::Parts{
       .executor = w.timers,
@@ -707,7 +708,7 @@ void RunningServer::on_ready() {
   Parts& w = *parts_;
   MutexLock lock(w.serving);
   if (w.stopping) return;
-  if (w.boot->is_restored_alone())
+  if (w.defers_metrics_ports)
     if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {

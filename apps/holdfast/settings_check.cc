@@ -60,6 +60,10 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
       {"--backup-url", fingerprint(trim(config.backup_url, "/"))}};
   for (const std::string flag : {"quota-like-etcd", "max-request-bytes", "max-txn-ops", "client-cert-user-uri-prefix"})
     settings["--" + flag] = flag_text(config, flag);
+  // The values may differ from one machine to the next.
+  for (const std::string flag : {"audit-log", "root-password-file", "client-cert-allowed-hostname",
+                                 "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-cert-allowed-uri"})
+    settings["--" + flag] = flag_text(config, flag).empty() ? "" : "set";
   // Only the member that receives a request audits its keys.
   for (const std::string flag : {"audit-read-prefixes", "audit-write-prefixes"})
     settings["--" + flag] = fingerprint(flag_text(config, flag));
@@ -82,7 +86,7 @@ bool has_pipe(const std::vector<std::string>& paths) {
 }
 
 std::vector<std::string> named_files(const config::ServerConfig& config) {
-  std::vector<std::string> paths = {config.config_file, config.backup_key_file};
+  std::vector<std::string> paths = {config.config_file, config.backup_key_file, config.root_password_file};
   for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
     std::ranges::move(named_files(tls), std::back_inserter(paths));
   if (const auto token = auth::parse_token_settings(config.auth_token); token.ok())
@@ -229,6 +233,9 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
   tls_ = loaded_tls_.state();
   for (const auto& [flag, certificates] : tls_.certificates)
     if (flag.ends_with("ca-file")) shared_["--" + flag] = fingerprint(certificates);
+  for (const auto& [flag, serials] : tls_.revoked)
+    shared_[flag.starts_with("peer-") ? "--peer-crl-file" : "--client-crl-file"] =
+        serials == nullptr ? "" : fingerprint(fmt::format("{}", fmt::join(*serials, ",")));
   if (const auto stamps = tls::stamps_of(paths_); stamps != stamps_ || !error_.ok()) {
     stamps_ = stamps;
     error_ = tls_.error;

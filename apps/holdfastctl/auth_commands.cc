@@ -5,6 +5,7 @@
 #include "absl/strings/ascii.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "apps/holdfastctl/kv_requests.h"
+#include "auth/password.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
@@ -21,14 +22,12 @@ void refuse_unless(bool condition, const char* error) {
 }
 
 pb::AuthenticateRequest read_root_login(const std::string& path) {
-  constexpr uint64_t kPasswordBytesMax = 4096;
   os::PosixFileSystem files;
-  const absl::StatusOr<std::string> text = env::read_file(files, path, kPasswordBytesMax);
-  if (!text.ok()) throw cli::Exit{cli::kExitError, std::string(message(text.status())), ""};
+  const absl::StatusOr<std::string> password = auth::read_password_file(files, path);
+  if (!password.ok()) throw cli::Exit{cli::kExitError, std::string(message(password.status())), ""};
   pb::AuthenticateRequest login;
   login.set_name(kRoot);
-  login.set_password(text->substr(0, text->find_last_not_of("\r\n") + 1));
-  refuse_unless(!login.password().empty(), "the password of root must not be empty");
+  login.set_password(*password);
   return login;
 }
 

@@ -90,6 +90,7 @@ Knobs knobs_of(Random& random, const SimOptions& options) {
   draw_watches(random, knobs);
   if (options.production) use_production_settings(knobs);
   if (options.auth) draw_tokens(random, knobs.config);
+  if (options.auth && options.seed % 4 == 0) knobs.config.root_password = kPassword;
   if (options.auto_membership) draw_auto(random, knobs);
   if (options.prefix_rules) {
     knobs.config.first_prefix_rules = "k1 limit=5kB\nk2 weight=0.1\nk3 weight=10";

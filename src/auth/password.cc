@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "fmt/format.h"
 
 namespace holdfast::auth {
 
@@ -53,6 +54,16 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
   CHECK(hash.size() == kHashBytes, "bcrypt failed with cost {}", cost);
   hash[kVersionLetter] = 'a';
   return hash;
+}
+
+absl::StatusOr<std::string> read_password_file(env::FileSystem& files, const std::string& path) {
+  constexpr uint64_t kFileBytesMax = 4096;
+  absl::StatusOr<std::string> password = env::read_file(files, path, kFileBytesMax);
+  RETURN_IF_ERROR(password.status());
+  password->resize(password->find_last_not_of("\r\n") + 1);
+  if (password->empty() || password->size() > kMaxPasswordBytes)
+    return invalid_argument(fmt::format("the password in {} must have 1 to {} bytes", path, kMaxPasswordBytes));
+  return password;
 }
 
 bool check_password(std::string_view password, std::string_view hash) {

@@ -19,6 +19,7 @@
 #include "base/mutex.h"
 #include "base/task.h"
 #include "env/executor.h"
+#include "env/file_system.h"
 #include "env/process.h"
 #include "limits/fair_queue.h"
 #include "limits/limit_table.h"
@@ -38,6 +39,9 @@ absl::StatusOr<std::string> hash_password(std::string_view password, int cost, e
 // Returns whether `password` matches `hash`; false if the hash is malformed. Compares in constant time. Like Go, it
 // uses only the first 72 bytes of the password.
 bool check_password(std::string_view password, std::string_view hash);
+
+// Returns the file's content without trailing line breaks. Fails if that is empty, or too long for hash_password().
+absl::StatusOr<std::string> read_password_file(env::FileSystem& files, const std::string& path);
 
 // Passwords runs bcrypt on worker executors, one job on each at a time (docs/decisions/0093). Hosts take turns, and so
 // do the users within a host. New passwords have a queue of their own, which gets every other turn.

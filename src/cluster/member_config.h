@@ -122,7 +122,8 @@ struct MemberConfig {
   uint64_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
   int bcrypt_cost = 10;
-  std::string auth_token_type = "simple";                    // or "jwt", or empty: nobody can log in (AUT-08)
+  std::string root_password;               // if not empty, the member enables auth before it serves clients
+  std::string auth_token_type = "simple";  // or "jwt", or empty: nobody can log in (AUT-08)
   env::Duration auth_token_ttl = std::chrono::seconds(300);  // of simple tokens
   auth::JwtOptions jwt;
   env::Duration warning_apply_duration = std::chrono::milliseconds(100);

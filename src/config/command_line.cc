@@ -277,9 +277,12 @@ absl::Status read_file_settings(ProcessEnvironment& process_environment, const s
     return absl::InvalidArgumentError(
         fmt::format("config file {} has {} bytes, more than {}", path, text->size(), kConfigFileBytesMax));
   note_ignored_settings(process_environment, config, notices);
+  const bool expects_auth = !config.root_password_file.empty();
   config = default_config();
   config.config_file = path;
   const absl::Status status = apply_config_file(*text, config, notices);
+  if (status.ok() && expects_auth && config.root_password_file.empty())
+    return invalid_argument(fmt::format("--config-file replaces all flags; set root-password-file in {}", path));
   return status.ok() ? status : invalid_argument(fmt::format("{}: {}", path, message(status)));
 }
 

@@ -158,6 +158,7 @@ struct ServerConfig {
   std::vector<std::string> host_whitelist;  // sorted; empty or "*" allows all
   std::string auth_token;
   uint64_t bcrypt_cost = 0;
+  std::string root_password_file;
   uint64_t auth_token_ttl_seconds = 0;
   std::string audit_log, audit_key_log;
   std::vector<std::string> audit_read_prefixes, audit_write_prefixes;

@@ -273,6 +273,9 @@ const ServerFlag kFlags[] = {
      "Type of authentication tokens with its options: simple, or jwt,..."},
     {"bcrypt-cost", at<&C::bcrypt_cost>, "10", "", built, auth, "", "Cost of hashing a password, 4 to 31."},
     {"auth-token-ttl", at<&C::auth_token_ttl_seconds>, "300", "s", built, auth, "", "Lifetime of a simple token."},
+    {"root-password-file", at<&C::root_password_file>, "", "", built, auth, "",
+     "If auth is disabled at startup, give root the password in this file and enable auth before serving clients. etcd "
+     "has no such flag."},
     {"audit-log", at<&C::audit_log>, "", "", built, auth, "",
      "File that records logins, refusals, administrative changes, downloads of the database and automatic actions, as "
      "JSON lines. etcd has no such flag."},

@@ -8,6 +8,7 @@
 #include "consensus/peers.h"
 #include "consensus/raft_owner.h"
 #include "consensus/snapshot.h"
+#include "jobs/auth_bootstrap.h"
 #include "jobs/auto_compactor.h"
 #include "jobs/database_repair.h"
 #include "jobs/duplicate_check.h"
@@ -341,6 +342,7 @@ void MemberJobs::listen(Member::Events events) {
         jobs::LeaderPreference::Options{config.leader_priority, config.heartbeat_interval, config.election_timeout()}));
   consensus_.apply->add_listener(add(std::make_unique<SnapshotCheck>(*this, consensus_.snapshot_installer())));
   consensus_.apply->add_listener(add(std::make_unique<FirstCommit>(versions, std::move(events.removed))));
+  if (!config.root_password.empty()) events.ready = add_auth_bootstrap(std::move(events.ready));
   consensus_.apply->add_listener(add(std::make_unique<jobs::Publisher>(
       jobs::Publisher::Parts{
           .executor = executors.timers, .proposer = services_.proposer, .member = shared_.view, .log = environment.log},
@@ -388,6 +390,18 @@ void MemberJobs::listen(Member::Events events) {
                             static_cast<size_t>(config.max_snapshots), config.wal_segment_bytes,
                             [this] { return log_needs(); }, [this] { return shared_.view.db_size_in_use(); },
                             [this] { return !directory_.find_detached_path().empty(); }}));
+}
+
+// Returns the task that starts the job.
+Task MemberJobs::add_auth_bootstrap(Task on_enabled) {
+  jobs::AuthBootstrap& job =
+      add(std::make_unique<jobs::AuthBootstrap>(jobs::AuthBootstrap::Parts{.executor = dependencies_.executors.timers,
+                                                                           .proposer = services_.proposer,
+                                                                           .auth = state_.auth,
+                                                                           .passwords = services_.passwords,
+                                                                           .log = dependencies_.environment.log},
+                                                dependencies_.config.root_password, std::move(on_enabled)));
+  return [&job] { job.run(); };
 }
 
 void MemberJobs::add_disk_monitors() {

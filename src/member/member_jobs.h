@@ -66,6 +66,7 @@ class MemberJobs {
   std::function<void()> leadership_request() const;
   std::function<void(consensus::Fence)> fence_request() const;
   server::StepDown step_down_on(env::Executor& executor) const;
+  Task add_auth_bootstrap(Task on_enabled);
   void add_disk_monitors();
   template <class C>
   C& add(std::unique_ptr<C> job);

@@ -58,6 +58,7 @@ class Authenticator {
   // Returns the user, or an empty Caller if there are no credentials or auth is off. Errors: invalid_auth_token.
   absl::StatusOr<auth::Caller> identify(const Credentials& credentials) const;
   const auth::Permissions& permissions() const { return parts_.users; }
+  std::shared_ptr<const auth::AuthState> state() const { return parts_.users.state(); }  // shared with the store
   // Returns true if the empty password logs in a user with the root role. Takes a run of bcrypt for each such user, and
   // so tries only the root user and the first 15 others.
   bool has_administrator_without_password() const;

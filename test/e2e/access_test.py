@@ -251,6 +251,56 @@ class Members(MonitorCase):
         password.write_text("pw")
         self.assertIn('"intruder"', ctl(member, "auth", "enable", f"--root-password-file={password}").stderr)
 
+    def test_no_client_is_served_before_auth_is_enabled(self):
+        cluster = self.new_cluster(3)  # the default bcrypt cost widens any gap
+        password = pathlib.Path(cluster.folder, "password")
+        cluster.flags.append(f"--root-password-file={password}")
+        first = cluster.members[0]
+        for text in "\n", "x" * 73:
+            password.write_text(text)
+            self.assertIn("1 to 72 bytes", first.start_in_vain())
+        self.assertIn("replaces all flags", first.start_in_vain("--config-file=/dev/null"))
+        password.write_text("pw\n")
+
+        def read(member):
+            with contextlib.suppress(OSError, http.client.HTTPException):
+                return post(member, "kv/range", key=KEY, serializable=True)
+        for member in cluster.members:
+            member.start()
+        for member in cluster.members:
+            self.assertIn("user name is empty", str(self.eventually(lambda: read(member), bool)))
+        self.assertNotIn("root-password-differs", self.findings(first, "root"))
+
+        password.write_text("other")
+        first.stop()
+        first.start()
+        self.eventually(lambda: read(first), bool)
+        self.eventually(lambda: self.findings(first, "root"), lambda ids: "root-password-differs" in ids)
+
+    def test_the_password_file_replaces_a_root_from_before_auth(self):
+        for user in ["root:intruder"], ["root", "--no-password"]:
+            member = self.single("--bcrypt-cost=4")
+            member.etcdctl("user", "add", *user)
+            member.stop()
+            password = pathlib.Path(member.data_dir + ".password")
+            password.write_text("pw")
+            member.start(f"--root-password-file={password}")
+            self.eventually(lambda: ctl(member, "--user=root:pw", "auth", "status").stdout, lambda text: "true" in text)
+
+    def test_a_revocation_is_audited_without_its_proposer(self):
+        cluster = self.new_cluster(2, "--bcrypt-cost=4")
+        proposer, other = cluster.members
+        audit = pathlib.Path(cluster.folder, "audit")
+        other.flags = [f"--audit-log={audit}.main", f"--audit-key-log={audit}"]
+        self.assertIn("begins with a space", other.start_in_vain("--audit-write-prefixes=/a/, /alice/"))
+        other.flags.append("--audit-write-prefixes=/alice/")
+        cluster.start()
+        post(proposer, "lease/grant", ID=LEASE, TTL=600)
+        put(proposer, "/alice/k", lease=LEASE)
+        enable_auth(proposer)
+        ctl(proposer, "--user=alice:pw", "lease", "revoke", str(LEASE)).check_returncode()
+        self.eventually(audit.read_text, re.compile('"user":"alice".*LeaseRevoke.*"/alice/k"').search)
+
     def test_the_proxy_names_no_prefix(self):
         cluster = self.new_cluster(1, "--traffic-metrics=always")
         rules = pathlib.Path(cluster.folder, "rules")

@@ -266,6 +266,24 @@ class Findings(FindingsCase):
         yield self.restart(f"--client-crl-file={self.folder}/crl")
         self.restart()
 
+    @fault("settings-differ")
+    def test_one_member_misses_a_revocation(self):
+        authority = Authority()
+        self.addCleanup(authority.folder.cleanup)
+        (certificate, key), _ = authority.issue("server"), authority.issue("stolen")
+        for member, port in zip(self.cluster.members, harness.free_ports(3)):
+            crl = shutil.copy(authority.revoke("server" if member is self.victim else "stolen"), f"{member.data_dir}.crl")
+            member.flags = [f"--client-crl-file={crl}", f"--listen-metrics-urls=https://127.0.0.1:{port}"]
+        yield self.start(f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={authority.certificate}")
+        shutil.copy(authority.revoke("stolen"), f"{self.victim.data_dir}.crl")
+
+    @fault("audit-fails", "settings-differ")
+    def test_audit_log_on_a_full_disk(self):
+        self.victim.flags = ["--audit-log=/dev/full"]
+        yield self.start()
+        self.victim.flags = []
+        self.restart()
+
     @fault("restart-needed")
     def test_key_is_replaced_while_running(self):
         key, text = self.folder / "key", os.urandom(32).hex()
