@@ -53,7 +53,7 @@ class Templates(unittest.TestCase):
                              for value in ("secureTransport=true", f"issuerRef.name={kind}s")),
                            "metrics.serviceMonitor.enabled=true", "autoCompactionRetention=1000000").stdout
         for expected in ("kind: ServiceMonitor", "secretName: db-holdfast-peer-tls", f'"*.db-holdfast-headless.{DOMAIN}"',
-                         "--cacert=/etc/holdfast/client/ca.crt", 'ETCD_PEER_TRUSTED_CA_FILE, value: "/etc/holdfast/peer/ca.crt"',
+                         'ETCD_PEER_TRUSTED_CA_FILE, value: "/etc/holdfast/peer/ca.crt"',
                          'RETENTION, value: "1000000"'):
             self.assertIn(expected, text)
         self.assertNotIn("ETCD_TRUSTED_CA_FILE", text)
@@ -249,17 +249,35 @@ class Cluster(unittest.TestCase):
         self.helm("install", "holdfast", CHART, *settings("replicaCount=4"))
         self.wait(lambda: self.members() == members and "saved" in self.ctl("get", "key").stdout)
 
+    def test_auth_survives_the_loss_of_all_volumes(self):
+        self.helm("install", "holdfast", CHART, "--set=replicaCount=1")
+        self.log_in()
+        self.wait_for_members(1)
+        self.assertEqual(self.ctl("put", "key", "lost").returncode, 0)
+        self.api.call("DELETE", "persistentvolumeclaims/data-holdfast-0")
+        self.api.call("DELETE", "pods/holdfast-0")
+        self.wait(lambda: (result := self.ctl("get", "key")).returncode == 0 and not result.stdout)
+        self.flags.pop()
+        self.assertIn("user name is empty", self.ctl("get", "key").stderr)
+
+        # "Change the root password" in docs/helm.md
+        self.api.call("DELETE", "secrets/holdfast")
+        self.upgrade("auth.rbac.rootPassword=new")
+        self.assertEqual(self.secret("holdfast"), {"etcd-root-password": "new"})
+
     def sync(self, *flags, values=()):
         """Applies the output of `helm template`, as Argo CD does."""
         return subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply", *flags,
                                "-f-"], input=self.helm("template", "holdfast", CHART, *settings(*values)).stdout, capture_output=True, text=True)
 
     def test_a_sync_keeps_the_generated_password(self):
-        self.assertNotIn("immutable", self.helm("install", "holdfast", CHART, "--dry-run=server").stdout)
-        self.sync(values=["replicaCount=0"]).check_returncode()
-        password = self.secret("holdfast")
-        self.assertIn("field is immutable", self.sync(values=["replicaCount=0"]).stderr)
-        self.assertEqual(self.secret("holdfast"), password)
+        for install in lambda: self.helm("install", "holdfast", CHART, "--set=replicaCount=0"), lambda: self.sync(values=["replicaCount=0"]):
+            self.api.call("DELETE", "secrets/holdfast")
+            install().check_returncode()
+            password = self.secret("holdfast")
+            self.assertIn("field is immutable", self.sync(values=["replicaCount=0"]).stderr)
+            self.assertIn("user passwd", self.upgrade("auth.rbac.rootPassword=other", check=False).stderr)
+            self.assertEqual(self.secret("holdfast"), password)
 
     def test_replacing_the_peer_ca(self):
         self.api.call("POST", "secrets", {"metadata": {"name": "holdfast-peer-tls"}})
@@ -327,6 +345,8 @@ class Cluster(unittest.TestCase):
         self.helm("install", "holdfast", CHART, *settings("replicaCount=1", *client_values, *peer_values))
         password = self.secret("holdfast")["etcd-root-password"]
         self.flags = [f"--endpoints=https://holdfast.{DOMAIN}:2379", f"--cacert={ca}", f"--cert={certificate}", f"--key={key}"]
+        self.wait(self.ready_pods)
+        self.wait(lambda: self.ctl("member", "list").returncode == 0)
         self.assertIn("permission denied", self.ctl("put", "key", "value").stderr)
         self.flags.append(f"--user=root:{password}")
         stop_load = self.start_load()

@@ -136,6 +136,8 @@ class Pod:
                 files = {name: base64.b64decode(text) for name, text in found["data"].items()}
             else:
                 continue
+            if "items" in source:
+                files = {item["path"]: files[item["key"]] for item in source["items"]}
             for name, content in files.items():
                 path = pathlib.Path(target, "new")
                 path.write_bytes(content)

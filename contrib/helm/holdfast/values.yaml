@@ -21,7 +21,7 @@ commonLabels: {}
 
 auth:
   rbac:
-    # Creates the user root and turns authentication on. A job does it after each install and upgrade.
+    # The members create the user root and enable authentication before they serve clients.
     create: true
     rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
     existingSecret: ""

@@ -20,12 +20,6 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/component: member
 {{- end }}
 
-{{- define "holdfast.jobSelector" -}}
-app.kubernetes.io/name: {{ include "holdfast.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/component: auth
-{{- end }}
-
 {{- define "holdfast.labels" -}}
 {{ include "holdfast.selector" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
@@ -83,36 +77,6 @@ ca: /etc/holdfast/{{ $kind }}/{{ . }}
 
 {{- define "holdfast.passwordSecret" -}}
 {{ .Values.auth.rbac.existingSecret | default (include "holdfast.fullname" .) }}
-{{- end }}
-
-{{/* What the pods of the members and of the job have in common. */}}
-{{- define "holdfast.podSettings" -}}
-automountServiceAccountToken: false
-enableServiceLinks: false
-{{- if .Values.podSecurityContext.enabled }}
-securityContext: {{ omit .Values.podSecurityContext "enabled" | toJson }}
-{{- end }}
-{{- with .Values.image.pullSecrets }}
-imagePullSecrets:
-  {{- range . }}
-  - name: {{ . }}
-  {{- end }}
-{{- end }}
-{{- with .Values.nodeSelector }}
-nodeSelector: {{ toJson . }}
-{{- end }}
-{{- with .Values.tolerations }}
-tolerations: {{ toJson . }}
-{{- end }}
-{{- end }}
-
-{{- define "holdfast.containerSettings" -}}
-image: {{ include "holdfast.image" . | quote }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-resources: {{ toJson .Values.resources }}
-{{- if .Values.containerSecurityContext.enabled }}
-securityContext: {{ omit .Values.containerSecurityContext "enabled" | toJson }}
-{{- end }}
 {{- end }}
 
 {{- define "holdfast.ipFamilies" -}}

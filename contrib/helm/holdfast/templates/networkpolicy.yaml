@@ -18,8 +18,6 @@ spec:
       from:
         - podSelector: {{ $members }}
         - podSelector:
-            matchLabels: {{ include "holdfast.jobSelector" . | fromYaml | toJson }}
-        - podSelector:
             matchLabels: { {{- $name }}-client: "true"}
       {{- end }}
     - ports: [{port: 2381}]

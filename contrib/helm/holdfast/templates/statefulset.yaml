@@ -25,7 +25,23 @@ spec:
       annotations: {{ toJson . }}
       {{- end }}
     spec:
-      {{- include "holdfast.podSettings" . | nindent 6 }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      {{- if .Values.podSecurityContext.enabled }}
+      securityContext: {{ omit .Values.podSecurityContext "enabled" | toJson }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ . }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
       {{- with .Values.backup.serviceAccountName }}
       serviceAccountName: {{ quote . }}
@@ -50,8 +66,18 @@ spec:
       {{- end }}
       containers:
         - name: holdfast
-          {{- include "holdfast.containerSettings" . | nindent 10 }}
-          command: [holdfast]
+          image: {{ include "holdfast.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          resources: {{ toJson .Values.resources }}
+          {{- if .Values.containerSecurityContext.enabled }}
+          securityContext: {{ omit .Values.containerSecurityContext "enabled" | toJson }}
+          {{- end }}
+          command:
+            - holdfast
+            {{- /* Not a variable, which an older image would ignore. */}}
+            {{- if .Values.auth.rbac.create }}
+            - --root-password-file=/etc/holdfast/root-password/password
+            {{- end }}
           {{- with .Values.backup.credentialsSecret }}
           envFrom: [{secretRef: {name: {{ quote . }}}}]
           {{- end }}
@@ -136,6 +162,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
             - {name: members, mountPath: /etc/holdfast/members, readOnly: true}
+            {{- if .Values.auth.rbac.create }}
+            - {name: root-password, mountPath: /etc/holdfast/root-password, readOnly: true}
+            {{- end }}
             {{- range $kind, $tls := $files }}
             {{- if $tls }}
             - {name: {{ $kind }}-tls, mountPath: /etc/holdfast/{{ $kind }}, readOnly: true}
@@ -150,6 +179,13 @@ spec:
       volumes:
         - name: members
           configMap: {name: {{ $name }}-members}
+        {{- if .Values.auth.rbac.create }}
+        - name: root-password
+          secret:
+            secretName: {{ include "holdfast.passwordSecret" . | quote }}
+            items: [{key: {{ quote .Values.auth.rbac.existingSecretPasswordKey }}, path: password}]
+            defaultMode: 288
+        {{- end }}
         {{- range $kind, $tls := $files }}
         {{- if $tls }}
         - name: {{ $kind }}-tls

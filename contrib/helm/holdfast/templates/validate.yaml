@@ -11,6 +11,8 @@
 {{- range .Values.extraEnvVars }}
 {{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" .name }}
 {{- fail (printf "%s can lose data at every restart of a pod. Remove it from extraEnvVars" .name) }}
+{{- else if and $.Values.auth.rbac.create (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|ROOT_PASSWORD_FILE)$" .name) }}
+{{- fail (printf "%s conflicts with auth.rbac.create. Remove it from extraEnvVars" .name) }}
 {{- else if and (not $peer.allowInsecure) (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|LISTEN_PEER_URLS|PEER_(AUTO_TLS|CLIENT_CERT_AUTH|TRUSTED_CA_FILE))$" .name) }}
 {{- fail (printf "%s overrides the protection of the peer port. Remove it from extraEnvVars. To accept the risk, set auth.peer.allowInsecure=true" .name) }}
 {{- end }}
