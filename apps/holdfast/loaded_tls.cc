@@ -42,13 +42,10 @@ absl::Status check_leaf(X509* certificate, const std::string& flag, tls::TlsSide
                            : invalid_argument(fmt::format("the certificate in --{} {}", flag, defect));
 }
 
-// A certificate that isn't valid yet passes, because only this machine's clock may be behind.
-absl::Status check_renewal(X509* certificate, const std::string& flag, tls::TlsSide side,
-                           const tls::TlsRestrictions& expected) {
+// Refuses only what every client refuses. Names and issuers depend on the other side, so SettingsWatch merely reports them.
+absl::Status check_renewal(X509* certificate, const std::string& flag, tls::TlsSide side) {
   if (X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0)
     return invalid_argument(fmt::format("the certificate in --{} has expired", flag));
-  if (!expected.allows_names_of(certificate))
-    return invalid_argument(fmt::format("the certificate in --{} has none of the names that peers must have", flag));
   return check_leaf(certificate, flag, side);
 }
 
@@ -61,21 +58,19 @@ LoadedTls::LoadedTls(const config::ServerConfig& config, Logger& log) : log_(log
   config::TlsFiles peer = config.peer_tls;
   if (peer.empty() || std::ranges::none_of(config.listen_peer_urls, &Url::is_tls)) return;
   peer.auto_tls = false;  // the given files take precedence
-  const tls::TlsServerOptions port = tls_settings(config, peer);
-  add(port.files(), "peer-cert-file", "peer-trusted-ca-file", tls::TlsSide::server, port.restrictions);
+  add(tls_settings(config, peer).files(), "peer-cert-file", "peer-trusted-ca-file", tls::TlsSide::server);
   const bool is_sent = peer.requires_certificates() || !peer.client_cert_file.empty();  // when this member dials
   add(peer_client_settings(config, peer).files(),
       peer.client_cert_file.empty() ? "peer-cert-file" : "peer-client-cert-file", "peer-trusted-ca-file",
-      is_sent ? tls::TlsSide::client : tls::TlsSide::server, port.restrictions);
+      is_sent ? tls::TlsSide::client : tls::TlsSide::server);
 }
 
 std::shared_ptr<tls::CredentialLoader> LoadedTls::add(tls::CredentialFiles files, std::string certificate_flag,
-                                                      std::string authorities_flag, tls::TlsSide side,
-                                                      const tls::TlsRestrictions& expected) {
+                                                      std::string authorities_flag, tls::TlsSide side) {
   const auto same = std::ranges::find(entries_, files, [](const Entry& each) { return each.loader->files(); });
   auto loader =
       same != entries_.end() ? same->loader : std::make_shared<tls::CredentialLoader>(std::move(files), &log_);
-  loader->add_renewal_check([=](X509* leaf) { return check_renewal(leaf, certificate_flag, side, expected); });
+  loader->add_renewal_check([=](X509* leaf) { return check_renewal(leaf, certificate_flag, side); });
   entries_.push_back({loader, std::move(certificate_flag), std::move(authorities_flag), side});
   return loader;
 }

@@ -21,10 +21,8 @@ class LoadedTls {
   // Covers the ports of `config` that use TLS, and the connections to peers. `log` must outlive the loaders.
   LoadedTls(const config::ServerConfig& config, Logger& log);
   // Adds other files, with the flags that name them. The result is shared with the caller's connections.
-  // `expected` has the names that the other side presumably requires of the certificate.
   std::shared_ptr<tls::CredentialLoader> add(tls::CredentialFiles files, std::string certificate_flag,
-                                             std::string authorities_flag, tls::TlsSide side,
-                                             const tls::TlsRestrictions& expected = {});
+                                             std::string authorities_flag, tls::TlsSide side);
 
   // Makes a listener or client use the loader for its files, if there is one.
   void attach(auto& options) const {

@@ -19,6 +19,7 @@
 #include "config/flag_table.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
+#include "tls/certificate_issuer.h"
 #include "tls/tls.h"
 
 namespace holdfast::app {
@@ -182,7 +183,7 @@ SettingsWatch::SettingsWatch(const config::ServerConfig& config, const cluster::
   check(0);
 }
 
-void SettingsWatch::check_handshakes(std::vector<Finding>& findings) const {
+void SettingsWatch::check_handshakes(std::vector<Finding>& findings) {
   const auto add = [&](Severity severity, std::string_view reason) {
     findings.push_back({severity, "tls-fails",
                         fmt::format("New TLS connections to {} may fail: {}.", config_.name, reason),
@@ -192,6 +193,22 @@ void SettingsWatch::check_handshakes(std::vector<Finding>& findings) const {
     if (validity.not_before > clock_.unix_nanoseconds() / 1'000'000'000)
       add(Severity::critical, fmt::format("by its clock, the certificate in --{} isn't valid yet", flag));
   if (!tls_.handshake_error.ok()) add(Severity::critical, message(tls_.handshake_error));
+  for (const auto& [flag, chain] : tls_.certificates) {
+    const std::string ca_flag = flag.starts_with("peer-") ? "peer-trusted-ca-file" : "trusted-ca-file";
+    if (flag == ca_flag || !tls_.certificates.contains(ca_flag)) continue;
+    if (!tls::is_any_trusted_by(chain, tls_.certificates.at(ca_flag))) {
+      if (issued_by_own_ca_.contains(flag))
+        add(Severity::warning,
+            fmt::format(
+                "the chain in --{} no longer leads to a CA in --{}; if that is intended, a restart clears this finding",
+                flag, ca_flag));
+      continue;
+    }
+    issued_by_own_ca_.insert(flag);
+    if (const auto& revoked = tls_.revoked.at(ca_flag);
+        revoked && revoked->contains(tls::serial_number(chain.front().get())))
+      add(Severity::critical, fmt::format("the certificate in --{} is revoked", flag));
+  }
   // A wrong name in a peer certificate makes the status requests fail.
   const auto served = tls_.certificates.find("cert-file");
   const auto is_accepted = [&](const Url& url) {
@@ -235,7 +252,9 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
     if (flag.ends_with("ca-file")) shared_["--" + flag] = fingerprint(certificates);
   for (const auto& [flag, serials] : tls_.revoked)
     shared_[flag.starts_with("peer-") ? "--peer-crl-file" : "--client-crl-file"] =
-        serials == nullptr ? "" : fingerprint(fmt::format("{}", fmt::join(*serials, ",")));
+        serials == nullptr ? ""
+        : serials->empty() ? "empty"
+                           : fingerprint(fmt::format("{}", fmt::join(*serials, ",")));
   if (const auto stamps = tls::stamps_of(paths_); stamps != stamps_ || !error_.ok()) {
     stamps_ = stamps;
     error_ = tls_.error;

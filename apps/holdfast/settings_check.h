@@ -6,6 +6,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -62,7 +63,7 @@ class SettingsWatch {
 
  private:
   absl::Status predict_restart();
-  void check_handshakes(std::vector<cluster::Finding>& findings) const;
+  void check_handshakes(std::vector<cluster::Finding>& findings);
 
   const config::ServerConfig& config_;
   const std::function<config::Outcome()> read_again_;
@@ -70,7 +71,8 @@ class SettingsWatch {
   env::FileSystem& files_;
   const env::Clock& clock_;
   std::map<std::string, std::string> shared_;
-  LoadedTls::State tls_;  // at the last check()
+  LoadedTls::State tls_;                    // at the last check()
+  std::set<std::string> issued_by_own_ca_;  // the flags of certificates for which that was true at any check()
   std::vector<std::string> paths_;
   std::vector<tls::FileStamp> stamps_;
   const bool can_read_again_;

@@ -213,7 +213,7 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
     X509_STORE_CTX_set_error(chain, alert_code(code, self.client_ ? TlsSide::client : TlsSide::server));
     return 0;
   }
-  if (self.restrictions_.allows_names_of(certificate)) return 1;
+  if (self.allows_names_of(certificate)) return 1;
   filter.refusal_ = self.client_ ? "the server's certificate has none of the allowed names"
                                  : "client certificate authentication failed";
   filter.refused_names_ = alternative_names(certificate);
@@ -221,11 +221,14 @@ int TlsContext::verify(X509_STORE_CTX* chain, void*) {
   return 0;
 }
 
-bool TlsRestrictions::allows_names_of(X509* certificate) const {
+bool TlsContext::allows_names_of(X509* certificate) const {
+  const auto& cns = restrictions_.allowed_common_names;
+  const auto& hosts = restrictions_.allowed_hostnames;
   const auto is_carried = [&](const std::string& host) { return carries_name(certificate, host); };
-  return (allowed_uris.empty() || std::ranges::count(allowed_uris, only_uri(certificate)) > 0) &&
-         (allowed_common_names.empty() || std::ranges::count(allowed_common_names, common_name(certificate)) > 0) &&
-         (allowed_hostnames.empty() || std::ranges::any_of(allowed_hostnames, is_carried));
+  const auto& uris = restrictions_.allowed_uris;
+  return (uris.empty() || std::ranges::count(uris, only_uri(certificate)) > 0) &&
+         (cns.empty() || std::ranges::count(cns, common_name(certificate)) > 0) &&
+         (hosts.empty() || std::ranges::any_of(hosts, is_carried));
 }
 
 absl::Status TlsContext::check_revocation(SSL* ssl) const {

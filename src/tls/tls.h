@@ -35,8 +35,6 @@ struct TlsRestrictions {
   Version min_version = Version::tls12;
   Version max_version = Version::tls13;
   std::string cipher_list;  // OpenSSL names, TLS 1.2; empty = Go's default
-
-  bool allows_names_of(X509* certificate) const;
 };
 
 // TLS settings of a listener, with ALPN "h2" and "http/1.1". The files can be replaced while the server runs.
@@ -91,6 +89,7 @@ class TlsContext {
 
   // Verifies chain and names during the handshake, so that a rejected peer gets an alert with the reason.
   static int verify(X509_STORE_CTX* chain, void*);
+  bool allows_names_of(X509* certificate) const;
   // Checks after the handshake that the peer's certificate isn't revoked.
   absl::Status check_revocation(SSL* ssl) const;
   static int use_files(SSL* ssl, void* context);

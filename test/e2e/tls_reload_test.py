@@ -126,6 +126,13 @@ class TlsFiles(unittest.TestCase):
             self.assertEqual(self.metric("holdfast_tls_files_invalid"), 1)
             urllib.request.urlopen(self.url + "/version", timeout=60, context=context).close()
 
+    def test_a_revoked_or_foreign_certificate_is_reported(self):
+        self.start(f"--client-crl-file={self.authority.revoke('server')}")
+        doctor = lambda: ctl(self.server, "doctor", "-w", "json").stdout
+        harness_wait(lambda: "--cert-file is revoked" in doctor(), 60, doctor)
+        self.authority.sh("req", "-x509", "-key", self.pair[1], "-subj", "/CN=foreign", "-out", self.pair[0])
+        harness_wait(lambda: "no longer leads to a CA" in doctor(), 60, doctor)
+
     def test_the_proxy_refuses_a_revoked_member(self):
         self.start()
         certificate, key = self.authority.issue("proxy", subject="/O=test")
@@ -186,12 +193,7 @@ class TlsFiles(unittest.TestCase):
         self.addCleanup(cluster.close)
         for member, name in zip(cluster.members, ("etcd", "etcd", "app")):
             certificate, key = self.authority.issue(member.name, f"URI:spiffe://example.org/{name}", subject="/O=test")
-            member.flags = [f"--peer-cert-file={certificate}", f"--peer-key-file={key}"]
-            member.start()
+            member.start(f"--peer-cert-file={certificate}", f"--peer-key-file={key}")
         member = cluster.members[0].wait_ready()
         for text in "client certificate authentication failed", "none of the allowed names":
             harness_wait(lambda: member.has_said(text), 60, member.log)
-        self.authority.issue(member.name, "URI:spiffe://example.org/app", subject="/O=test")
-        self.assertEqual(member.metric("holdfast_tls_files_invalid"), 1)
-        cluster.members[1].kill()
-        cluster.members[1].start().wait_ready()  # which needs the previous certificate
