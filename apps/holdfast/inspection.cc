@@ -126,7 +126,7 @@ void Inspection::read_metrics(doctor::MemberReport& report) {
 }
 
 std::optional<cluster::Finding> Inspection::check_root_password() {
-  if (tls::stamps_of({parts_.config.root_password_file}).front().size < 0) return std::nullopt;  // no file, or a pipe
+  if (parts_.config.root_password_file.empty()) return std::nullopt;
   const auto users = parts_.users.state();
   const auto& root = users->users.find(auth::kRoot);
   if (!users->enabled || root == nullptr) return std::nullopt;
@@ -152,7 +152,7 @@ doctor::MemberReport Inspection::inspect() {
   if (parts_.users.enabled())
     if (const auto finding = check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
   if (const auto finding = check_root_password()) findings.push_back(*finding);
-  if (parts_.audit != nullptr && parts_.audit->is_stalled())
+  if (parts_.audit != nullptr && parts_.audit->is_failing())
     findings.push_back({cluster::Severity::critical, "audit-fails",
                         fmt::format("{} can't write its audit log.", self.name),
                         "It keeps serving, and loses lines once its buffer is full or it stops.",

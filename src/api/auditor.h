@@ -49,7 +49,7 @@ class Auditor {
   virtual void on_allowed(const Event& event) = 0;
   // Like on_proposed() and on_applied(), for the revocation of a lease, which deletes `keys`.
   virtual void on_revocation_proposed(uint64_t id, const CallContext& context) = 0;
-  virtual void on_lease_revoked(const Event& event, std::span<const std::string> keys) = 0;
+  virtual void on_lease_revoked(Index index, const Event& event, std::span<const std::string> keys) = 0;
   // Called when a user gets a token.
   virtual void on_login(const Event& event) = 0;
   // Called when a request fails authentication or a permission check.

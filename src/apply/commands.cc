@@ -142,7 +142,8 @@ void apply_lease_revoke(State& state, const Invocation& call, Result& result) {
   // Sorted, so that the deletions get the same sub revisions on all members (TRP-28).
   const std::vector<std::string> keys = state.leases.keys_of(id);
   if (api::Auditor* auditor = state.environment.auditor)
-    auditor->on_lease_revoked({.method = api::method_of(api::Command::lease_revoke),
+    auditor->on_lease_revoked(Index(state.consistent.index),
+                              {.method = api::method_of(api::Command::lease_revoke),
                                .user = call.request.caller().username,
                                .request = &call.request.message().lease_revoke(),
                                .id = call.request.id()},

@@ -238,7 +238,7 @@ std::unique_ptr<Result> StateMachine::apply(const api::ParsedRequest& request, c
 void StateMachine::audit(api::Auditor& auditor, const api::ParsedRequest& request, bool has_waiter,
                          const absl::Status& status) const {
   const api::Command command = request.command();
-  if (command == api::Command::lease_revoke && !status.ok()) auditor.on_lease_revoked({.id = request.id()}, {});
+  if (command == api::Command::lease_revoke && !status.ok()) auditor.on_lease_revoked({}, {.id = request.id()}, {});
   const bool is_refused = !status.ok() && api::is_refusal(status, state_.environment.auth, request.caller());
   // A refusal is reported by the member that proposed the entry: with the response, or here if its client has given up.
   if (is_refused ? has_waiter || !api::is_request_of(state_.options.self, request.id())

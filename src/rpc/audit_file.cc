@@ -36,7 +36,8 @@ std::string AuditFile::head(std::string_view event, std::string_view user, std::
 
 void AuditFile::append(const std::string& line, Priority priority) {
   MutexLock lock(mutex_);
-  if (waiting_bytes_ + line.size() > (priority == Priority::high ? kWaitingBytesMax : kWaitingBytesMax / 8)) {
+  if (waiting_bytes_ + line.size() > (priority == Priority::low ? kWaitingBytesMax / 8 : kWaitingBytesMax) &&
+      (priority != Priority::required || is_stalled())) {
     if (lost_++ == 0) parts_.log.error("the audit log is losing lines, because it can't be written");
     lost_metric_.increment();
     return;
@@ -56,9 +57,9 @@ bool AuditFile::flush() {
   const absl::Status status = rest.empty() ? absl::OkStatus() : parts_.write(rest);
   writing_ = std::string(rest);
   if (!status.ok()) errors_metric_.increment();
-  if (is_failing_ == status.ok()) {
-    is_failing_ = !status.ok();
-    if (is_failing_)
+  if (last_write_failed_ == status.ok()) {
+    last_write_failed_ = !status.ok();
+    if (last_write_failed_)
       parts_.log.error("failed to write the audit log", {{"error", message(status)}});
     else
       parts_.log.info("the audit log is written again");
@@ -86,14 +87,16 @@ void AuditFile::flush_until_done() {
   if (scheduled_) parts_.writer.post_after(pause, [this] { flush_until_done(); });
 }
 
-bool AuditFile::is_stalled() {
+bool AuditFile::is_stalled() const { return waiting_bytes_ > 0 && parts_.writer.now() - progressed_at_ >= kStallTime; }
+
+bool AuditFile::is_failing() {
   const MutexLock lock(mutex_);
-  return waiting_bytes_ > 0 && parts_.writer.now() - progressed_at_ >= kStallTime;
+  return waiting_bytes_ == 0 ? last_write_failed_.load() : is_stalled();
 }
 
 bool AuditFile::is_congested() {
   const MutexLock lock(mutex_);
-  return waiting_bytes_ > kWaitingBytesMax / 4 && parts_.writer.now() - progressed_at_ < kStallTime;
+  return waiting_bytes_ > kWaitingBytesMax / 4 && !is_stalled();
 }
 
 }  // namespace holdfast::rpc

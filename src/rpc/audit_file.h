@@ -2,6 +2,7 @@
 // dropped, and their count is reported in a metric, in the server log and later in the file. Thread-safe.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <string>
@@ -20,7 +21,8 @@ class AuditFile {
   static constexpr size_t kWaitingBytesMax = 32 << 20;  // the size of the buffer
   static constexpr env::Duration kStallTime = std::chrono::seconds(5);
   // Lines with a low priority may use only the first eighth of the buffer, so that they can't crowd out the others.
-  enum class Priority : uint8_t { low, high };
+  // Required ones, whose source can't be slowed down, may exceed the buffer as long as the disk accepts lines.
+  enum class Priority : uint8_t { low, high, required };
 
   // Appends to the file and fsyncs it. Removes from `lines` what it has written, even if it fails.
   using Write = std::function<absl::Status(std::string_view& lines)>;
@@ -39,20 +41,21 @@ class AuditFile {
   void append(const std::string& line, Priority priority = Priority::high);
   // True if lines arrive faster than the disk accepts them, but false once the disk has stopped accepting any.
   bool is_congested();
-  bool is_stalled();          // true if lines are waiting, and writes have failed or hung for kStallTime
+  bool is_failing();          // true if writes have failed or hung for kStallTime, or the last fsync has failed
   void wait_until_written();  // blocks for at most a second
 
  private:
   // Returns false if lines remain.
   bool flush();
   void flush_until_done();
+  bool is_stalled() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Parts parts_;
   env::Counter& lost_metric_;
   env::Counter& errors_metric_;
   env::Gauge& waiting_metric_;
-  std::string writing_;  // belongs to the writer, like the next one
-  bool is_failing_ = false;
+  std::string writing_;  // belongs to the writer
+  std::atomic<bool> last_write_failed_ = false;
 
   Mutex mutex_;
   CondVar written_;

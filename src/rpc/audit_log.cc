@@ -120,7 +120,7 @@ void AuditLog::wait_until_written() {
   if (has_key_log()) key_file_->wait_until_written();
 }
 
-bool AuditLog::is_stalled() { return file_.is_stalled() || (has_key_log() && key_file_->is_stalled()); }
+bool AuditLog::is_failing() { return file_.is_failing() || (has_key_log() && key_file_->is_failing()); }
 
 void AuditLog::on_proposed(uint64_t id, const api::CallContext& context) {
   const MutexLock lock(mutex_);
@@ -218,7 +218,7 @@ bool AuditLog::on_key_access(const Event& event, std::span<const KeyAccess> keys
   } else if (key_file_->is_congested()) {
     return false;  // or a client could overflow the buffer to hide a request
   }
-  append_access(event, origin, keys);
+  append_access(event, origin, keys, event.status.ok() ? Priority::high : Priority::low);
   return true;
 }
 
@@ -229,7 +229,7 @@ void AuditLog::on_revocation_proposed(uint64_t id, const api::CallContext& conte
 }
 
 // The keys are known only at apply. Every member records them, because the proposer may have crashed by then.
-void AuditLog::on_lease_revoked(const Event& event, std::span<const std::string> keys) {
+void AuditLog::on_lease_revoked(Index index, const Event& event, std::span<const std::string> keys) {
   if (!has_key_log()) return;
   MutexLock lock(mutex_);
   const Origin origin = take_origin(revocation_origins_, event);
@@ -237,10 +237,11 @@ void AuditLog::on_lease_revoked(const Event& event, std::span<const std::string>
   std::vector<KeyAccess> audited;
   for (const std::string& key : keys)
     if (const KeyAccess deletion{auth::Access::write, key, {}}; audits(deletion)) audited.push_back(deletion);
-  append_access(event, origin, audited);
+  append_access(event, origin, audited, Priority::required, index);
 }
 
-void AuditLog::append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys) {
+void AuditLog::append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys,
+                             Priority priority, Index index) {
   constexpr size_t kKeysPerLine = 256;
   const size_t bytes_max = event.status.ok() ? kTextBytesMax : kRefusedTextBytesMax;
   for (size_t first = 0; first < keys.size(); first += kKeysPerLine) {
@@ -252,7 +253,7 @@ void AuditLog::append_access(const Event& event, const Origin& origin, std::span
       list += "},";
     }
     list.back() = ']';
-    key_file_->append(line("access", event, origin, {}, list), event.status.ok() ? Priority::high : Priority::low);
+    key_file_->append(line("access", event, origin, index, list), priority);
   }
 }
 

@@ -43,7 +43,7 @@ class AuditLog final : public api::Auditor, public AuditSink {
   void on_snapshot_installed(Index applied, Index snapshot) override;
   void on_allowed(const Event& event) override;
   void on_revocation_proposed(uint64_t id, const api::CallContext& context) override;
-  void on_lease_revoked(const Event& event, std::span<const std::string> keys) override;
+  void on_lease_revoked(Index index, const Event& event, std::span<const std::string> keys) override;
   void on_login(const Event& event) override;
   void on_automatic(Audited action, std::string_view reason, const std::vector<LogField>& fields) override;
   void wait_until_written() override;
@@ -52,7 +52,7 @@ class AuditLog final : public api::Auditor, public AuditSink {
   // rate limit, and so is logged.
   void on_refused(const grpc::Call& call, std::string_view user, const absl::Status& status);
   void on_handshake_refused(const std::string& remote, limits::HostId host, std::string_view error);
-  bool is_stalled();  // true if AuditFile::is_stalled() is, for either file
+  bool is_failing();  // true if AuditFile::is_failing() is, for either file
 
   struct KeyAccess {
     auth::Access access;
@@ -100,7 +100,8 @@ class AuditLog final : public api::Auditor, public AuditSink {
   static Origin take_origin(Origins& origins, const Event& event);
   static Origin origin_of(std::string_view user, const limits::Requester& client);
   Origin origin_of(const Event& event);
-  void append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys);
+  void append_access(const Event& event, const Origin& origin, std::span<const KeyAccess> keys, Priority priority,
+                     Index index = {});
   bool admit_refusal(std::string_view method, const Origin& origin, limits::HostId host);
   bool admit(Kind kind, const Origin& origin, limits::HostId host);
   void end_minute();

@@ -29,7 +29,7 @@ struct AuditLogTest : testing::Test {
     const std::string_view part = lines.substr(0, capacity - file.size());
     file += part;
     lines.remove_prefix(part.size());
-    return lines.empty() ? absl::OkStatus() : absl::ResourceExhaustedError("full");
+    return lines.empty() ? fsync_result : absl::ResourceExhaustedError("full");
   }
 
   ManualClock clock;
@@ -38,12 +38,13 @@ struct AuditLogTest : testing::Test {
   NullLogger log;
   std::string file;
   size_t capacity = SIZE_MAX;
+  absl::Status fsync_result;
   AuditLog audit{{.writer = writer,
                   .write = [this](std::string_view& lines) { return write(lines); },
                   .metrics = metrics,
                   .log = log},
                  {2},
-                 {.write = [this](std::string_view& lines) { return write(lines); }}};
+                 {.write = [this](std::string_view& lines) { return write(lines); }, .write_prefixes = {"k"}}};
 };
 
 TEST_F(AuditLogTest, AChangeHasItsOriginAndNoSecret) {
@@ -76,6 +77,26 @@ TEST_F(AuditLogTest, AFloodOfKeyAccessIsRefusedUnlessTheDiskHasFailed) {
   clock.advance(std::chrono::seconds(6));
   writer.run();
   EXPECT_TRUE(audit.on_key_access({"/M", "ann"}, keys));
+}
+
+TEST_F(AuditLogTest, ALargeRevocationLosesNoKeyWhileTheDiskWorks) {
+  const std::vector<std::string> keys(AuditFile::kWaitingBytesMax / 1000, std::string(1000, 'k'));
+  audit.on_lease_revoked(Index(5), {"/M", "ann"}, keys);
+  EXPECT_EQ(count(R"("write")"), keys.size());
+}
+
+TEST_F(AuditLogTest, AFailedFsyncAndAStalledWriteAreReported) {
+  fsync_result = absl::DataLossError("EIO");
+  audit.on_allowed({"/M"});
+  writer.run();
+  EXPECT_TRUE(audit.is_failing());
+  fsync_result = absl::OkStatus();
+  audit.on_allowed({"/M"});
+  writer.run();
+  audit.on_allowed({"/M"});
+  EXPECT_FALSE(audit.is_failing());
+  clock.advance(AuditFile::kStallTime);
+  EXPECT_TRUE(audit.is_failing());
 }
 
 TEST_F(AuditLogTest, RefusalsBeyondTheLimitAreCounted) {
