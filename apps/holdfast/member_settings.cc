@@ -163,6 +163,8 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
   if (!config.root_password_file.empty()) {
     const absl::StatusOr<std::string> password = auth::read_password_file(files, config.root_password_file);
     if (!password.ok()) return invalid_argument(fmt::format("--root-password-file: {}", message(password.status())));
+    if (config.auth_token.empty() && !config.client_tls.client_cert_auth)
+      return invalid_argument("--root-password-file needs --auth-token or --client-cert-auth, or nobody could log in");
     member.root_password = *password;
   }
   const auto invalid = [](const absl::Status& reason) {

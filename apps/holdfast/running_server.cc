@@ -144,7 +144,7 @@ struct RunningServer::Parts {
   }
 
   const LoadedTls loaded_tls;
-  bool defers_metrics_ports = false;                // until the member is ready
+  std::atomic<bool> is_ready = false;
   net::ListenerOptions::OnRefusal audit_handshake;  // empty without --audit-log
   const size_t cpus = os::available_cpus();
   os::PrometheusMetrics metrics;
@@ -249,10 +249,8 @@ absl::Status RunningServer::start(const std::function<bool()>& interrupted) {
   create_boot();
   RETURN_IF_ERROR(open_member(interrupted));
   open_findings();
-  // The probes on these ports report "starting" until a restored member has a second voter, or auth is enabled.
-  parts_->defers_metrics_ports = parts_->boot->is_restored_alone() ||
-                                 (!config_.root_password_file.empty() && !parts_->member->authenticator().enabled());
-  if (!parts_->defers_metrics_ports) RETURN_IF_ERROR(open_metrics_ports());
+  // The probes on these ports report "starting" until a restored member has a second voter.
+  if (!parts_->boot->is_restored_alone()) RETURN_IF_ERROR(open_metrics_ports());
   open_services();
   export_constant_metrics(config_, parts_->member->info().member_id(), parts_->metrics);
   RETURN_IF_ERROR(parts_->peers->serve(*parts_->member));
@@ -489,6 +487,9 @@ absl::Status RunningServer::open_span_output() {
 
 absl::Status RunningServer::open_metrics_ports() {
   Parts& w = *parts_;
+  gateway::HttpEndpoints::Options options{.port = gateway::HttpEndpoints::Port::metrics};
+  if (!config_.root_password_file.empty())
+    options.health.waits_for_auth = [&w] { return !w.is_ready && !w.member->authenticator().enabled(); };
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
       gateway::HttpEndpoints::Parts{
           .v3 = w.member->v3(),
@@ -498,7 +499,7 @@ absl::Status RunningServer::open_metrics_ports() {
               [this](bool is_proxied) { return metrics_page(is_proxied ? MetricsPort::proxy : MetricsPort::separate); },
           .debug_vars = {},
           .gateway = nullptr},
-      gateway::HttpEndpoints::Options{.port = gateway::HttpEndpoints::Port::metrics});
+      std::move(options));
   for (const auto& listener : w.metrics_listeners)
     RETURN_IF_ERROR(listener->start(grpc::choose_protocol({.http = w.metrics_http.get()})));
   return absl::OkStatus();
@@ -708,8 +709,9 @@ void RunningServer::on_ready() {
   Parts& w = *parts_;
   MutexLock lock(w.serving);
   if (w.stopping) return;
-  if (w.defers_metrics_ports)
+  if (w.boot->is_restored_alone())
     if (const absl::Status status = open_metrics_ports(); !status.ok()) process_.die(message(status));
+  w.is_ready = true;
   w.services->start();
   for (size_t i = 0; i < w.client_ports.size(); ++i) {
     const Port& port = w.client_ports[i];

@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/text.h"
 #include "fmt/format.h"
 
 namespace holdfast::auth {
@@ -62,7 +63,10 @@ absl::StatusOr<std::string> read_password_file(env::FileSystem& files, const std
   RETURN_IF_ERROR(password.status());
   password->resize(password->find_last_not_of("\r\n") + 1);
   if (password->empty() || password->size() > kMaxPasswordBytes)
-    return invalid_argument(fmt::format("the password in {} must have 1 to {} bytes", path, kMaxPasswordBytes));
+    return invalid_argument(
+        fmt::format("{} must be a regular file with a password of 1 to {} bytes", path, kMaxPasswordBytes));
+  for (std::string_view rest = *password; !rest.empty(); rest.remove_prefix(utf8_length(rest)))
+    if (utf8_length(rest) == 0) return invalid_argument(fmt::format("the password in {} must be UTF-8", path));
   return password;
 }
 

@@ -26,24 +26,22 @@ struct HealthEndpoints::Run {
   std::string output;  // a line for each check
 };
 
-namespace {
-
 // `done` must keep the exchange alive.
-void read_for(server::V3Server& v3, const http::HttpExchange& exchange, env::Instant deadline,
-              api::Consistency consistency, auto done) {
+void HealthEndpoints::read_for(const http::HttpExchange& exchange, env::Instant deadline, api::Consistency consistency,
+                               auto done) {
   if (consistency == api::Consistency::linearizable && !exchange.peer().may_start_request(exchange.request_bytes()))
     return done(error(EtcdError::too_many_requests));
-  v3.health_read({.reply_on = &exchange.executor(), .deadline = deadline, .client = &exchange}, consistency,
-                 std::move(done));
+  if (consistency == api::Consistency::linearizable && options_.waits_for_auth && options_.waits_for_auth())
+    return done(absl::UnavailableError("auth isn't enabled yet"));
+  v3_.health_read({.reply_on = &exchange.executor(), .deadline = deadline, .client = &exchange}, consistency,
+                  std::move(done));
 }
-
-}  // namespace
 
 HealthEndpoints::HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options)
     : v3_(v3),
       metrics_(metrics),
       log_(log),
-      options_(options),
+      options_(std::move(options)),
       livez_{"livez", {Check::serializable_read}},
       readyz_{"readyz",
               {Check::data_corruption, Check::serializable_read, Check::linearizable_read, Check::non_learner}},
@@ -113,7 +111,7 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
     log_.warn("serving /health false; no leader");
     return finish_health(reply, "RAFT NO LEADER");
   }
-  read_for(v3_, reply.exchange(), reply.exchange().executor().now() + options_.request_timeout,
+  read_for(reply.exchange(), reply.exchange().executor().now() + options_.request_timeout,
            serializable ? Consistency::local : Consistency::linearizable, [this, reply](const absl::Status& status) {
              if (status.ok()) return finish_health(reply, "");
              log_.warn("serving /health false; Range fails", {{"error", message(status)}});
@@ -193,11 +191,11 @@ void HealthEndpoints::run_check(const Run& run, Check check, consensus::ReadDone
       return done(corrupt ? absl::UnknownError("alarm activated: CORRUPT") : absl::OkStatus());
     }
     case Check::serializable_read:
-      return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::local, std::move(done));
+      return read_for(run.reply.exchange(), kDeadline, Consistency::local, std::move(done));
     case Check::linearizable_read:
       if (const consensus::Fence fence = v3_.member().fence(); fence != consensus::Fence::none)
         return done(make_status(absl::StatusCode::kUnavailable, describe(fence)));
-      return read_for(v3_, run.reply.exchange(), kDeadline, Consistency::linearizable, std::move(done));
+      return read_for(run.reply.exchange(), kDeadline, Consistency::linearizable, std::move(done));
     case Check::non_learner:
       return done(v3_.member().is_restricted_learner() ? absl::UnknownError("not supported for learner")
                                                        : absl::OkStatus());

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
@@ -50,6 +51,8 @@ class HealthEndpoints {
   struct Options {
     // Timeout for the read with which /health tests the member. etcd uses its general request timeout (PUT-07).
     env::Duration request_timeout = std::chrono::seconds(7);
+    // While this returns true, linearizable checks fail, because the client ports are closed (jobs::AuthBootstrap).
+    std::function<bool()> waits_for_auth = {};
   };
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 
@@ -65,6 +68,7 @@ class HealthEndpoints {
   struct Run;
 
   static std::string_view name(Check check);
+  void read_for(const http::HttpExchange& exchange, env::Instant deadline, api::Consistency consistency, auto done);
   void serve_health(const http::HttpReply& reply);
   void finish_health(const http::HttpReply& reply, std::string_view reason);
   void serve_checks(const http::HttpReply& reply, std::string_view path, const Kind& kind, std::vector<Check> checks);

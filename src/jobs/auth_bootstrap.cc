@@ -25,7 +25,7 @@ void AuthBootstrap::run() {
     parts_.log.audited(Audited::setting, LogLevel::info, "enabling auth, because --root-password-file is set");
     for (const auto& user : state->users.sorted())
       if (user->has_root_role() && user->name() != auth::kRoot)
-        parts_.log.warn("another user has the role root; anyone could have granted it while auth was disabled",
+        parts_.log.warn("another user has the root role; anyone could have granted it while auth was disabled",
                         {{"user-name", user->name()}});
   }
   const auto& root = state->users.find(auth::kRoot);

@@ -1,4 +1,4 @@
-// AuthBootstrap creates the user root and enables auth before a member serves clients (--root-password-file;
+// AuthBootstrap creates the root user and enables auth before a member serves clients (--root-password-file;
 // docs/decisions/0124).
 //
 // Its proposals carry no credentials, so apply refuses them once auth is enabled. Several members can therefore run it at

@@ -256,16 +256,24 @@ class Members(MonitorCase):
         password = pathlib.Path(cluster.folder, "password")
         cluster.flags.append(f"--root-password-file={password}")
         first = cluster.members[0]
-        for text in "\n", "x" * 73:
-            password.write_text(text)
-            self.assertIn("1 to 72 bytes", first.start_in_vain())
+        for text in b"\n", b"x" * 73, b"\xff":
+            password.write_bytes(text)
+            self.assertIn(f"{password} must be", first.start_in_vain())
         self.assertIn("replaces all flags", first.start_in_vain("--config-file=/dev/null"))
         password.write_text("pw\n")
 
         def read(member):
             with contextlib.suppress(OSError, http.client.HTTPException):
                 return post(member, "kv/range", key=KEY, serializable=True)
-        for member in cluster.members:
+        port, = harness.free_ports(1)
+        first.start(f"--listen-metrics-urls=http://127.0.0.1:{port}")
+
+        def readiness():
+            with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, 60)) as connection:
+                connection.request("GET", "/readyz")
+                return connection.getresponse().read().decode()
+        self.eventually(readiness, lambda text: "auth isn't enabled yet" in str(text))
+        for member in cluster.members[1:]:
             member.start()
         for member in cluster.members:
             self.assertIn("user name is empty", str(self.eventually(lambda: read(member), bool)))

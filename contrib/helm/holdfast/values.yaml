@@ -21,7 +21,7 @@ commonLabels: {}
 
 auth:
   rbac:
-    # The members create the user root and enable authentication before they serve clients.
+    # The members create the root user and enable authentication before they serve clients.
     create: true
     rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
     existingSecret: ""

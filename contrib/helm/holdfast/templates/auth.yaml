@@ -10,7 +10,7 @@
 {{- $stored := dig "data" $rbac.existingSecretPasswordKey "" $secret | b64dec }}
 {{- $password := $rbac.rootPassword | default $stored | default (randAlphaNum 32) | toString }}
 {{- if and $secret.immutable (ne $password $stored) }}
-{{- fail (printf "The Secret %s has another root password. First run `holdfastctl user passwd root`, and then delete the Secret" $name) }}
+{{- fail (printf "The Secret %s has a different root password. First run `holdfastctl user passwd root`, and then delete the Secret" $name) }}
 {{- end }}
 apiVersion: v1
 kind: Secret

@@ -74,7 +74,7 @@ spec:
           {{- end }}
           command:
             - holdfast
-            {{- /* Not a variable, which an older image would ignore. */}}
+            {{- /* Not an environment variable, which an older image would ignore. */}}
             {{- if .Values.auth.rbac.create }}
             - --root-password-file=/etc/holdfast/root-password/password
             {{- end }}
