@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "apply/serialize.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "rpc.pb.h"
@@ -46,7 +47,7 @@ void AuthBootstrap::add_root() {
                           request.set_name(std::string(auth::kRoot));
                           request.set_hashedpassword(absl::Base64Escape(*hash));
                           request.mutable_options();  // VD-42
-                          propose(api::Command::auth_user_add, request.SerializeAsString());
+                          propose(api::Command::auth_user_add, apply::serialize_small(request));
                         });
 }
 
@@ -54,20 +55,20 @@ void AuthBootstrap::add_root() {
 void AuthBootstrap::delete_root() {
   etcdserverpb::AuthUserDeleteRequest request;
   request.set_name(std::string(auth::kRoot));
-  propose(api::Command::auth_user_delete, request.SerializeAsString());
+  propose(api::Command::auth_user_delete, apply::serialize_small(request));
 }
 
 void AuthBootstrap::grant_role_or_enable(const auth::AuthState& state) {
   if (state.roles.find(auth::kRoot) == nullptr) {
     etcdserverpb::AuthRoleAddRequest request;
     request.set_name(std::string(auth::kRoot));
-    return propose(api::Command::auth_role_add, request.SerializeAsString());
+    return propose(api::Command::auth_role_add, apply::serialize_small(request));
   }
   if (state.users.find(auth::kRoot)->has_root_role()) return propose(api::Command::auth_enable, "");
   etcdserverpb::AuthUserGrantRoleRequest request;
   request.set_user(std::string(auth::kRoot));
   request.set_role(std::string(auth::kRoot));
-  propose(api::Command::auth_user_grant_role, request.SerializeAsString());
+  propose(api::Command::auth_user_grant_role, apply::serialize_small(request));
 }
 
 void AuthBootstrap::propose(api::Command command, std::string_view request) {
