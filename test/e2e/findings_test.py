@@ -1,6 +1,7 @@
 """Injects faults into real clusters. Each must raise its finding in all views, and its remedy must clear it.
 
 To cover another fault, add a method with @fault. It injects the fault into self.victim, yields, and applies the remedy."""
+import contextlib
 import functools
 import json
 import os
@@ -201,7 +202,10 @@ class Findings(FindingsCase):
         self.addCleanup(subprocess.run, ["umount", "--lazy", self.victim.data_dir])
         self.start()
         filler = pathlib.Path(self.victim.data_dir, "filler")
-        yield filler.write_bytes(bytes(shutil.disk_usage(self.victim.data_dir).free - (5 << 20)))
+        with filler.open("wb", buffering=0) as file, contextlib.suppress(OSError):  # the member may still be preallocating
+            while shutil.disk_usage(self.victim.data_dir).free > 5 << 20:
+                file.write(bytes(1 << 20))
+        yield
         filler.unlink()
 
     @fault("clocks-differ")
