@@ -1,4 +1,4 @@
-// Implements env::Metrics and writes the page for GET /metrics in Prometheus' text format 0.0.4. Updating a series
+// PrometheusMetrics stores metrics and renders GET /metrics in Prometheus' text format 0.0.4. Updating a series
 // takes atomic operations only. The output follows Go's client library (families sorted by name, series by labels,
 // numbers in Go's %g), so that tools which read etcd's page can read this one.
 //

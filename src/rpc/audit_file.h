@@ -1,4 +1,4 @@
-// AuditFile buffers the lines of one audit file, and writes them on an executor. Lines that overflow the buffer are
+// AuditFile buffers the lines of one audit log, and writes them in the background. Lines that overflow the buffer are
 // dropped, and their count is reported in a metric, in the server log and later in the file. Thread-safe.
 #pragma once
 
