@@ -58,14 +58,13 @@ namespace {
 
 constexpr int64_t kFirstChunkLimit = 10;  // RS-03
 
-// Returns a serialized RangeStreamResponse whose range_response (field 1) is `body`.
-std::string wrap(std::string body) {
-  std::string prefix;
-  wire::Writer writer(prefix);
-  writer.begin_bytes(1, body.size());
-  body.insert(0, prefix);
-  if (body.size() < body.capacity() / 4) body.shrink_to_fit();
-  return body;
+// Returns a serialized RangeStreamResponse whose range_response (field 1) is `body`. It has no spare capacity, because
+// the connection expects a message to need about as much memory as the previous one (grpc::Http2DelayedCalls).
+std::string wrap(std::string_view body) {
+  std::string message;
+  message.reserve(1 + wire::kVarintBytesMax + body.size());
+  wire::Writer(message).put_bytes(1, body);
+  return message;
 }
 
 }  // namespace
@@ -97,7 +96,7 @@ absl::StatusOr<std::string> RangeStream::count_only() {
   append_header(body, member_, read->revision);
   append_more_and_count(body, false, read->count);
   done_ = true;
-  return wrap(std::move(body));
+  return wrap(body);
 }
 
 absl::StatusOr<std::string> RangeStream::next() {
@@ -131,7 +130,7 @@ absl::StatusOr<std::string> RangeStream::next() {
     if (read->cut) coverage_probe<"server.stream_chunk_cut">();
     if (!read->cut) choose_next_limit(static_cast<int64_t>(pairs.size()));
     if (total_limit_ > 0) chunk_limit_ = std::min(chunk_limit_, total_limit_ - sent_);
-    return wrap(std::move(pairs));
+    return wrap(pairs);
   }
 
   // RS-05: only the last message has a header, `more` and `count`.
@@ -149,7 +148,7 @@ absl::StatusOr<std::string> RangeStream::next() {
   append_header(header, member_, Revision(header_revision_));
   pairs.insert(0, header);
   append_more_and_count(pairs, read->more, count);
-  return wrap(std::move(pairs));
+  return wrap(pairs);
 }
 
 // Returns the pairs from next_key_ to `end`, sorted by the sort target.
