@@ -33,6 +33,9 @@ class Pieces {
   // or after an error. After an error, `out` is unchanged and the rest of the stream is lost; send the error to the
   // client. Without an error, size() has dropped by exactly the appended bytes.
   absl::Status read(std::string& out);
+  // Returns an independent stream of the same bytes, or null if that isn't supported. Call it at once upon receiving
+  // this object.
+  virtual std::unique_ptr<Pieces> duplicate() const { return nullptr; }
 
  private:
   // Implements read(), which checks the size.
@@ -47,7 +50,7 @@ absl::Status response_has_changed();
 absl::StatusOr<std::string> read_whole(Pieces& pieces);
 
 // Concatenates strings and other Pieces.
-class JoinedPieces final : public Pieces {
+class JoinedPieces : public Pieces {
  public:
   void append(std::string bytes);
   void append(std::unique_ptr<Pieces> pieces);

@@ -203,6 +203,8 @@ class UnaryExchange : public grpc::LocalClient {
 
 // --- streams ---
 
+constexpr std::string_view kResultPrefix = R"({"result":)";
+
 class HttpOut : public GatewayOut {
  public:
   HttpOut(http::HttpExchangeRef exchange, http::HttpFields common)
@@ -213,6 +215,10 @@ class HttpOut : public GatewayOut {
     exchange_->start(200, std::move(fields));
     started_ = true;
   }
+  // etcd sends each message as one chunk, and clients such as etcd3gw parse chunk by chunk.
+  bool needs_length() const override { return exchange_->request().version == 11; }
+  void announce(size_t json_bytes) override { exchange_->begin_chunk(json_bytes + 1); }
+  void abandon_text() override { needs_length() ? exchange_->abandon() : write({}); }
   void write_part(std::string json) override { exchange_->write(std::move(json)); }
   void write(std::string json) override {
     json += '\n';
@@ -328,7 +334,10 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     report_held();
   }
   bool takes_pieces() const override { return true; }
-  void on_pieces(std::unique_ptr<Pieces> message) override { convert_later({.pieces = std::move(message)}); }
+  void on_pieces(std::unique_ptr<Pieces> message) override {
+    std::unique_ptr<Pieces> duplicate = out_->needs_length() ? message->duplicate() : nullptr;
+    convert_later({.pieces = std::move(message)}, std::move(duplicate));
+  }
   void on_end(const absl::Status& status) override {
     if (converting_) {
       end_ = status;
@@ -394,15 +403,17 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     input_paused_ = true;
     out_->pause_input();
   }
-  void convert_later(grpc::OutMessage message) {
+  void convert_later(grpc::OutMessage message, std::unique_ptr<Pieces> duplicate = nullptr) {
     unconverted_bytes_ += message.size();
-    unconverted_.push_back(std::move(message));
+    unconverted_.push_back({std::move(message), std::move(duplicate)});
     report_outbox();
     if (!converting_) convert_next();
   }
   // Converts a message in pieces or on a reader thread. One at a time, so that their order is kept.
   void convert_next() {
-    grpc::OutMessage message = std::move(unconverted_.front());
+    grpc::OutMessage message = std::move(unconverted_.front().message);
+    if (auto& duplicate = unconverted_.front().duplicate)
+      measured_.emplace(*route_.method->output_type(), std::move(duplicate));
     unconverted_.pop_front();
     queued_copies_bytes_ -= message.head.size();
     converting_ = true;
@@ -410,7 +421,6 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     if (message.pieces != nullptr) {
       large_.emplace(*route_.method->output_type(), std::move(message.pieces));
       start_response();
-      out_->write_part("{\"result\":");
       return write_piece_soon();
     }
     Task task = [self = shared_from_this(), bytes = std::move(message.head)]() mutable {
@@ -432,16 +442,27 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   void write_piece() {
     piece_posted_ = false;
     if (over_) return;
-    std::string part;
+    if (measured_) return measure_piece();
+    std::string part(has_partial_text_ ? "" : kResultPrefix);
     if (const absl::Status status = large_->read(part); !status.ok()) return end_with(status);
+    if (json_bytes_ != 0) out_->announce(kResultPrefix.size() + std::exchange(json_bytes_, 0) + 1);
     report_held();
-    if (!large_->is_done()) {
+    has_partial_text_ = !large_->is_done();
+    if (has_partial_text_) {
       if (!part.empty()) out_->write_part(std::move(part));
       return write_piece_soon();
     }
     large_.reset();
     out_->write(std::move(part) + '}');
     converted();
+  }
+  void measure_piece() {
+    std::string part;
+    if (const absl::Status status = measured_->read(part); !status.ok()) return end_with(status);
+    report_held();
+    json_bytes_ += part.size();
+    if (measured_->is_done()) measured_.reset();
+    write_piece_soon();
   }
   void converted() {
     converting_ = false;
@@ -458,13 +479,13 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     if (over_) return;
     if (!json.ok()) return end_with(json.status());
     start_response();
-    out_->write(fmt::format("{{\"result\":{}}}", *json));
+    out_->write(fmt::format("{}{}}}", kResultPrefix, *json));
     report_held();
     report_outbox();
   }
   void finish(const absl::Status& status) {
     if (std::exchange(over_, true)) return;
-    if (large_) out_->write({});  // ends the incomplete text, so that the client can read the error
+    if (has_partial_text_) out_->abandon_text();
     if (status.ok()) {
       out_->end();
     } else {
@@ -502,13 +523,20 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   bool input_paused_ = false;
   bool over_ = false;
   // Messages that wait for their conversion, because they are large or follow a large one.
-  std::deque<grpc::OutMessage> unconverted_;
+  struct Unconverted {
+    grpc::OutMessage message;
+    std::unique_ptr<Pieces> duplicate;  // only if the length of its JSON is needed in advance
+  };
+  std::deque<Unconverted> unconverted_;
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
   size_t converting_bytes_ = 0;
   size_t queued_copies_bytes_ = 0;  // of those in unconverted_ that aren't in pieces
   size_t largest_response_ = 0;
   bool converting_ = false;
-  std::optional<JsonPieces> large_;  // the one that is being converted, if it is in pieces
+  std::optional<JsonPieces> large_;     // the one that is being converted, if it is in pieces
+  std::optional<JsonPieces> measured_;  // its duplicate, which is converted first, only to count json_bytes_
+  size_t json_bytes_ = 0;
+  bool has_partial_text_ = false;
   bool piece_posted_ = false;
   std::optional<absl::Status> end_;  // the call's, if it ended meanwhile
   std::shared_ptr<Stream> self_;     // keeps the object alive during the call

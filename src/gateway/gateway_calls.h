@@ -62,6 +62,11 @@ class GatewayOut {
   virtual ~GatewayOut() = default;
   // Starts a successful response. `fields` are the method's headers.
   virtual void start(http::HttpFields fields) = 0;
+  // True if announce() should precede a JSON text that is written in parts.
+  virtual bool needs_length() const { return false; }
+  virtual void announce(size_t json_bytes) {}
+  // Gives up a JSON text that was written in part. Only end_with() may follow.
+  virtual void abandon_text() { write({}); }
   // Writes a part of a JSON text. The last part must be written with write().
   virtual void write_part(std::string json) = 0;
   // Writes one JSON text.

@@ -56,6 +56,10 @@ void HttpExchange::write(std::string piece) {
   if (stream_ && progress_ == Progress::started && !piece.empty()) stream_->write(std::move(piece));
 }
 
+void HttpExchange::begin_chunk(size_t bytes) {
+  if (stream_ && progress_ == Progress::started && bytes != 0) stream_->begin_chunk(bytes);
+}
+
 void HttpExchange::end() {
   if (!stream_ || progress_ != Progress::started) return;
   progress_ = Progress::ended;

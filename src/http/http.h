@@ -75,6 +75,8 @@ class HttpExchange final : public limits::Requester {
   void start(int status, HttpFields fields);
   void write(std::string piece);
   void end();
+  // Makes the following write() calls, which must total `bytes`, a single HTTP/1.1 chunk. Only abandon() can cut it short.
+  void begin_chunk(size_t bytes);
   // Aborts a response that was started: closes the connection, or resets the stream on HTTP/2.
   void abandon();
   // Responds with 101 and switches the connection to another protocol, which `fields` name. The client's bytes go to
@@ -180,6 +182,7 @@ class HttpStream {
   virtual void start(int status, HttpFields fields) = 0;
   virtual void write(std::string piece) = 0;
   virtual void end() = 0;
+  virtual void begin_chunk(size_t bytes) {}
   // Returns false if the protocol doesn't support upgrades.
   virtual bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel) { return false; }
   // The response was started and will never be completed.

@@ -5,6 +5,7 @@
 #include <ctime>
 
 #include "base/buffer.h"
+#include "base/check.h"
 #include "fmt/format.h"
 #include "http/beast_http.h"
 
@@ -275,14 +276,26 @@ void Http1Session::write(std::string piece) {
     output_.erase(0, output_offset_);
     output_offset_ = 0;
   }
-  if (chunked_) output_ += fmt::format("{:x}\r\n", piece.size());
+  if (chunk_left_ == 0) begin_chunk(piece.size());
   output_ += piece;
-  if (chunked_) output_ += "\r\n";
+  if (chunked_) {
+    CHECK(piece.size() <= chunk_left_);
+    chunk_left_ -= piece.size();
+    if (chunk_left_ == 0) output_ += "\r\n";
+  }
   report_outbox(unsent_bytes());
   connection_.flush_soon();
 }
 
+void Http1Session::begin_chunk(size_t bytes) {
+  if (!chunked_) return;
+  CHECK(chunk_left_ == 0);
+  chunk_left_ = bytes;
+  output_ += fmt::format("{:x}\r\n", bytes);
+}
+
 void Http1Session::end() {
+  CHECK(chunk_left_ == 0);
   if (chunked_) output_ += "0\r\n\r\n";
   response_complete();
 }

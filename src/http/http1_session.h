@@ -36,6 +36,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   void start(int status, HttpFields fields) override;
   bool upgrade(HttpFields fields, std::unique_ptr<HttpBodySink> tunnel) override;
   void write(std::string piece) override;
+  void begin_chunk(size_t bytes) override;
   void end() override;
   void abandon() override;
   void pause_body() override { paused_ = true; }
@@ -94,6 +95,7 @@ class Http1Session final : public net::Protocol, private HttpStream {
   bool head_request_ = false;
   bool old_client_ = false;  // HTTP/1.0
   bool chunked_ = false;
+  size_t chunk_left_ = 0;  // bytes that the response's current chunk still lacks
   bool body_done_ = false;
   bool draining_ = false;
   bool closing_ = false;  // once the output is written

@@ -101,6 +101,27 @@ class EventPieces final : public mvcc::PinnedPieces {
   absl::Status failure_;  // follows the saved pieces
 };
 
+// One WatchResponse: `head`, followed by `bytes` of events from `first` on.
+class ResponsePieces final : public JoinedPieces {
+ public:
+  ResponsePieces(const std::shared_ptr<const EventSelection>& selection, std::string head, EventPosition first,
+                 size_t bytes)
+      : selection_(selection), head_(std::move(head)), first_(first), bytes_(bytes) {
+    append(head_);
+    append(selection->pin->protect(std::make_unique<EventPieces>(selection, first, bytes)));
+  }
+  std::unique_ptr<Pieces> duplicate() const override {
+    const auto selection = selection_.lock();
+    return selection != nullptr ? std::make_unique<ResponsePieces>(selection, head_, first_, bytes_) : nullptr;
+  }
+
+ private:
+  const std::weak_ptr<const EventSelection> selection_;  // weak, so that saving the events releases the pin
+  const std::string head_;
+  const EventPosition first_;
+  const size_t bytes_;
+};
+
 }  // namespace
 
 absl::StatusOr<WatchEvents> read_events(const EventSelection& selection, Blocking blocking) {
@@ -140,11 +161,8 @@ absl::Status LargeWatchResponse::measure() {
 void LargeWatchResponse::send(absl::FunctionRef<void(std::unique_ptr<Pieces>)> send) const {
   if (fragments_.size() > 1) coverage_probe<"watch.large_response_in_fragments">();
   for (const Fragment& fragment : fragments_) {
-    auto message = std::make_unique<JoinedPieces>();
-    message->append(&fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments));
-    message->append(
-        selection_->pin->protect(std::make_unique<EventPieces>(selection_, fragment.first, fragment.bytes)));
-    send(std::move(message));
+    std::string head = &fragment == &fragments_.back() ? head_ : head_ + std::string(kMoreFragments);
+    send(std::make_unique<ResponsePieces>(selection_, std::move(head), fragment.first, fragment.bytes));
   }
 }
 
