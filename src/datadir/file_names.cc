@@ -15,7 +15,7 @@ constexpr std::string_view kMemberFiles[] = {
     "db.damaged",      "#-#.wal.replaced",                         // what a repair has replaced
     "db.tmp-holdfast", "doctor.tmp",       ".touch",               // temporary files of the tools and of startup
     "tokens",          "format-*",         "cluster-*", "wal-witness", "scrub",
-    "last-start",      "last-start.tmp",   "backup",    "backup.tmp"};
+    "last-start",      "last-start.tmp",   "backup",    "backup.tmp",  "compaction"};
 constexpr std::string_view kPreservedFiles[] = {
     "db.etcd-#", "db.empty", "holdfast.lmdb", "holdfast.lmdb.kept-#", "#-#.wal.broken", "#-#.snap.broken", kNextIdFile};
 // LMDB files. Each comes with these suffixes (backend/lmdb_engine.h).

@@ -1,6 +1,8 @@
 #include "env/file_system.h"
 
+#include "base/crc32c.h"
 #include "base/errors.h"
+#include "base/wire.h"
 #include "fmt/format.h"
 
 namespace holdfast::env {
@@ -51,6 +53,23 @@ absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, u
   if (!n.ok()) return n.status();
   content.resize(*n);
   return content;
+}
+
+absl::Status write_hint_file(FileSystem& files, const std::string& path, std::string_view body) {
+  std::string bytes;
+  wire::Writer writer(bytes);
+  writer.put_bytes(1, body);
+  writer.put_uint64(2, crc32c(body));
+  const auto file = files.open(path, OpenMode::create_or_open);
+  return file.ok() ? (*file)->write_at(0, bytes) : file.status();
+}
+
+std::string read_hint_file(FileSystem& files, const std::string& path, uint64_t limit_bytes) {
+  const std::string bytes = read_file(files, path, limit_bytes).value_or("");
+  wire::Reader reader(bytes);
+  wire::Field body, checksum;
+  if (!reader.next(body) || !reader.next(checksum) || checksum.varint != crc32c(body.bytes)) return {};
+  return std::string(body.bytes);
 }
 
 }  // namespace holdfast::env

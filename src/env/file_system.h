@@ -41,6 +41,9 @@ class File {
   // Reserves space up to `size` and extends the file to this length. New bytes read as zero. After
   // ResourceExhausted, the file has its former length and no space beyond it.
   virtual absl::Status preallocate(uint64_t size) = 0;
+  // Asks the file system to overwrite this file in place, so that reserved space suffices on a full disk. It affects only
+  // an empty file on btrfs. preallocate() includes it.
+  virtual void disable_copy_on_write() {}
   // Reserves space for this range, and extends the file if needed. Unimplemented if the file system can't.
   virtual absl::Status allocate(uint64_t offset, uint64_t bytes) { return absl::UnimplementedError("fallocate"); }
   // Frees the space of this range, which then reads as zero. Unimplemented if the file system can't.
@@ -120,5 +123,10 @@ absl::Status replace_file(FileSystem& files, const std::string& path, std::strin
 
 // Reads a whole file. Returns ResourceExhausted if it is larger than `limit_bytes`.
 absl::StatusOr<std::string> read_file(FileSystem& fs, const std::string& path, uint64_t limit_bytes);
+
+// A hint file holds a job's progress, whose loss is harmless. It is overwritten in place and without fsync, so it has a
+// checksum. Reading returns an empty string if the file is missing, corrupt or larger than `limit_bytes`.
+absl::Status write_hint_file(FileSystem& files, const std::string& path, std::string_view body);
+std::string read_hint_file(FileSystem& files, const std::string& path, uint64_t limit_bytes);
 
 }  // namespace holdfast::env

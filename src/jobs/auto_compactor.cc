@@ -25,11 +25,14 @@ AutoCompactor::AutoCompactor(Parts parts, cluster::AutoCompaction options)
       parts_(std::move(parts)),
       options_(options),
       compact_interval_(std::min(options.period, kLongestInterval)),
-      wait_(options.period) {}
+      wait_(options.period) {
+  if (options.mode == cluster::AutoCompaction::Mode::periodic && interval_of(options) > env::Duration::zero())
+    load_samples();
+}
 
 void AutoCompactor::on_start() {
   last_success_ = parts_.executor.now();
-  if (options_.mode == cluster::AutoCompaction::Mode::periodic) sample();
+  if (options_.mode == cluster::AutoCompaction::Mode::periodic && samples_.empty()) sample();
 }
 
 void AutoCompactor::run() {
@@ -42,10 +45,43 @@ void AutoCompactor::run() {
   }
 }
 
+size_t AutoCompactor::samples_max() const { return static_cast<size_t>(options_.period / interval_of(options_)) + 1; }
+
 void AutoCompactor::sample() {
   samples_.push_back(parts_.current_revision());
-  const size_t kept = static_cast<size_t>(options_.period / interval_of(options_)) + 1;
-  if (samples_.size() > kept) samples_.pop_front();
+  if (samples_.size() > samples_max()) samples_.pop_front();
+  save_samples();
+}
+
+// The body is a sequence of varint fields: the interval in nanoseconds, and then the samples.
+void AutoCompactor::load_samples() {
+  constexpr uint64_t kBytesMax = 16 << 20;
+  const std::string body = env::read_hint_file(parts_.files, parts_.samples_path, kBytesMax);
+  wire::Reader reader(body);
+  wire::Field field;
+  if (!reader.next(field) || field.varint < static_cast<uint64_t>(interval_of(options_).count())) return;
+  // Recovery from a quorum loss can discard revisions, whose numbers are then used again.
+  const auto current = static_cast<uint64_t>(parts_.current_revision().value);
+  while (reader.next(field)) {
+    samples_.emplace_back(static_cast<int64_t>(std::min(field.varint, current)));
+    if (samples_.size() > samples_max()) samples_.pop_front();
+  }
+  if (!samples_.empty()) wait_ -= interval_of(options_) * (std::ssize(samples_) - 1);
+}
+
+void AutoCompactor::save_samples() {
+  if (is_saving_) return;
+  std::string body;
+  wire::Writer writer(body);
+  writer.put_uint64(1, static_cast<uint64_t>(interval_of(options_).count()));
+  for (const Revision revision : samples_) writer.put_uint64(2, static_cast<uint64_t>(revision.value));
+  if (body == saved_) return;
+  saved_ = std::move(body);
+  is_saving_ = true;
+  parts_.file_executor.post([this] {
+    env::write_hint_file(parts_.files, parts_.samples_path, saved_).IgnoreError();
+    parts_.executor.post([this] { is_saving_ = false; });
+  });
 }
 
 void AutoCompactor::step_periodic() {

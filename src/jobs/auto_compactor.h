@@ -4,15 +4,20 @@
 //    compaction runs after one `period`, the next ones every min(period, 1 h).
 //  - revision: keeps the last `revisions` revisions. Runs every five minutes.
 // A failed compaction is retried at the next sample (periodic) or after five minutes (revision).
+//
+// Unlike etcd, a member keeps its samples across restarts. Only the time in which it runs counts, so a wrong wall clock
+// can't shorten the retention, and a lost or outdated file only delays compaction.
 #pragma once
 
 #include <deque>
 #include <functional>
+#include <string>
 
 #include "base/log.h"
 #include "cluster/member_config.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
+#include "env/file_system.h"
 #include "jobs/periodic_job.h"
 
 namespace holdfast::jobs {
@@ -25,6 +30,9 @@ class AutoCompactor : public PeriodicJob {
     std::function<Revision()> current_revision;
     std::function<bool()> is_leader;
     Logger& log;
+    env::FileSystem& files;
+    env::Executor& file_executor;  // may wait for the disk
+    std::string samples_path;
   };
   AutoCompactor(Parts parts, cluster::AutoCompaction options);
 
@@ -36,12 +44,17 @@ class AutoCompactor : public PeriodicJob {
   void compact(Revision revision);
   void on_compacted(Revision revision, const absl::Status& status, env::Instant began);
   void sample();
+  size_t samples_max() const;
+  void load_samples();
+  void save_samples();
 
   Parts parts_;
   const cluster::AutoCompaction options_;
   const env::Duration compact_interval_;  // between two periodic compactions
   bool compacting_ = false;
   std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to
+  std::string saved_;             // the encoded samples that were last passed to the file
+  bool is_saving_ = false;
   Revision last_;
   env::Instant last_success_;
   env::Duration wait_;  // from last_success_ to the next periodic compaction; at first one period

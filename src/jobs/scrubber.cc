@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "base/coverage_probe.h"
-#include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/wire.h"
 #include "cluster/repair_messages.h"
@@ -63,35 +62,30 @@ void Scrubber::on_start() {
   constexpr uint64_t kBytesMax = 4096;
   next_step_ = parts_.executor.now() + std::chrono::milliseconds(config_.thresholds.scrub_pause_ms);
   if (!wal::list_replaced_segments(parts_.environment.files, config_.wal_path()).empty()) suspect_corruption();
-  const std::string file = env::read_file(parts_.environment.files, path(), kBytesMax).value_or("");
-  wire::Field body, checksum, time, phase, segment, position, urgent;
-  if (wire::Reader outer(file); !outer.next(body) || !outer.next(checksum) || checksum.varint != crc32c(body.bytes))
-    return;
-  wire::Reader fields(body.bytes);
+  const std::string body = env::read_hint_file(parts_.environment.files, path(), kBytesMax);
+  wire::Field time, phase, segment, position, urgent;
+  wire::Reader fields(body);
   if (!fields.next(time) || !fields.next(phase) || !fields.next(segment) || !fields.next(position)) return;
   if (time.varint > INT64_MAX || phase.varint > static_cast<uint64_t>(Phase::database)) return;
   progress_ = {static_cast<int64_t>(time.varint), static_cast<Phase>(phase.varint), segment.varint,
                std::string(position.bytes)};
   is_urgent_ = fields.next(urgent) && urgent.varint != 0;
-  saved_ = body.bytes;
+  saved_ = body;
   completed_at_.set(static_cast<double>(progress_.completed_at));
 }
 
 void Scrubber::save() {
   next_save_ = parts_.executor.now() + kScrubSaveInterval;
   if (progress_.phase == Phase::idle && progress_.completed_at == 0) return;
-  std::string body, bytes;
-  wire::Writer fields(body), outer(bytes);
+  std::string body;
+  wire::Writer fields(body);
   fields.put_int64(1, progress_.completed_at);
   fields.put_uint64(2, static_cast<uint64_t>(progress_.phase));
   fields.put_uint64(3, progress_.segment);
   fields.put_bytes(4, progress_.position);
   fields.put_uint64(5, is_urgent_ ? 1 : 0);
   if (body == saved_) return;
-  outer.put_bytes(1, body);
-  outer.put_uint64(2, crc32c(body));
-  const auto file = parts_.environment.files.open(path(), env::OpenMode::create_or_open);
-  if (file.ok() && (*file)->write_at(0, bytes).ok()) saved_ = body;
+  if (env::write_hint_file(parts_.environment.files, path(), body).ok()) saved_ = body;
 }
 
 bool Scrubber::is_pass_due() {

@@ -373,7 +373,10 @@ void MemberJobs::listen(Member::Events events) {
                                  .proposer = services_.proposer,
                                  .current_revision = [this] { return shared_.view.store()->current_revision(); },
                                  .is_leader = [this] { return shared_.raft_state.is_leader(); },
-                                 .log = environment.log},
+                                 .log = environment.log,
+                                 .files = environment.files,
+                                 .file_executor = executors.bulk,
+                                 .samples_path = config.member_dir() + "/compaction"},
       config.auto_compaction));
   add_disk_monitors();
   add(std::make_unique<jobs::LeaseCheckpointer>(jobs::LeaseCheckpointer::Parts{.executor = executors.apply,

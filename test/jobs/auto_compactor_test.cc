@@ -6,6 +6,7 @@
 #include "base/errors.h"
 #include "gtest/gtest.h"
 #include "rpc.pb.h"
+#include "sim/sim_disk.h"
 #include "test/manual_executor.h"
 
 namespace holdfast::jobs {
@@ -39,7 +40,10 @@ struct AutoCompactorTest : ::testing::Test {
                                            .proposer = compactions,
                                            .current_revision = [this] { return Revision(revision); },
                                            .is_leader = [this] { return leads; },
-                                           .log = log},
+                                           .log = log,
+                                           .files = disk,
+                                           .file_executor = executor,
+                                           .samples_path = "/samples"},
                       options);
     compactor->start();
     executor.run();
@@ -56,6 +60,7 @@ struct AutoCompactorTest : ::testing::Test {
   ManualClock clock;
   ManualExecutor executor{clock};
   NullLogger log;
+  sim::SimDisk disk{1};
   Compactions compactions;
   int64_t revision = 1;
   bool leads = true;
@@ -74,6 +79,37 @@ TEST_F(AutoCompactorTest, RetainsTheConfiguredPeriod) {
   EXPECT_EQ(compactions.revisions, Revisions{1});
   pass(minutes(60));
   EXPECT_EQ(compactions.revisions, (Revisions{1, 28, 58})) << "a period before the last sample";
+}
+
+TEST_F(AutoCompactorTest, CountsTheRunningTimeAcrossRestarts) {
+  for (int run = 0; run < 3; ++run) {
+    start({Mode::periodic, minutes(30), 0});
+    pass(minutes(9));
+    compactor.reset();
+    clock.advance(hours(24));
+  }
+  EXPECT_EQ(compactions.revisions, Revisions{});
+  for (int run = 0; run < 2; ++run) {
+    start({Mode::periodic, minutes(30), 0});
+    pass(minutes(9));
+  }
+  EXPECT_EQ(compactions.revisions, (Revisions{1, 7}));
+}
+
+TEST_F(AutoCompactorTest, StoredSamplesNeverShortenTheRetention) {
+  const auto compactions_after = [this](auto change, env::Duration period) {
+    start({Mode::periodic, minutes(10), 0});
+    pass(minutes(30));
+    change();
+    compactions.revisions.clear();
+    start({Mode::periodic, period, 0});
+    pass(period - minutes(1));
+    return compactions.revisions;
+  };
+  EXPECT_EQ(compactions_after([] {}, minutes(30)), Revisions{});
+  const auto corrupt = [this] { CHECK((*disk.open("/samples", env::OpenMode::read_write))->write_at(10, "x").ok()); };
+  EXPECT_EQ(compactions_after(corrupt, minutes(10)), Revisions{});
+  EXPECT_EQ(compactions_after([this] { revision = 5; }, minutes(10)), Revisions{5});
 }
 
 // OPS-12: once an hour, of what is older than the whole period.
