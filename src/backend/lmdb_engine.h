@@ -13,6 +13,7 @@
 #pragma once
 
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "absl/status/statusor.h"
@@ -30,7 +31,7 @@ struct LmdbOptions {
   std::string path;
   Sync sync = Sync::yes;
   // Size of the address space that is reserved for the file, in bytes; it uses neither memory nor disk. The file can't
-  // grow beyond it, so it is far above any quota. If the kernel refuses the size, it is halved, down to 1 GiB.
+  // grow beyond it, so it is far above the quota. map_bytes_limit() caps it. Without that limit, a size that the kernel refuses is halved, down to 1 GiB.
   uint64_t map_bytes = uint64_t{256} << 30;
   // Disk space that is preallocated after the last page. A large file reserves up to eight times as much, and a file
   // with many records also reserves space for their tombstones. A nearly empty file on a disk with ample space reserves
@@ -42,6 +43,13 @@ struct LmdbOptions {
   uint64_t preloaded_bytes = 0;
   env::Counter* page_repairs = nullptr;  // optional; counts the pages that are restored from their copies in memory
 };
+
+// Returns the largest memory map that a file may have under `ulimit -v`, or nullopt if that is unlimited. Three files can
+// be open at once: the database, a received snapshot, and a copy that is being defragmented or has just been replaced. A
+// quarter of the address space, and at least 1 GiB, is left for the heap and the stacks.
+std::optional<uint64_t> map_bytes_limit();
+// Returns the `ulimit -v`, in bytes, that allows maps of this size.
+uint64_t address_space_for(uint64_t map_bytes);
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
 // `files`. If the newest state is corrupt in its meta page or its small buckets, the file is rolled back to the

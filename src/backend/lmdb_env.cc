@@ -1,6 +1,7 @@
 #include "backend/lmdb_env.h"
 
 #include <sys/mman.h>
+#include <sys/resource.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -20,6 +21,9 @@
 namespace holdfast::backend {
 
 namespace {
+
+// See map_bytes_limit().
+constexpr uint64_t kMaps = 3, kUnmappedBytesMin = uint64_t{1} << 30, kMapUnitBytes = 1 << 20;
 
 absl::StatusCode code_of(int rc) {
   switch (rc) {
@@ -84,6 +88,18 @@ uint64_t oldest_reader(MDB_env* env) {
 
 }  // namespace
 
+std::optional<uint64_t> map_bytes_limit() {
+  rlimit limit{};
+  if (getrlimit(RLIMIT_AS, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY) return std::nullopt;
+  const uint64_t other = std::min<uint64_t>(std::max<uint64_t>(limit.rlim_cur / 4, kUnmappedBytesMin), limit.rlim_cur);
+  return std::max<uint64_t>((limit.rlim_cur - other) / kMaps / kMapUnitBytes, 1) * kMapUnitBytes;
+}
+
+uint64_t address_space_for(uint64_t map_bytes) {
+  map_bytes = (map_bytes + kMapUnitBytes - 1) / kMapUnitBytes * kMapUnitBytes;
+  return kMaps * map_bytes + std::max(map_bytes, kUnmappedBytesMin);
+}
+
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
@@ -98,6 +114,7 @@ absl::StatusOr<std::shared_ptr<LmdbEnv>> LmdbEnv::open(const LmdbOptions& option
   auto file = files.open(options.path, env::OpenMode::create_or_open);
   if (!file.ok()) return file.status();
   self->file_ = *std::move(file);
+  self->file_->disable_copy_on_write();
   file = files.open(options.path, env::OpenMode::read_uncached);
   if (!file.ok()) return file.status();
   self->uncached_file_ = *std::move(file);
@@ -118,7 +135,8 @@ LmdbEnv::~LmdbEnv() {
 absl::Status LmdbEnv::open_with_lmdb() {
   const unsigned flags = MDB_NOSUBDIR | MDB_NOTLS | MDB_NORDAHEAD | (options_.sync == Sync::no ? MDB_NOSYNC : 0);
   constexpr uint64_t kMapBytesMin = uint64_t{1} << 30;
-  for (uint64_t map_bytes = options_.map_bytes;; map_bytes /= 2) {
+  const std::optional<uint64_t> share = map_bytes_limit();
+  for (uint64_t map_bytes = std::min(options_.map_bytes, share.value_or(UINT64_MAX));; map_bytes /= 2) {
     if (int rc = mdb_env_create(&env_); rc != 0) return lmdb_status(rc, "mdb_env_create", options_.path);
     mdb_env_set_maxdbs(env_, lmdb::kTreeCount);
     mdb_env_set_maxreaders(env_, kReadersMax + 3);  // and the committer's own
@@ -127,7 +145,7 @@ absl::Status LmdbEnv::open_with_lmdb() {
     if (rc == 0) break;
     mdb_env_close(std::exchange(env_, nullptr));
     const bool too_large = rc == ENOMEM || rc == EINVAL;  // EINVAL: under valgrind
-    if (!too_large || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options_.path);
+    if (!too_large || share || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options_.path);
   }
   int dead = 0;
   mdb_reader_check(env_, &dead);

@@ -10,6 +10,7 @@
 #include "backend/compression.h"
 #include "backend/corruption.h"
 #include "base/errors.h"
+#include "env/optional_calls.h"
 #include "fmt/format.h"
 
 namespace holdfast::backend::lmdb {
@@ -107,6 +108,7 @@ Tree Tree::parse(const char* bytes) {
 int Residency::system_page_shift() { return std::countr_zero(static_cast<unsigned>(getpagesize())); }
 
 bool Residency::query(const char* map, uint64_t page) {
+  if (!env::optional_calls().mincore) return true;
   const uint64_t group = page / kGroupPages;
   unsigned char states[kGroupPages];
   if (mincore(const_cast<char*>(map) + (group * kGroupPages << page_shift_), kGroupPages << page_shift_, states) != 0)

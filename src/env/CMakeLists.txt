@@ -1,3 +1,3 @@
 holdfast_library(env
-  SOURCES file_system.cc metrics.cc
+  SOURCES file_system.cc metrics.cc optional_calls.cc
   DEPENDS base)

@@ -2,9 +2,14 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <linux/btrfs.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -19,6 +24,7 @@
 
 #include "absl/strings/str_split.h"
 #include "base/errors.h"
+#include "env/optional_calls.h"
 #include "fmt/format.h"
 #include "os/log_file.h"
 
@@ -103,6 +109,7 @@ class PosixFile final : public env::File {
   absl::Status preallocate(uint64_t size) override {
     const absl::StatusOr<uint64_t> now = this->size();
     if (!now.ok()) return now.status();
+    if (*now == 0) disable_copy_on_write();
     // XFS wants free space for the whole range, even for what is allocated already.
     const uint64_t allocated = std::min(allocated_bytes().value_or(0), *now);
     const uint64_t from = allocated == *now ? *now : 0;
@@ -116,6 +123,17 @@ class PosixFile final : public env::File {
     return *now >= size ? absl::OkStatus() : truncate(size);
   }
 
+  void disable_copy_on_write() override {
+    struct statfs disk{};
+    if (::fstatfs(fd_, &disk) != 0 || disk.f_type != BTRFS_SUPER_MAGIC || size().value_or(1) != 0) return;
+    // It also disables btrfs's checksums, without which the mirrors of a RAID can differ unnoticed.
+    btrfs_ioctl_fs_info_args volume{};
+    if (::ioctl(fd_, BTRFS_IOC_FS_INFO, &volume) != 0 || volume.num_devices != 1) return;
+    int flags = 0;
+    if (::ioctl(fd_, FS_IOC_GETFLAGS, &flags) != 0) return;
+    flags |= FS_NOCOW_FL;
+    ::ioctl(fd_, FS_IOC_SETFLAGS, &flags);
+  }
   absl::Status allocate(uint64_t offset, uint64_t bytes) override { return fallocate(0, offset, bytes); }
   absl::Status punch_hole(uint64_t offset, uint64_t bytes) override {
     return fallocate(FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, offset, bytes);
@@ -179,6 +197,7 @@ class PosixFile final : public env::File {
 
  private:
   bool is_cached(uint64_t offset, size_t bytes) const {
+    if (!env::optional_calls().mincore) return false;
     void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, fd_, static_cast<off_t>(offset));
     if (map == MAP_FAILED) return false;
     std::vector<unsigned char> pages((bytes - 1) / static_cast<size_t>(::getpagesize()) + 1);

@@ -2,7 +2,10 @@
 // redirects the functions below to their __wrap_ versions.
 #include <netdb.h>
 #include <openssl/crypto.h>
+#include <sys/mman.h>
 #include <unwind.h>
+
+#include <cerrno>
 
 namespace {
 
@@ -23,6 +26,23 @@ extern "C" {
 _Unwind_Reason_Code __real__Unwind_Backtrace(_Unwind_Trace_Fn visit, void* argument);
 _Unwind_Reason_Code __wrap__Unwind_Backtrace(_Unwind_Trace_Fn visit, void* argument) {
   return can_unwind ? __real__Unwind_Backtrace(visit, argument) : _URC_END_OF_STACK;
+}
+
+// The C library falls back to clone, which etcd uses, only if clone3 fails with ENOSYS. Older seccomp filters, such as
+// Docker's before 20.10.10, return EPERM or kill the process.
+int __wrap___clone3(void*, size_t, int (*)(void*), void*) {
+  errno = ENOSYS;
+  return -1;
+}
+
+// The only writable file mapping is LMDB's table of readers, which no other process uses (backend/page_pin.h). Some
+// file systems, such as 9p without a cache, can't write such a mapping back.
+void* __real_mmap(void* address, size_t bytes, int protection, int flags, int file, off_t offset);
+void* __wrap_mmap(void* address, size_t bytes, int protection, int flags, int file, off_t offset) {
+  constexpr size_t kTableBytesMax = 256 << 10;
+  void* const map = __real_mmap(address, bytes, protection, flags, file, offset);
+  if (map != MAP_FAILED || flags != MAP_SHARED || (protection & PROT_WRITE) == 0 || bytes > kTableBytesMax) return map;
+  return __real_mmap(address, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
 }
 
 // OpenSSL and c-ares refer to these, for features that Holdfast doesn't use. They would load the machine's modules,
