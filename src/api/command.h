@@ -6,6 +6,8 @@
 #include <span>
 #include <string_view>
 
+#include "base/wire.h"
+
 namespace etcdserverpb {
 class InternalRaftRequest;
 }
@@ -66,5 +68,12 @@ std::span<const CommandRow> commands();
 std::string_view name(Command command);
 // Returns the type of the command's message. The command must be in the table.
 const google::protobuf::Descriptor& message_type(Command command);
+
+// True if the first field of a serialized InternalRaftRequest is `command`, as etcd and Holdfast encode it. Other orders
+// are valid too, so false proves nothing.
+inline bool begins_with(std::string_view request, Command command) {
+  wire::Field first;
+  return wire::Reader(request).next(first) && first.number == static_cast<uint32_t>(command);
+}
 
 }  // namespace holdfast::api

@@ -4,6 +4,7 @@
 #include <set>
 #include <utility>
 
+#include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "datadir/cluster_identity.h"
@@ -150,9 +151,18 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   return log;
 }
 
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                     raft::EntryId applied) {
+  uint64_t bytes = 0;
+  bool has_omitted = false;
+  const auto omits_payload = [&](const raft::Entry& entry) {
+    bytes += entry.data.size();
+    if (entry.index > applied.index || bytes <= config.thresholds.snapshot_log_bytes) return false;
+    has_omitted = true;
+    return true;
+  };
   auto opened = wal::Wal::open_newest(environment, wal_options(config), config.wal_path(),
-                                      wal::newest_snapshot_file(environment.files, config.snap_dir()));
+                                      wal::newest_snapshot_file(environment.files, config.snap_dir()), omits_payload);
   if (!opened.ok()) {
     const absl::Status status = with_prefix("failed to open WAL", opened.status());
     const wal::Fault fault = wal::fault_of(opened.status());
@@ -173,6 +183,19 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, con
                                                       {"local-member-id", log.member},
                                                       {"commit-index", log.contents.hard_state.commit},
                                                       {"snapshot-index", log.snapshot.index}});
+  if (!has_omitted || applied.index <= log.snapshot.index) return log;
+
+  std::vector<raft::Entry>& entries = log.contents.entries;
+  const auto last = std::ranges::find(entries, applied.index, &raft::Entry::index);
+  if (last == entries.end() || last->term != applied.term) {  // the WAL has lost writes, which later checks handle
+    log = {};
+    return reopen_log(environment, config);
+  }
+  coverage_probe<"datadir.applied_entries_trimmed">();
+  entries.erase(entries.begin(), last + 1);
+  log.snapshot = {.index = applied.index, .term = applied.term};
+  log.contents.hard_state.commit = std::max(log.contents.hard_state.commit, applied.index);
+  log.is_trimmed = true;
   return log;
 }
 
@@ -260,6 +283,8 @@ absl::Status force_new_cluster(StoredLog& log, Logger& logger, const raft::ConfS
     entries.insert(entries.end(), forced.begin(), forced.end());
     state.commit = entries.back().index;
   }
+  // A snapshot follows at once, and is valid only up to the commit index in the WAL.
+  if (log.is_trimmed) RETURN_IF_ERROR(log.wal->save(state, {}));
   logger.audited(Audited::membership, LogLevel::info, "forcing restart member",
                  {{"cluster-id", log.cluster},
                   {"local-member-id", log.member},
@@ -304,8 +329,8 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   }
   const wal::WalEnvironment wal_environment = environment.for_wal();
   absl::StatusOr<StoredLog> log;
-  const auto open_log = [&] {
-    log = directory->has_log ? reopen_log(wal_environment, config)
+  const auto open_log = [&](raft::EntryId applied) {
+    log = directory->has_log ? reopen_log(wal_environment, config, applied)
                              : begin_log(wal_environment, config, origin.value_or(cluster::ClusterOrigin()));
     return log.status();
   };
@@ -317,7 +342,7 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   if (!engine.ok()) return engine.status();
   // A WAL without a backend is rejected at startup, so the backend's name must be durable before the WAL exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
-  if (!log.ok()) RETURN_IF_ERROR(open_log());
+  if (!log.ok()) RETURN_IF_ERROR(open_log(last_applied_of(**engine)));
   RETURN_IF_ERROR(forget_next_id(environment.files, config));
   if (config.force_new_cluster)
     for (const Marker marker : {Marker::lacks_entries, Marker::duplicate, Marker::retired, Marker::contradicted})

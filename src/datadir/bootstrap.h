@@ -47,6 +47,7 @@ struct StoredLog {
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;
   raft::SnapshotMetadata snapshot;  // the snapshot that the WAL starts from, without its configuration
+  bool is_trimmed = false;  // `snapshot` is instead a later applied entry, because the entries before it were too large
   wal::Contents contents;
   std::vector<MemberId> initial_members;                // only at the first start of a new cluster
   std::vector<membership::MemberRecord> known_members;  // only for a new member: known before its WAL lists them
@@ -59,8 +60,9 @@ absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConf
 // bootstrap entries, so a crash can't leave it without members.
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                     const cluster::ClusterOrigin& origin);
-// Step 2 for an existing member: opens and reads its WAL.
-absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
+// Step 2 for an existing member: opens and reads its WAL. The database has the entries up to `applied`. They are trimmed if they exceed Thresholds::snapshot_log_bytes, as they can if etcd or a member with more memory wrote the WAL.
+absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
+                                     raft::EntryId applied = {});
 
 wal::WalOptions wal_options(const cluster::MemberConfig& config);
 // Returns the members in the configuration after the conf changes in `entries` are applied.

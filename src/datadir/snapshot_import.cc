@@ -74,6 +74,11 @@ uint64_t consumable_bytes(env::FileSystem& files, const std::string& path) {
 
 }  // namespace
 
+raft::EntryId last_applied_of(backend::Engine& engine) {
+  const backend::ConsistentIndex progress = progress_of(engine);
+  return {Term(progress.term), Index(progress.index)};
+}
+
 Index consistent_index_of(backend::Engine& engine) { return Index(progress_of(engine).index); }
 
 absl::Status check_space_for_import(env::FileSystem& files, const std::string& path, uint64_t imported_bytes) {

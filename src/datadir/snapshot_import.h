@@ -44,6 +44,7 @@ absl::Status import_received_snapshot(env::FileSystem& files, const std::string&
 
 // Returns the consistent index that the backend has stored; 0 if there is none.
 Index consistent_index_of(backend::Engine& engine);
+raft::EntryId last_applied_of(backend::Engine& engine);  // the same with its term
 
 // Repairs the backend at startup if a crash came after a snapshot was received and before its backend was in place
 // (SNP-04, TRP-54; etcd RecoverSnapshotBackend). If `engine` is behind the WAL's snapshot and the received file exists,

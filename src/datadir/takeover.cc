@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
+#include "api/command.h"
 #include "apply/database_check.h"
 #include "backend/lmdb_engine.h"
 #include "backend/memory_engine.h"
@@ -122,14 +123,20 @@ absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& env
   return last;
 }
 
-// Fills in `data.snapshot` and `data.entries`.
+bool writes_keys(const raft::Entry& entry) {
+  return entry.type == raft::EntryType::normal && (api::begins_with(entry.data.view(), api::Command::put) ||
+                                                   api::begins_with(entry.data.view(), api::Command::txn));
+}
+
+// Fills in `data.snapshot` and `data.entries`, without the payloads of Put and Txn.
 absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnvironment& environment,
                            const cluster::MemberConfig& config, EtcdData& data) {
   auto snapshot = with_snap_file(environment.files, environment.logger, config.snap_dir(),
                                  {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
-  auto entries = wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term});
+  auto entries =
+      wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term}, writes_keys);
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
   return absl::OkStatus();
@@ -251,7 +258,8 @@ absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::Mem
 }
 
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
-                                 const cluster::OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log) {
+                                 const cluster::OpenEngine& open_engine,
+                                 absl::FunctionRef<absl::Status(raft::EntryId applied)> open_log) {
   env::FileSystem& files = environment.files;
   const std::string database = config.backend_path(), interim = config.interim_backend_path();
   const auto has_log = wal::exists(files, config.wal_path());
@@ -285,7 +293,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
     if (!engine.ok()) return engine.status();
     RETURN_IF_ERROR(convert(*data, environment, config, **engine));
     lock->reset();
-    RETURN_IF_ERROR(open_log());
+    RETURN_IF_ERROR(open_log({data->entries.empty() ? Term() : data->entries.back().term, data->consistent}));
     RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
     std::move(undo).Cancel();
   }

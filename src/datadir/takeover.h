@@ -56,7 +56,8 @@ absl::Status check_space_for_takeover(env::FileSystem& files, const cluster::Mem
 // examine_etcd_data() and check_space_for_takeover(), Unavailable (etcd still runs), FailedPrecondition (holdfast.lmdb
 // is newer than etcd's database).
 absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
-                                 const cluster::OpenEngine& open_engine, absl::FunctionRef<absl::Status()> open_log);
+                                 const cluster::OpenEngine& open_engine,
+                                 absl::FunctionRef<absl::Status(raft::EntryId applied)> open_log);
 // Renames holdfast.lmdb to db (step 3), if it exists. Unavailable if a process has either database open.
 absl::Status finish_conversion(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 

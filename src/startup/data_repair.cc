@@ -270,7 +270,8 @@ void DataRepair::on_log_incomplete() {
 
 // After a torn tail, the rest of the WAL is intact, and the new entries are simply appended.
 absl::Status DataRepair::extend_log(const raft::HardState& state, std::span<const raft::Entry> entries) {
-  const auto opened = wal::Wal::open_newest(parts_.environment, datadir::wal_options(config_), config_.wal_path());
+  const auto opened =
+      wal::Wal::open_newest(parts_.environment, datadir::wal_options(config_), config_.wal_path(), {}, wal::omit_all);
   RETURN_IF_ERROR(opened.status());
   for (const raft::Entry& own : opened->contents.entries)
     if (!entries.empty() && own.index == entries.front().index && own.term == entries.front().term)

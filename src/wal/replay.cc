@@ -194,6 +194,7 @@ absl::Status Replay::apply_entry(std::string_view data, const Decoder& decoder) 
     return absl::OkStatus();
   }
   last_index_ = entry->index;
+  if (omits_payload_ && omits_payload_(*entry)) entry->data = {};
   if (!newest_tail_) return tail_.append(*std::move(entry), decoder);
   newest_tail_->append(*std::move(entry), decoder);
   return absl::OkStatus();
@@ -297,13 +298,15 @@ namespace {
 
 // Replays the WAL from the segment that contains `from`.
 absl::StatusOr<Replay> replay_from(const WalEnvironment& environment, const std::string& directory,
-                                   const SnapshotRecord& from, Replay::Entries entries) {
+                                   const SnapshotRecord& from, Replay::Entries entries,
+                                   const OmitsPayload& omits_payload = {}) {
   const auto names = segments_from(environment.files, environment.logger, directory, from.index);
   if (!names.ok()) return names.status();
   const auto open = open_for_read(environment.files, directory, *names);
   if (!open.ok()) return open.status();
   Decoder decoder(open->sources);
   Replay replay(from, entries);
+  replay.omit_payloads(omits_payload);
   RETURN_IF_ERROR(replay.run_to_tear(decoder));
   return replay;
 }
@@ -318,8 +321,8 @@ absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const 
 }
 
 absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
-                                                      const SnapshotRecord& from) {
-  auto replay = replay_from(environment, directory, from, Replay::Entries::kept);
+                                                      const SnapshotRecord& from, const OmitsPayload& omits_payload) {
+  auto replay = replay_from(environment, directory, from, Replay::Entries::kept, omits_payload);
   if (!replay.ok()) return replay.status();
   return replay->take_entries();
 }

@@ -92,6 +92,7 @@ class Replay {
   // (newest_run()). Call scan() with a decoder for them, then valid_snapshots() and take_entries_after(). `guess`: the
   // probable index of that snapshot. Entries in segments before the last one that may contain this index are skipped.
   Replay(const std::vector<SegmentName>& run, Index guess);
+  void omit_payloads(OmitsPayload omits_payload) { omits_payload_ = std::move(omits_payload); }
 
   // Reads the whole WAL. Faults: those of Decoder, corrupt, metadata_conflict, snapshot_mismatch, snapshot_not_found,
   // slice_out_of_range (WAL-09).
@@ -127,6 +128,7 @@ class Replay {
   absl::Status apply_snapshot(const SnapshotRecord& snapshot);
 
   const Entries keep_;
+  OmitsPayload omits_payload_;
   std::string metadata_;
   raft::HardState state_;
   uint64_t salt_ = 0;

@@ -57,10 +57,12 @@ struct SalvagedLog {
   uint64_t last_sequence = 0;  // of the last segment, even if it is missing
 };
 
+enum class Fragments : uint8_t { kept, skipped };
 // Reads the segments from `first_sequence` on. No process may be writing them. `witness_path` may be empty. Errors:
 // Fault::file_not_found, Fault::metadata_conflict, and I/O errors other than unreadable sectors.
 absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& directory,
-                                    const std::string& witness_path, uint64_t first_sequence = 0);
+                                    const std::string& witness_path, uint64_t first_sequence = 0,
+                                    Fragments fragments = Fragments::kept);
 
 // Returns readable entries with an index in [first, last], for another member. It prefers the highest indexes, and may
 // omit lower ones, so that the payloads exceed `bytes_max` by at most one index. The WAL may be in use.

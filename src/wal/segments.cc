@@ -102,12 +102,15 @@ absl::Status SegmentPreparer::reuse(const std::string& leftover) {
   auto file = files_.open(leftover, env::OpenMode::read_write);
   if (!file.ok()) return file.status();
   RETURN_IF_ERROR((*file)->try_lock());
-  if ((*file)->size().value_or(0) != segment_bytes_) return absl::NotFoundError("it is no prepared segment");
+  // The earlier process may have had another memory limit, and so another segment size.
+  constexpr uint64_t kOtherBytesMin = 8 << 20;
+  const uint64_t bytes = (*file)->size().value_or(0);
+  if (bytes != segment_bytes_ && bytes < kOtherBytesMin) return absl::NotFoundError("it is no prepared segment");
   RETURN_IF_ERROR((*file)->settle());
-  RETURN_IF_ERROR((*file)->preallocate(segment_bytes_));
+  RETURN_IF_ERROR((*file)->preallocate(bytes));
   RETURN_IF_ERROR(zero_from(**file, 0));
   RETURN_IF_ERROR((*file)->sync());
-  prepared_ = Prepared{*std::move(file), leftover, segment_bytes_};
+  prepared_ = Prepared{*std::move(file), leftover, bytes};
   return absl::OkStatus();
 }
 

@@ -212,7 +212,8 @@ absl::StatusOr<Wal::Opened> Wal::open_repairing(const WalEnvironment& environmen
 }
 
 absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, const WalOptions& options,
-                                             const std::string& directory, Index guess) {
+                                             const std::string& directory, Index guess,
+                                             const OmitsPayload& omits_payload) {
   std::unique_ptr<Wal> wal(new Wal(environment, options, without_trailing_slashes(directory), ""));
   RETURN_IF_ERROR(wal->settle_tail());
   const auto names = list_segments(environment.files, environment.logger, wal->directory_);
@@ -221,6 +222,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
   RETURN_IF_ERROR(wal->open_segments(run));
   Decoder decoder(sources_of(wal->directory_, wal->segments_));
   Replay replay(run, guess);
+  replay.omit_payloads(omits_payload);
   RETURN_IF_ERROR(replay.scan(decoder));
   RETURN_IF_ERROR(wal->check_end(replay, decoder));
   const auto snapshots = replay.valid_snapshots(run.front());
@@ -230,7 +232,7 @@ absl::StatusOr<Wal::Opened> Wal::open_newest(const WalEnvironment& environment, 
   if (!snapshots->empty() && wal->release_before(from.index)) entries = replay.take_entries_after(from);
   if (!entries) {
     wal.reset();
-    if (guess > Index(0)) return open_newest(environment, options, directory);
+    if (guess > Index(0)) return open_newest(environment, options, directory, Index(0), omits_payload);
     return open_repairing(environment, options, directory, from);  // continues from there or returns the error
   }
   if (!replay.tear().ok()) {
@@ -256,7 +258,8 @@ absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
     return fault_status(Fault::corrupt, "wal: durable records are missing after the one " + decoder.position());
   const absl::StatusOr<bool> is_clean = decoder.only_zeros_follow();
   if (!is_clean.ok() || (*is_clean && !replay.ends_in_torn_sync_point())) return is_clean.status();
-  const absl::StatusOr<SalvagedLog> tail = salvage(environment_.files, directory_, {}, end.sequence);
+  const absl::StatusOr<SalvagedLog> tail =
+      salvage(environment_.files, directory_, {}, end.sequence, Fragments::skipped);
   RETURN_IF_ERROR(tail.ok() ? tail->corruption : tail.status());
   if (!options_.keeps_torn_tail) return absl::OkStatus();
   return fault_status(Fault::torn_tail, "wal: a write was interrupted after the record " + decoder.position());

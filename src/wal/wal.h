@@ -17,6 +17,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -47,6 +48,11 @@ struct WalEnvironment {
 };
 
 enum class Fsync : uint8_t { yes, unsafe_no };  // unsafe_no: --unsafe-no-fsync
+
+// Called for each entry that is read, including those that are overwritten later. If it returns true, the entry is
+// returned with an empty payload, to save memory. May be empty.
+using OmitsPayload = std::function<bool(const raft::Entry&)>;
+inline bool omit_all(const raft::Entry&) { return true; }
 
 struct WalOptions {
   uint64_t segment_bytes = 64'000'000;  // WAL-02; at least 4,096
@@ -103,7 +109,8 @@ class Wal {
   // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
   // WAL may have to be read again. Fails with Fault::corrupt if a sync point shows that durable records are missing.
   static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
-                                            const std::string& directory, Index guess = Index(0));
+                                            const std::string& directory, Index guess = Index(0),
+                                            const OmitsPayload& omits_payload = {});
   // Atomically replaces a corrupt WAL with one that has the committed snapshot `base`, `entries` and `state`. The old
   // segments get kReplacedSuffix after the new one is durable and verified, or are deleted if the disk is nearly full.
   static absl::Status rewrite(const WalEnvironment& environment, const WalOptions& options,
@@ -222,7 +229,8 @@ absl::StatusOr<raft::HardState> verify(const WalEnvironment& environment, const 
                                        const SnapshotRecord& from);
 // Returns the entries after `from`, committed or not. Takes no locks and accepts a torn tail.
 absl::StatusOr<std::vector<raft::Entry>> read_entries(const WalEnvironment& environment, const std::string& directory,
-                                                      const SnapshotRecord& from);
+                                                      const SnapshotRecord& from,
+                                                      const OmitsPayload& omits_payload = {});
 // Removes a torn tail from the last segment, after copying the segment to "{name}.broken" if there is enough free
 // space. Returns OK if there is no torn tail.
 absl::Status repair(const WalEnvironment& environment, const std::string& directory);
