@@ -11,6 +11,7 @@
 #include "api/quota.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "env/optional_calls.h"
 #include "fmt/format.h"
 #include "net/listener.h"
 #include "os/allocator.h"
@@ -45,6 +46,21 @@ size_t reserved_descriptors(size_t io_threads) {
   return net::kReservedFiles + kPerThread * (std::max(io_threads, kDefaultIoThreadsMax) - kDefaultIoThreadsMax);
 }
 
+absl::Status check_descriptor_limit(size_t io_threads) {
+  const uint64_t limit = os::descriptor_limit();
+  const size_t reserved = reserved_descriptors(io_threads);
+  if (limit > reserved) return absl::OkStatus();
+  return make_status(absl::StatusCode::kFailedPrecondition,
+                     fmt::format("file descriptor limit of etcd process is too low; please set higher (limit {}, more "
+                                 "than {} are needed)",
+                                 limit, reserved));
+}
+
+// Returns 0 if there is no quota.
+uint64_t quota_bytes(const config::ServerConfig& config) {
+  return config.quota_backend_bytes < 0 ? 0 : api::Quota(config.quota_backend_bytes).limit_bytes();
+}
+
 }  // namespace
 
 void report_quota(Logger& log, int64_t configured_bytes) {
@@ -57,23 +73,45 @@ void report_quota(Logger& log, int64_t configured_bytes) {
            {{"quota-name", kQuotaName}, {"quota-size-bytes", limit}, {"quota-size", human_bytes(limit)}});
 }
 
-absl::Status check_descriptor_limit(size_t io_threads) {
-  const uint64_t limit = os::descriptor_limit();
-  const size_t reserved = reserved_descriptors(io_threads);
-  if (limit > reserved) return absl::OkStatus();
-  return make_status(absl::StatusCode::kFailedPrecondition,
-                     fmt::format("file descriptor limit of etcd process is too low; please set higher (limit {}, more "
-                                 "than {} are needed)",
-                                 limit, reserved));
+absl::Status check_resources(const config::ServerConfig& config) {
+  RETURN_IF_ERROR(check_descriptor_limit(config.io_threads));
+  // The file also has page headers and free pages, which the quota doesn't count.
+  const uint64_t quota = config.quota_backend_bytes < 0 ? api::kQuotaBytesDefault : quota_bytes(config);
+  const uint64_t needed = quota + quota / 4;
+  if (const auto map_bytes = backend::map_bytes_limit(); map_bytes && *map_bytes < needed)
+    return failed_precondition(fmt::format(
+        "the address space limit (ulimit -v, LimitAS) is too low for a backend quota of {} MiB; raise it to {} MiB, or "
+        "lower --quota-backend-bytes",
+        quota >> 20, (backend::address_space_for(needed) >> 20)));
+  if (const uint64_t memory = os::available_memory(); memory < limits::kMemoryBytesMin)
+    return failed_precondition(
+        fmt::format("the memory limit of {} MiB is too low; a member needs at least {} MiB. Raise the container's "
+                    "limit, or MemoryMax "
+                    "in the systemd unit",
+                    memory >> 20, (limits::kMemoryBytesMin >> 20) + 1));
+  return absl::OkStatus();
+}
+
+void adapt_to_sandbox() {
+  constexpr uint64_t kSmallContainerBytes = 512 << 20;
+  if (os::available_memory() < kSmallContainerBytes) os::release_pages_at_once();
+  env::optional_calls();
+}
+
+backend::LmdbOptions database_options(const config::ServerConfig& config) {
+  constexpr uint64_t kQuotaBytesMax = uint64_t{1} << 40;
+  backend::LmdbOptions options{.preloaded_bytes = os::available_memory() / 4 * 3};
+  const uint64_t quota_mebibytes = std::min(quota_bytes(config), kQuotaBytesMax) >> 20;
+  options.map_bytes = std::max(options.map_bytes, 4 * quota_mebibytes << 20);
+  return options;
 }
 
 limits::Limits effective_limits(const config::ServerConfig& config) {
   const size_t reserved = reserved_descriptors(config.io_threads);
   const size_t available = std::max<size_t>(os::descriptor_limit(), reserved) - reserved;
-  const int64_t quota = std::max<int64_t>(api::Quota(config.quota_backend_bytes).limit_bytes(), 0);
-  return limits::with_defaults(config.limits, {.memory_bytes = os::available_memory(),
-                                               .connections = available,
-                                               .database_bytes = static_cast<uint64_t>(quota)});
+  return limits::with_defaults(
+      config.limits,
+      {.memory_bytes = os::available_memory(), .connections = available, .database_bytes = quota_bytes(config)});
 }
 
 absl::Status lock_memory() {

@@ -4,6 +4,7 @@
 #include <cstdint>
 
 #include "absl/status/status.h"
+#include "backend/lmdb_engine.h"
 #include "base/log.h"
 #include "config/config.h"
 #include "env/executor.h"
@@ -20,9 +21,15 @@ void report_quota(Logger& log, int64_t configured_bytes);
 // The most I/O threads that a server has without --io-threads.
 constexpr size_t kDefaultIoThreadsMax = 8;
 
-// Returns FailedPrecondition if the process may not open enough files to serve clients (FLG-12). `io_threads` is the
-// value of --io-threads.
-absl::Status check_descriptor_limit(size_t io_threads);
+// Returns FailedPrecondition if the process has too few file descriptors (FLG-12), too little memory, or too little
+// address space for its quota.
+absl::Status check_resources(const config::ServerConfig& config);
+
+// Adapts the allocator to the memory limit, and probes the seccomp filter. Call it before other threads exist.
+void adapt_to_sandbox();
+
+// Returns the options of the database file for the quota and the available memory.
+backend::LmdbOptions database_options(const config::ServerConfig& config);
 
 // Returns config.limits (the --limit-* flags) with each unset limit replaced by its default. The defaults take into
 // account the available memory, the file descriptor limit and the backend quota.

@@ -136,7 +136,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
   log_notices(outcome, log);
   config::warn_if_unoptimized(log);
   // Before the server's threads exist, because they need descriptors.
-  if (const absl::Status status = check_descriptor_limit(outcome.config.io_threads); !status.ok()) {
+  if (const absl::Status status = check_resources(outcome.config); !status.ok()) {
     log.fatal("discovery failed", {{"error", message(status)}});
     log.flush();
     return EXIT_FAILURE;
@@ -195,6 +195,7 @@ int main(int argc, char** argv) {
   app::ignore_signals();
   app::raise_descriptor_limit();
   app::raise_thread_stack_size();
+  app::adapt_to_sandbox();
   std::vector<std::string> arguments(argv + 1, argv + argc);
   if (arguments.size() == 1 && arguments[0] == "--libraries") {
     std::fputs(config::library_versions_text(), stdout);

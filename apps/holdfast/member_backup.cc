@@ -9,6 +9,7 @@
 #include "base/errors.h"
 #include "cluster/desired_members.h"
 #include "os/mounts.h"
+#include "os/resources.h"
 #include "os/system.h"
 #include "s3/restore_store.h"
 #include "s3/s3_store.h"
@@ -100,8 +101,11 @@ absl::StatusOr<std::unique_ptr<MemberBackup>> MemberBackup::open(const config::S
     into = *std::move(result);
     return absl::OkStatus();
   };
-  const s3::StoreParts parts{
-      .files = environment.files, .clock = environment.clock, .random = environment.random, .log = &environment.log};
+  const s3::StoreParts parts{.files = environment.files,
+                             .clock = environment.clock,
+                             .random = environment.random,
+                             .log = &environment.log,
+                             .memory_bytes = os::available_memory()};
   RETURN_IF_ERROR(take(backup::load_keys(environment.files, config.backup_key_file), self->keys_));
   for (auto* store : {&self->log_store_, &self->bulk_store_})
     if (!config.backup_url.empty()) RETURN_IF_ERROR(take(s3::open_store(config.backup_url, parts), *store));
@@ -120,12 +124,14 @@ std::optional<member::BackupParts> MemberBackup::parts() {
   return member::BackupParts{
       .log = {log_thread_, *log_store_},
       .bulk = {bulk_thread_, *bulk_store_},
-      .options = {.url = config_.backup_url,
-                  .interval = config_.backup_interval,
-                  .retention = config_.backup_retention,
-                  .keys = keys_,
-                  .reload_keys = [this] { return backup::load_keys(environment_.files, config_.backup_key_file); },
-                  .locate = [](const std::string& path) { return cluster::token_digest(os::location_of(path)); }}};
+      .options = {
+          .url = config_.backup_url,
+          .interval = config_.backup_interval,
+          .retention = config_.backup_retention,
+          .keys = keys_,
+          .reload_keys = [this] { return backup::load_keys(environment_.files, config_.backup_key_file); },
+          .locate = [](const std::string& path) { return cluster::token_digest(os::location_of(path)); },
+          .object_bytes = scale_to_memory(backup::BackupOptions().object_bytes, os::available_memory(), 1 << 20)}};
 }
 
 std::optional<member::RestoreSource> MemberBackup::restore_source() {

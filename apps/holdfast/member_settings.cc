@@ -19,6 +19,7 @@
 #include "membership/version.h"
 #include "os/mounts.h"
 #include "os/posix_file_system.h"
+#include "os/resources.h"
 #include "peer/stream_codec.h"
 #include "startup/discovery.h"
 
@@ -267,6 +268,7 @@ http::HttpOptions peer_http_settings(const config::ServerConfig& config) {
 peer::TransportSettings transport_settings(const config::ServerConfig& config, const cluster::MemberConfig& member,
                                            const config::TlsFiles& files, const PeerDialling& dialling, Logger& log) {
   peer::TransportSettings settings;
+  settings.memory_bytes = os::available_memory();
   settings.dial_timeout = std::chrono::seconds(1) + member.election_timeout();
   settings.read_timeout = config.raft_read_timeout;
   settings.write_timeout = config.raft_write_timeout;

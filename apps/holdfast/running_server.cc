@@ -24,6 +24,7 @@
 #include "config/config.h"
 #include "config/settings_report.h"
 #include "doctor/finding_monitor.h"
+#include "env/optional_calls.h"
 #include "gateway/gateway.h"
 #include "gateway/health_endpoints.h"
 #include "gateway/http_endpoints.h"
@@ -50,7 +51,10 @@ namespace {
 
 // By default half of the CPUs serve clients. The member's own threads need the others.
 size_t io_threads(const config::ServerConfig& config, size_t cpus) {
-  return config.io_threads != 0 ? config.io_threads : std::clamp<size_t>(cpus / 2, 1, kDefaultIoThreadsMax);
+  constexpr uint64_t kMemoryPerThread = 128 << 20;  // each has caches of its own, and a reader thread
+  if (config.io_threads != 0) return config.io_threads;
+  return std::clamp<size_t>(std::min<uint64_t>(cpus / 2, os::available_memory() / kMemoryPerThread), 1,
+                            kDefaultIoThreadsMax);
 }
 
 // Runs bcrypt while auth is on.
@@ -131,7 +135,7 @@ struct RunningServer::Parts {
     for (size_t i = 0; i < io.size(); ++i) {
       passwords.push_back(std::make_unique<os::ThreadExecutor>("password-" + std::to_string(i), clock));
       // bcrypt gets the CPU time that requests leave. Linux applies this to the calling thread.
-      passwords.back()->post([] { setpriority(PRIO_PROCESS, 0, 10); });
+      if (env::optional_calls().setpriority) passwords.back()->post([] { setpriority(PRIO_PROCESS, 0, 10); });
     }
   }
 
@@ -267,6 +271,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   if (!settings.ok()) return settings.status();
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
+  w.settings.fit_into_memory(os::available_memory());
   w.settings.client_memory = &w.client_memory;
   w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.loaded_tls, w.files, clock_);
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
@@ -346,7 +351,7 @@ void RunningServer::create_boot() {
                             .member_executors = std::move(executors),
                             .network = {w.peers->peers(), &w.peers->remote(), &w.peers->leader_lessor()},
                             .names = w.names,
-                            .database = {.preloaded_bytes = os::available_memory() / 4 * 3},
+                            .database = database_options(config_),
                             .backup = w.backup ? w.backup->parts() : std::nullopt,
                             .restore = w.backup ? w.backup->restore_source() : std::nullopt,
                             .on_transition = [this](auto from, auto to) { on_transition(from, to); },

@@ -97,7 +97,7 @@ class StartCheck {
     auto settings = validate_settings(config_, files_, clock_, report_);
     if (!report_.expect(settings.status())) return false;
     settings_ = *std::move(settings);
-    report_.expect(check_descriptor_limit(config_.io_threads));
+    report_.expect(check_resources(config_));
     if (config_.memory_mlock) report_.expect(lock_memory());
 
     for (const std::string& path : {config_.audit_log, config_.audit_key_log})

@@ -22,9 +22,9 @@ struct BackupOptions {
   std::function<absl::StatusOr<UserKeys>()> reload_keys = {};  // may block, or be empty
   // Returns a text that changes when a directory is copied, or is attached to another machine.
   std::function<std::string(const std::string&)> locate = [](const std::string&) { return std::string(); };
-  // The remaining options exist so that tests can lower them.
   // A log object is built in memory, and is cut off when it reaches this size.
   size_t object_bytes = 8 << 20;
+  // The remaining options exist so that tests can lower them.
   // A new snapshot is due when the log uploaded since the last snapshot exceeds both this size and the database's.
   uint64_t snapshot_log_bytes = 64 << 20;
   size_t time_index_entries_max = 100'000;  // log timestamps that ApplyRecorder buffers: 3 MB

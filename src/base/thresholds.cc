@@ -57,6 +57,25 @@ static_assert(std::size(kSmallValues) * sizeof(size_t) == sizeof(Thresholds), "e
 
 }  // namespace
 
+uint64_t scale_to_memory(uint64_t usual, uint64_t memory_bytes, uint64_t min) {
+  constexpr uint64_t kAmpleMebibytes = 4096;
+  return std::max(min, usual * std::min(memory_bytes >> 20, kAmpleMebibytes) / kAmpleMebibytes);
+}
+
+Thresholds Thresholds::for_memory(uint64_t memory_bytes) {
+  Thresholds thresholds;
+  const auto scale = [&](size_t& threshold, size_t min) { threshold = scale_to_memory(threshold, memory_bytes, min); };
+  scale(thresholds.watch_inbox_bytes, 2 << 20);
+  scale(thresholds.watch_cached_lists, 2);
+  scale(thresholds.watch_plan_runs, 32 << 10);
+  scale(thresholds.batch_bytes, 2 << 20);
+  scale(thresholds.sealed_batches, 2);
+  scale(thresholds.snapshot_log_bytes, 12 << 20);
+  scale(thresholds.catchup_entry_bytes, 512);
+  scale(thresholds.catchup_window_bytes, 256 << 10);
+  return thresholds;
+}
+
 Thresholds Thresholds::small() {
   Thresholds thresholds;
   for (const auto& [threshold, value] : kSmallValues) thresholds.*threshold = value;

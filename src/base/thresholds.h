@@ -1,6 +1,6 @@
 // Thresholds holds the server's internal tuning parameters. They are the sizes and counts at which it splits a
 // response, moves work to another thread or event loop iteration, or stops waiting. They affect speed and memory, and
-// never the content of a response. Servers use the defaults. Tests use small values, so that small data sets exercise
+// never the content of a response. Servers use for_memory(). Tests use small values, so that small data sets exercise
 // the paths meant for large ones (docs/decisions/0083).
 //
 // Each value must be at least 1. Below, a "pair" is a key-value pair, a "record" is one stored revision of a key, a
@@ -9,12 +9,19 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 
 #include "base/random.h"
 
 namespace holdfast {
 
+// Returns the size of a buffer in a process that may use `memory_bytes`: `usual` from 4 GiB on, and proportionally less
+// below that, but at least `min` (docs/decisions/0128).
+uint64_t scale_to_memory(uint64_t usual, uint64_t memory_bytes, uint64_t min = 1);
+
 struct Thresholds {
+  // Returns the defaults, with the sizes of buffers scaled to the memory that the process may use.
+  static Thresholds for_memory(uint64_t memory_bytes);
   // Returns a small value for each threshold.
   static Thresholds small();
   // Returns the default for some thresholds, and random small values for the others.
@@ -121,6 +128,8 @@ struct Thresholds {
   size_t catchup_entry_bytes = 32 << 10;
   // Bytes of entries read from the WAL that may be in flight to one follower.
   size_t catchup_window_bytes = 8 << 20;
+  // Bytes of entries that may wait for the WAL or for apply. Half as many may be in flight to or from one member.
+  size_t backlog_bytes() const { return 32 * catchup_window_bytes; }
   // Committed entries that may wait to be applied. Above that, consensus::ApplyLag may reject new requests.
   size_t apply_gap_entries = 5000;
   // The results of applied entries are passed to the waiting requests in batches of up to this many, to save thread

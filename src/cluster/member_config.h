@@ -1,6 +1,7 @@
 // MemberConfig holds the settings of one member. Environment holds its interfaces to clock, files and randomness.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -137,6 +138,15 @@ struct MemberConfig {
   env::Duration request_timeout() const { return std::chrono::seconds(5) + 2 * election_ticks * heartbeat_interval; }
   env::Duration election_timeout() const { return election_ticks * heartbeat_interval; }
   bool is_auto() const { return initial_cluster_state == ClusterState::automatic; }
+  // Scales the buffers to the memory that the process may use (docs/decisions/0128).
+  void fit_into_memory(uint64_t memory_bytes) {
+    thresholds = Thresholds::for_memory(memory_bytes);
+    const uint64_t entries = std::max<uint64_t>(snapshot_catchup_entries, 1);
+    thresholds.catchup_entry_bytes =
+        std::clamp<uint64_t>(memory_bytes / 16 / entries, 1, thresholds.catchup_entry_bytes);
+    wal_segment_bytes = std::min(wal_segment_bytes, memory_bytes / 8);  // a repair reads a segment whole
+  }
+
   std::string member_dir() const { return data_dir + "/member"; }
   std::string snap_dir() const { return member_dir() + "/snap"; }
   std::string wal_path() const { return wal_dir.empty() ? member_dir() + "/wal" : wal_dir; }

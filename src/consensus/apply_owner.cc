@@ -12,9 +12,7 @@ namespace holdfast::consensus {
 
 namespace {
 bool is_put(const raft::Entry& entry) {
-  wire::Field first;
-  return entry.type == raft::EntryType::normal && wire::Reader(entry.data.view()).next(first) &&
-         first.number == static_cast<uint32_t>(api::Command::put);
+  return entry.type == raft::EntryType::normal && api::begins_with(entry.data.view(), api::Command::put);
 }
 }  // namespace
 

@@ -30,6 +30,8 @@ raft::Config raft_config(const cluster::MemberConfig& config, const datadir::Sto
   raft.random_seed = seed;
   raft.max_size_per_message = config.raft_max_size_per_message;
   raft.max_inflight_messages = config.raft_max_inflight_messages;
+  // Unsent appends keep their entries in memory, even after the log has been compacted.
+  raft.max_inflight_bytes = std::max<uint64_t>(config.thresholds.backlog_bytes() / 2, raft.max_size_per_message);
   raft.check_quorum = true;
   raft.pre_vote = config.pre_vote;
   return raft;
@@ -39,14 +41,13 @@ RaftOwner::Options owner_options(const cluster::MemberConfig& config, raft::Conf
   // RAL-17: compacts raft's in-memory log every 100 applied entries, or as often as snapshots are taken if that is more
   // often.
   constexpr uint64_t kCompactEvery = 100;
-  constexpr size_t kBacklogWindows = 32;
   const uint64_t catchup_bytes =
       std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * config.thresholds.catchup_entry_bytes;
   return {std::move(raft),
           config.heartbeat_interval,
           {Index(config.snapshot_catchup_entries), std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1,
            catchup_bytes},
-          kBacklogWindows * config.thresholds.catchup_window_bytes};
+          config.thresholds.backlog_bytes()};
 }
 
 }  // namespace
@@ -116,6 +117,7 @@ absl::Status Consensus::open_raft() {
                                                       .ids = shared_.ids,
                                                       .peers = peers},
                                      std::move(options));
+  raft->count_replayed(std::exchange(dependencies_.log.contents.entries, {}));
   reads = std::make_unique<ReadIndex>(executors.raft, shared_.ids, shared_.raft_state, *raft, environment.log,
                                       environment.metrics, ReadIndex::Options{config.request_timeout()});
   return absl::OkStatus();
@@ -168,6 +170,7 @@ void Consensus::open_apply() {
   snapshots_ = std::make_unique<SnapshotSaver>(
       executors.apply, *state_.machine, *writer_, environment.log, log.snapshot.index,
       SnapshotSaver::Options{config.snapshot_count, config.thresholds.snapshot_log_bytes, log.member});
+  if (log.is_trimmed) snapshots_->force();
   state_.on_cluster_version_lowered([this] { snapshots_->force(); });
   apply->add_listener(*state_.watch_publisher);
   apply->add_listener(*snapshots_);

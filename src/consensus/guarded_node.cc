@@ -333,7 +333,7 @@ bool GuardedNode::is_learner() const {
 
 void LogRetention::on_appended(const raft::Entries& entries) {
   if (entries.empty()) return;
-  const uint64_t bytes = entries.size() * sizeof(raft::Entry) + raft::payload_size(entries);
+  const uint64_t bytes = memory_bytes(entries);
   appends_.push_back({entries.back().index, bytes});
   bytes_ += bytes;
 }

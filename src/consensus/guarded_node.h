@@ -112,6 +112,10 @@ class GuardedNode : private raft::RawNode {
   bool owes_acknowledgement_ = false;    // since the last Ready, an append has done more than advance the commit index
 };
 
+inline size_t memory_bytes(const raft::Entries& entries) {
+  return entries.size() * sizeof(raft::Entry) + raft::payload_size(entries);
+}
+
 // LogRetention compacts raft's log in memory, and keeps the entries that slow followers need; LogCatchUp serves slower
 // ones. Use it on the raft executor.
 class LogRetention {

@@ -50,7 +50,8 @@ class PrefixGate {
     // A batch (the writes that one filter() call lets through) counts towards `proposed_bytes` for at most this long,
     // because it may have been lost on its way to the leader.
     env::Duration batch_timeout;
-    env::Duration flow_period;  // see limits::WriteFlows
+    env::Duration flow_period;           // see limits::WriteFlows
+    size_t window_bytes_max = SIZE_MAX;  // for a writer that is alone; `proposed_bytes` applies if it is higher
   };
   PrefixGate(Parts parts, Options options);
 
@@ -115,7 +116,9 @@ class PrefixGate {
   void enqueue_undecided(const Proposal& proposal, Account& account);
   bool has_rules() const { return !accounts_.empty(); }
   bool has_capacity() const {
-    return proposed_bytes_ - quiet_bytes_ < (has_rules() ? options_.proposed_bytes.value : flows_.window());
+    return proposed_bytes_ - quiet_bytes_ <
+           std::max<size_t>(options_.proposed_bytes.value,
+                            has_rules() ? 0 : std::min(flows_.window(), options_.window_bytes_max));
   }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   bool waits_for_compaction(Proposal& proposal);

@@ -12,6 +12,12 @@
 
 namespace holdfast::consensus {
 
+namespace {
+bool are_all_normal(const auto& entries) {
+  return std::ranges::all_of(entries, [](const auto& entry) { return entry.type == raft::EntryType::normal; });
+}
+}  // namespace
+
 raft::Config RaftOwner::with_parts(raft::Config config, Parts& parts) {
   config.storage = &parts.storage;
   config.logger = &parts.raft_log;
@@ -47,6 +53,10 @@ RaftOwner::RaftOwner(Parts parts, Options options)
 }
 
 RaftOwner::~RaftOwner() { executor_.cancel(tick_timer_); }
+
+void RaftOwner::count_replayed(const std::vector<raft::Entry>& entries) {
+  for (const raft::Entry& entry : entries) retention_.on_appended(raft::Entries(std::vector{entry}));
+}
 
 void RaftOwner::connect(AppendSink& append, ApplySink& apply, SnapshotSink& snapshots, ReadIndex& reads) {
   snapshots_ = &snapshots;
@@ -155,9 +165,18 @@ void RaftOwner::post_conf_change(const raft::ConfChange& change, bool only_as_le
 }
 
 void RaftOwner::step_from_peer(raft::Message message) {
-  if (message.type == raft::MessageType::app && !message.entries.empty() &&
-      message.commit >= message.index + message.entries.size())
-    return step_committed_entries(std::move(message));
+  if (message.type == raft::MessageType::app && !message.entries.empty() && is_backlog_full()) {
+    // Durable entries that aren't committed may need a further append to be committed or replaced.
+    const auto& log = node_.raw().raft().log();
+    if (log.applied() < log.committed() || log.has_unstable()) return coverage_probe<"consensus.backlog_is_full">();
+  }
+  if (message.type == raft::MessageType::prop && must_delay_proposals() && are_all_normal(message.entries)) {
+    // Each follower's PrefixGate sends more only when a batch has timed out. Small proposals, such as alarms, get extra room.
+    constexpr size_t kSmallBytes = 64 << 10;
+    if (delayed_bytes_ > (memory_bytes(message.entries) <= kSmallBytes ? 3 : 2) * options_.backlog_bytes_max) return;
+    delayed_bytes_ += memory_bytes(message.entries) + sizeof message;
+    return delayed_proposals_.push_back(std::move(message));
+  }
   if (message.type != raft::MessageType::app_resp || snapshots_->on_append_response(message))
     node_.step_from_peer(std::move(message));
 }
@@ -175,19 +194,28 @@ void RaftOwner::publish_rollback() {
   if (options_.on_needs_replacement) options_.on_needs_replacement();
 }
 
-// Entries stay in memory until they are applied. A member that catches up may get them much faster than that, so it
-// drops those that are too far ahead; the leader sends them again.
-void RaftOwner::step_committed_entries(raft::Message message) {
+void RaftOwner::add_to_backlog(const raft::Entries& entries) {
+  if (entries.empty()) return;
+  for (; !backlog_.empty() && backlog_.back().first >= entries.front().index; backlog_.pop_back())
+    backlog_bytes_ -= backlog_.back().second;  // overwritten
+  backlog_bytes_ += backlog_.emplace_back(entries.back().index, memory_bytes(entries)).second;
+}
+
+// Entries stay in memory until they are both durable and applied.
+bool RaftOwner::is_backlog_full() {
   const auto& log = node_.raw().raft().log();
-  for (; !backlog_.empty() && backlog_.front().first <= log.applied(); backlog_.pop_front())
+  const Index done = std::min(log.applied(), log.unstable().offset() - 1);
+  for (; !backlog_.empty() && backlog_.front().first <= done; backlog_.pop_front())
     backlog_bytes_ -= backlog_.front().second;
-  if (backlog_bytes_ > options_.backlog_bytes_max) return coverage_probe<"consensus.backlog_is_full">();
-  const Index committed = log.committed();
-  const size_t bytes = message.entries.size() * sizeof(raft::Entry) + raft::payload_size(message.entries);
-  node_.step_from_peer(std::move(message));
-  if (log.committed() == committed) return;
-  backlog_.emplace_back(log.committed(), bytes);
-  backlog_bytes_ += bytes;
+  return backlog_bytes_ > options_.backlog_bytes_max;
+}
+
+bool RaftOwner::must_delay_proposals() { return is_backlog_full() && node_.state() == raft::StateType::leader; }
+
+void RaftOwner::step_delayed_proposals() {
+  if (delayed_proposals_.empty() || must_delay_proposals()) return;
+  delayed_bytes_ = 0;
+  for (raft::Message& message : std::exchange(delayed_proposals_, {})) node_.step_from_peer(std::move(message));
 }
 
 void RaftOwner::post_message(raft::Message message, Task stepped) {
@@ -354,10 +382,9 @@ void RaftOwner::refuse_writes_beyond_log_space() {
   if (!log_space_ || node_.state() != raft::StateType::leader) return;
   uint64_t& free_bytes = *log_space_;
   std::erase_if(proposals_, [&](const Proposal& p) {
-    wire::Field first;
-    if (p.type != raft::EntryType::normal || !wire::Reader(p.data.view()).next(first)) return false;
-    const bool is_txn = first.number == static_cast<uint32_t>(api::Command::txn);
-    if (!is_txn && first.number != static_cast<uint32_t>(api::Command::put)) return false;
+    if (p.type != raft::EntryType::normal) return false;
+    const bool is_txn = api::begins_with(p.data.view(), api::Command::txn);
+    if (!is_txn && !api::begins_with(p.data.view(), api::Command::put)) return false;
     const uint64_t bytes = sizeof(raft::Entry) + p.data.size();
     const bool fits = bytes + (is_txn && bytes <= kShortTxnBytes ? kKeptFromShortTxnsBytes : kKeptBytes) <= free_bytes;
     if (fits)
@@ -379,6 +406,7 @@ void RaftOwner::drop_abandoned(std::vector<Proposal>& proposals) {
 void RaftOwner::submit_proposals() {
   drop_proposals_of_a_leader();
   if (proposals_.empty() && (gate_ == nullptr || !gate_->is_holding())) return;
+  if (must_delay_proposals() && are_all_normal(proposals_)) return drop_abandoned(proposals_);
   const bool must_wait = !node_.has_leader() || node_.raw().raft().lead_transferee() != raft::kNone;
   if (must_wait || were_waiting_) drop_abandoned(proposals_);
   were_waiting_ = must_wait;
@@ -431,6 +459,7 @@ void RaftOwner::repeat_lost_proposals(Term applied_term, const std::vector<uint6
 void RaftOwner::run_ready() {
   if (stopped_) return;
   node_.propose_delayed_changes();
+  step_delayed_proposals();
   submit_proposals();
   while (node_.has_ready()) {
     raft::Ready ready = node_.ready();
@@ -457,6 +486,7 @@ void RaftOwner::dispatch(std::vector<raft::Message> messages) {
   std::vector<raft::Message> outgoing;
   for (raft::Message& message : messages) {
     if (message.to == raft::kLocalAppendThread) {
+      add_to_backlog(message.entries);
       append_->append(std::move(message));
     } else if (message.to == raft::kLocalApplyThread) {
       apply_->apply(std::move(message));

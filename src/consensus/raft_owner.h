@@ -32,8 +32,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     raft::Config config;  // RaftOwner sets storage, logger, and the settings for asynchronous writes
     env::Duration heartbeat_interval;
     LogRetention::Options retention;
-    // Limits the memory of a follower that is catching up. While more than this many bytes of entries that were already
-    // committed on arrival wait to be applied, it drops further such appends. The leader sends them again.
+    // Limits the memory of entries that are waiting for the WAL or for apply. Above it, a leader delays proposals, and a
+    // follower drops appends, which the leader sends again.
     size_t backlog_bytes_max = SIZE_MAX;
     // True if an earlier run found that the log has lost acknowledged entries. The member then doesn't vote until it
     // has received them again (RollbackGuard).
@@ -60,6 +60,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   };
   RaftOwner(Parts parts, Options options);
   ~RaftOwner() override;
+  // Counts the entries that the storage began with towards Options::retention. Call it before start().
+  void count_replayed(const std::vector<raft::Entry>& entries);
 
   // Sets where the node's output goes. Call it before start().
   void connect(AppendSink& append, ApplySink& apply, SnapshotSink& snapshots, ReadIndex& reads);
@@ -130,7 +132,10 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   void tick();
   void step_from_peer(raft::Message message);
   void publish_rollback();
-  void step_committed_entries(raft::Message message);
+  void add_to_backlog(const raft::Entries& entries);
+  bool is_backlog_full();
+  bool must_delay_proposals();
+  void step_delayed_proposals();
   void arm_tick();
   void restart_ticks();
   void schedule_ready();
@@ -165,8 +170,10 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::vector<LeadershipListener*> listeners_;
   std::function<void(raft::Status)> publish_status_;
 
-  std::deque<std::pair<Index, size_t>> backlog_;  // the last index and the bytes of each such append
+  std::deque<std::pair<Index, size_t>> backlog_;  // the last index and the bytes of each append
   size_t backlog_bytes_ = 0;
+  std::vector<raft::Message> delayed_proposals_;  // from followers
+  size_t delayed_bytes_ = 0;
   Index alone_since_;  // as in PublishedRaftState
   Mutex mutex_;
   std::vector<Proposal> arrived_ ABSL_GUARDED_BY(mutex_);  // not yet moved to proposals_

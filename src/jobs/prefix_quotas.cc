@@ -98,9 +98,9 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
                                    .waits = parts_.waits,
                                    .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
                                    .database_room = [this] { return database_room(); }},
-      consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
-                                     kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
-                                     kFlowPeriodHeartbeats * parts_.config.heartbeat_interval});
+      consensus::PrefixGate::Options{
+          parts_.config.limits.proposed_bytes, kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
+          kFlowPeriodHeartbeats * parts_.config.heartbeat_interval, parts_.config.thresholds.backlog_bytes() / 2});
   parts_.raft.executor().post(
       [&raft = parts_.raft, gate = std::move(gate)]() mutable { raft.set_gate(std::move(gate)); });
 }

@@ -26,10 +26,17 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   if (connections == 0 || connections > resources.connections) connections = resources.connections;
 
   Limits defaults;
-  defaults.client_memory.value =
-      std::clamp<uint64_t>(resources.memory_bytes / 4, 64 << 20, defaults.client_memory.value);
-  defaults.login_memory.value = std::max(defaults.login_memory.value, defaults.client_memory.value / 4);
-  defaults.peer_memory.value = std::clamp<uint64_t>(resources.memory_bytes / 2, 256 << 20, defaults.peer_memory.value);
+  const uint64_t memory = std::max(resources.memory_bytes, kMemoryBytesMin);
+  // Buffers that hold at least one request each, and the program itself, take most of a small container.
+  constexpr uint64_t kFixedBytes = 80 << 20;
+  defaults.client_memory.value = std::min({memory / 4, (memory - kFixedBytes) / 3, defaults.client_memory.value});
+  defaults.client_memory.value = std::max<uint64_t>(defaults.client_memory.value, 8 << 20);
+  const uint64_t clients = defaults.client_memory.value;
+  defaults.login_memory.value = clients / 4;
+  defaults.peer_memory.value = std::min(2 * clients, defaults.peer_memory.value);
+  for (Limit* limit : {&defaults.unfinished_requests, &defaults.compressed_response, &defaults.auth_memory})
+    limit->value = std::min(limit->value, clients / 2);
+  defaults.txn_copied_bytes.value = std::min(defaults.txn_copied_bytes.value, clients);
   defaults.client_connections.value = connections;
   defaults.peer_connections.value = connections / 8;
   // A leader with the same resources accepts those of four followers.

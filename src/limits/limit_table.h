@@ -68,19 +68,20 @@ struct LimitRow {
 inline constexpr LimitRow kLimitTable[] = {
     {&Limits::client_memory, "limit-client-memory", "bytes",
      "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
-     "from 64 MiB to 1 GiB).",
+     "up to 1 GiB; less in containers below 320 MiB, such as 16 MiB of 128).",
      "A connection's large reads wait while it has an eighth of it to read, or 32 MiB once a quarter is in use. From "
      "half of it on, reads and events wait until clients have read more. From five eighths on, hosts that hold "
      "more than their share wait up to ten seconds for a read of over 256 KiB that can't be sent in pieces. From three "
      "quarters on, they send large requests in turns. They lose the connections that hold over 256 KiB and move "
      "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
-     "turns. From an eighth and at least 128 MiB above the limit, they lose those that hold over 16 KiB, unless an "
+     "turns. From 128 MiB above the limit (at least an eighth of it, and at most twice), they lose those that hold "
+     "over 16 KiB, unless an "
      "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread. "
      "Cancelled requests count until they are freed. While they hold a quarter of the limit, the hosts that sent them "
      "get \"too many requests\".",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
-     "Memory for the connections to the peer ports (0: half of the container's memory, from 256 MiB to 1 GiB).",
+     "Memory for the connections to the peer ports (0: twice the default for clients, up to 1 GiB).",
      "The same as for clients."},
     {&Limits::connection_memory, "limit-connection-memory", "bytes",
      "Memory that one connection may keep while memory is short: for requests and watchers, and as much for unread "
@@ -89,13 +90,13 @@ inline constexpr LimitRow kLimitTable[] = {
      "further calls fail once three quarters are used. Reads and events wait long before that.",
      true},
     {&Limits::unfinished_requests, "limit-unfinished-requests", "bytes",
-     "Parts of requests that one HTTP/2 connection may have sent (0: 16 MiB).",
+     "Parts of requests that one HTTP/2 connection may have sent (0: 16 MiB, or less in a small container).",
      "Flow control lets a few requests finish at a time. Calls fail only if the client ignores it.", true},
     {&Limits::cancelled_calls, "limit-cancelled-calls", "calls",
      "Unanswered calls that one connection may cancel in a second, on average over five seconds (0: 2,000).",
      "The connection isn't read for 100 ms.", true},
     {&Limits::compressed_response, "limit-compressed-answer", "bytes",
-     "Size of the largest answer that is compressed with gzip (0: 32 MiB).",
+     "Size of the largest answer that is compressed with gzip (0: 32 MiB, or less in a small container).",
      "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",
      "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum).",
@@ -136,20 +137,20 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::txn_copied_bytes, "limit-txn-copied-bytes", "bytes",
      "Size of the values that a nested transaction compares or keeps with ignore_value, if they are more than "
      "--max-txn-ops "
-     "(0: 256 MiB).",
+     "(0: 256 MiB, or less in a small container).",
      "`too many operations in txn request`"},
     {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",
      "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",
      "`too many operations in txn request`"},
     {&Limits::login_memory, "limit-login-memory", "bytes",
-     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: a sixteenth "
-     "of the container's memory, from 64 to 256 MiB).",
+     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: a quarter "
+     "of the default of --limit-client-memory).",
      "The host that holds most loses a login for the user with most, with `too many requests`."},
     {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
      "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
      "The call fails."},
-    {&Limits::auth_memory, "limit-auth-memory", "bytes", "Memory for users, roles and permissions (0: 128 MiB).",
-     "No more can be added."},
+    {&Limits::auth_memory, "limit-auth-memory", "bytes",
+     "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",
      "Refusals of one host's anonymous calls that the audit log records in a minute; three times as many of all hosts, "
      "and ten times as many of a user. Logins, administrative and ordinary calls count separately (0: 100).",
@@ -158,6 +159,9 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::metric_series, "limit-metric-series", "series", "Series of one metric (0: 4,096).",
      "Further ones are merged into `overflow=\"true\"`.", true},
 };
+
+// A member refuses to start with less memory.
+inline constexpr uint64_t kMemoryBytesMin = 100'000'000;
 
 // What the process may use.
 struct Resources {

@@ -140,10 +140,14 @@ bool MemoryShare::holds_more_than_its_share(int64_t eighths) const {
 bool MemoryShare::overdrawn() const {
   const uint64_t total = limits().total.value;
   return budget_ != nullptr &&
-         static_cast<uint64_t>(budget_->held()) > total + std::max<uint64_t>(total / 8, 128 << 20);
+         static_cast<uint64_t>(budget_->held()) > total + std::clamp<uint64_t>(128 << 20, total / 8, 2 * total);
 }
 
 size_t MemoryShare::pass_bytes() const { return std::max<uint64_t>(limits().total.value / 8 / kPassesMax, 4 << 20); }
+
+int MemoryShare::passes_max() const {
+  return static_cast<int>(std::clamp<uint64_t>(limits().total.value / 2 / pass_bytes(), 1, kPassesMax));
+}
 
 bool MemoryShare::try_take_pass() {
   if (budget_ == nullptr) return false;
@@ -155,10 +159,10 @@ bool MemoryShare::try_take_pass() {
     if (pass_->is_large) return false;
     if (budget_->large_pass_taken_.exchange(true)) return false;
     pass_->is_large = true;
-    input_allowed_ += kPassesMax * pass_bytes();
+    input_allowed_ += passes_max() * pass_bytes();
     return true;
   }
-  if (budget_->passes_.fetch_add(1) >= kPassesMax) {
+  if (budget_->passes_.fetch_add(1) >= passes_max()) {
     --budget_->passes_;
     return false;
   }
@@ -178,7 +182,7 @@ void MemoryShare::return_pass() {
 void MemoryShare::update_allowance() {
   const bool is_short = exhausted();
   if (pass_) {
-    const size_t turn_bytes = pass_bytes() * (pass_->is_large ? kPassesMax + 1 : 1);
+    const size_t turn_bytes = pass_bytes() * (pass_->is_large ? passes_max() + 1 : 1);
     had_turn_ = finished_ - pass_->finished >= turn_bytes;
     const bool used = had_turn_ || input_ < pass_->input;
     if (used) ++budget_->passes_used_;

@@ -194,7 +194,7 @@ class MemoryShare {
   // 5/8. Large responses should then wait.
   bool is_nearly_exhausted() const { return budget_ != nullptr && holds_more_than_its_share(5); }
 
-  // True if usage exceeds the budget by more than an eighth and by more than 128 MiB. Even connections that are only
+  // True if usage exceeds the budget by 128 MiB, but at least by an eighth and at most by twice its size. Even connections that are only
   // waiting for the server may then be closed.
   bool overdrawn() const;
 
@@ -204,7 +204,7 @@ class MemoryShare {
   // Tries to take a pass, and returns true on success. A pass lets the input grow by at least 4 MiB even while
   // exhausted(). Without passes, partly received requests could fill the budget, and none would ever complete. Up to
   // eight connections hold a pass, which is returned automatically as their requests finish. One holder at a time can
-  // enlarge its pass ninefold by calling this again, in case it interleaves many requests.
+  // enlarge its pass ninefold by calling this again, in case it interleaves many requests. Both numbers are lower with a budget below 64 MiB.
   bool try_take_pass();
 
   // While a connection is_large(), it must call begin_interval() and, after this time, end_interval().
@@ -243,6 +243,7 @@ class MemoryShare {
   // True if more than these eighths of the budget are in use, and the host holds more than an equal share of them.
   bool holds_more_than_its_share(int64_t eighths = 6) const;
   size_t pass_bytes() const;
+  int passes_max() const;
   void report(int64_t bytes);
   void update_allowance();
   void return_pass();

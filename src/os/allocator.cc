@@ -86,6 +86,11 @@ void release_old_free_pages() {
   if (has_jemalloc()) command_all_arenas("decay");
 }
 
+void release_pages_at_once() {
+  set_control("arenas.dirty_decay_ms", ssize_t{0});
+  set_control("arena.0.dirty_decay_ms", ssize_t{0});
+}
+
 absl::Status start_heap_sampling() { return set_control("prof.active", true) ? absl::OkStatus() : no_heap_profiles(); }
 
 absl::StatusOr<Profile> read_heap_profile() {

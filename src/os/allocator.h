@@ -23,6 +23,8 @@ void release_free_pages();
 // Returns the pages that have been free for some seconds. Call it regularly, because jemalloc does it by itself only
 // for threads that allocate.
 void release_old_free_pages();
+// Makes the allocator keep no free pages, which costs page faults. Call it before other threads exist.
+void release_pages_at_once();
 
 // From now on, records the stack of about one allocation for every 512 KiB allocated. Returns Unimplemented if the
 // allocator can't.

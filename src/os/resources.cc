@@ -1,6 +1,7 @@
 #include "os/resources.h"
 
 #include <sched.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -112,7 +113,9 @@ uint64_t anonymous_memory() {
 
 uint64_t available_memory() {
   const auto machine = static_cast<uint64_t>(sysconf(_SC_PHYS_PAGES)) * static_cast<uint64_t>(sysconf(_SC_PAGESIZE));
-  return std::min(machine, cgroup_memory_limit().value_or(machine));
+  uint64_t bytes = std::min(machine, cgroup_memory_limit().value_or(machine));
+  if (rlimit limit{}; getrlimit(RLIMIT_AS, &limit) == 0) bytes = std::min<uint64_t>(bytes, limit.rlim_cur / 4);
+  return bytes;
 }
 
 }  // namespace holdfast::os

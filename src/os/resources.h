@@ -18,7 +18,7 @@ size_t available_cpus();
 // looked up below `root`.
 std::optional<size_t> cgroup_cpu_quota(const std::string& root = "");
 
-// Returns the bytes of the machine's memory or cgroup_memory_limit(), whichever is lower.
+// Returns the lowest of the machine's memory, cgroup_memory_limit(), and the quarter of `ulimit -v` that the database's maps leave.
 uint64_t available_memory();
 
 // Returns the bytes of resident memory of this process that no file backs, or 0 if that is unknown.

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/errors.h"
+#include "base/thresholds.h"
 #include "consensus/member_info.h"
 #include "fmt/format.h"
 #include "membership/version.h"
@@ -24,6 +25,7 @@ constexpr size_t kInboxBytesMax = 64 * 1024 * 1024;
 
 // The transport's thread increases the counts, raft's thread decreases them.
 struct Inbox::Backlog {
+  size_t bytes_max = 0;
   std::atomic<size_t> messages{0};
   std::atomic<size_t> bytes{0};
   // Used on the transport's thread only:
@@ -51,7 +53,9 @@ std::optional<std::string_view> rejection(const TransportEnvironment& environmen
 }
 
 Inbox::Inbox(const TransportEnvironment& environment, MemberId remote, PeerSeries& series)
-    : environment_(environment), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {}
+    : environment_(environment), remote_(remote), series_(series), backlog_(std::make_shared<Backlog>()) {
+  backlog_->bytes_max = scale_to_memory(kInboxBytesMax, environment.settings.memory_bytes, 4 << 20);
+}
 
 Inbox::~Inbox() {
   backlog_->closed = true;
@@ -70,7 +74,7 @@ void Inbox::deliver(std::vector<raft::Message> messages) {
   backlog_->messages += count;
   backlog_->bytes += bytes;
   environment_.member.receive(std::move(messages), [backlog = backlog_, count, bytes, thread = &environment_.thread] {
-    const bool was_full = backlog->messages > kInboxMessagesMax / 2 || backlog->bytes > kInboxBytesMax / 2;
+    const bool was_full = backlog->messages > kInboxMessagesMax / 2 || backlog->bytes > backlog->bytes_max / 2;
     backlog->messages -= count;
     backlog->bytes -= bytes;
     if (!was_full) return;
@@ -81,7 +85,7 @@ void Inbox::deliver(std::vector<raft::Message> messages) {
   });
 }
 
-bool Inbox::full() const { return backlog_->messages > kInboxMessagesMax || backlog_->bytes > kInboxBytesMax; }
+bool Inbox::full() const { return backlog_->messages > kInboxMessagesMax || backlog_->bytes > backlog_->bytes_max; }
 
 void Inbox::on_capacity(Task resume) { backlog_->waiting.push_back(std::move(resume)); }
 
@@ -189,7 +193,8 @@ bool StreamWriter::send(raft::Message& message) {
     return true;
   }
   const size_t bytes = footprint(message);
-  const size_t bytes_max = message.type == raft::MessageType::prop ? kProposalBytesMax : kBytesMax;
+  const size_t bytes_max = scale_to_memory(message.type == raft::MessageType::prop ? kProposalBytesMax : kBytesMax,
+                                           environment_.settings.memory_bytes, bytes + (8 << 20));
   if (waiting_.size() >= kMessagesMax || waiting_bytes(message) + bytes > bytes_max) return false;
   waiting_bytes(message) += bytes;
   waiting_.push_back(std::move(message));

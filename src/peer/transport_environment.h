@@ -32,6 +32,7 @@ struct TransportSettings {
   std::string local_address;  // source address of connections; empty: the system's choice
   std::string snap_dir;       // where incoming snapshots are written
   limits::Limit received_snapshots = limits::Limits().received_snapshots;  // total bytes of snapshots being received
+  uint64_t memory_bytes = UINT64_MAX;  // of the process, which limits the queues; see scale_to_memory()
 };
 
 // Dependencies of the transport's parts. Everything in it must outlive them.

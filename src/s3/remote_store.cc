@@ -7,6 +7,7 @@
 #include "absl/strings/escaping.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "base/thresholds.h"
 #include "fmt/format.h"
 
 namespace holdfast::s3 {
@@ -15,7 +16,7 @@ namespace {
 
 constexpr int kAttempts = 6;
 constexpr env::Duration kFirstPause = std::chrono::milliseconds(100), kRequestTimeout = std::chrono::seconds(10);
-// An upload has at most 10,000 parts. Some stores want equal ones, so they only grow beyond 130 GB.
+// An upload has at most 10,000 parts. Some stores want equal ones, so they only grow beyond 40 to 130 GB.
 constexpr size_t kEqualParts = 8000, kLatePartBytes = 256 << 20;
 constexpr size_t kPagesMax = 10'000;  // in case a server paginates forever
 constexpr size_t kBatchNames = 256;   // Azure's limit
@@ -31,8 +32,10 @@ class RemoteStore::PartUpload final : public Upload {
   }
 
   absl::Status write(std::string_view bytes) override {
+    constexpr size_t kPartBytesMin = 5 << 20;  // S3's limit
+    const size_t part_bytes = scale_to_memory(kPartBytes, store_.parts_.memory_bytes, kPartBytesMin);
     while (!bytes.empty()) {
-      const size_t free_bytes = (state_.parts < kEqualParts ? kPartBytes : kLatePartBytes) - buffer_.size();
+      const size_t free_bytes = (state_.parts < kEqualParts ? part_bytes : kLatePartBytes) - buffer_.size();
       if (free_bytes == 0) RETURN_IF_ERROR(send_part());
       buffer_ += bytes.substr(0, free_bytes);
       bytes.remove_prefix(std::min(free_bytes, bytes.size()));

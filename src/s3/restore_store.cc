@@ -4,6 +4,7 @@
 #include <deque>
 
 #include "base/errors.h"
+#include "base/thresholds.h"
 #include "s3/remote_store.h"
 
 namespace holdfast::s3 {
@@ -106,12 +107,12 @@ class ReadOnlyDirectory final : public ReadOnlyStore {
 
 class PrefetchingStore final : public ReadOnlyStore {
  public:
-  PrefetchingStore(std::unique_ptr<RemoteStore> store, const env::Clock& clock, OnRetry on_retry)
+  PrefetchingStore(std::unique_ptr<RemoteStore> store, const StoreParts& parts, OnRetry on_retry)
       : store_(std::move(store)),
-        clock_(clock),
+        clock_(parts.clock),
         on_retry_(std::move(on_retry)),
-        heads_(*store_, clock, kHeadsAhead),
-        ranges_(*store_, clock, kRangesAhead) {
+        heads_(*store_, clock_, scale_to_memory(kHeadsAhead, parts.memory_bytes, 4)),
+        ranges_(*store_, clock_, scale_to_memory(kRangesAhead, parts.memory_bytes)) {
     store_->disable_retries();
   }
 
@@ -209,7 +210,7 @@ absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_restore_store(const st
     return std::make_unique<ReadOnlyDirectory>(backup::open_directory_store(parts.files, parts.random, path));
   auto store = open_remote_store(url, parts, StoreAccess::read_only);
   RETURN_IF_ERROR(store.status());
-  return std::make_unique<PrefetchingStore>(*std::move(store), parts.clock, std::move(on_retry));
+  return std::make_unique<PrefetchingStore>(*std::move(store), parts, std::move(on_retry));
 }
 
 }  // namespace holdfast::s3

@@ -11,7 +11,7 @@
 
 namespace holdfast::s3 {
 
-inline constexpr size_t kPartBytes = 16 << 20;  // a larger object is uploaded in parts
+inline constexpr size_t kPartBytes = 16 << 20;  // a larger object is uploaded in parts; less with little memory
 
 // s3://BUCKET/PREFIX?PARAMETERS or azure://ACCOUNT/CONTAINER/PREFIX?PARAMETERS; see docs/object-stores.md.
 struct BucketUrl {
@@ -34,7 +34,8 @@ struct StoreParts {
   const env::Clock& clock;
   env::RandomSource& random;
   ReadVariable variable = process_variable;
-  Logger* log = nullptr;  // for a replaced access key; may be null
+  Logger* log = nullptr;               // for a replaced access key; may be null
+  uint64_t memory_bytes = UINT64_MAX;  // of the process; see scale_to_memory()
 };
 // Sends no request. InvalidArgument for wrong settings. The store retries a failed request for a few seconds.
 absl::StatusOr<std::unique_ptr<backup::ObjectStore>> open_store(const std::string& url, const StoreParts& parts);

@@ -33,7 +33,7 @@ TEST(Limits, DefaultsFollowTheResources) {
   EXPECT_EQ(small.lease_connections.value, 27u);
   EXPECT_EQ(small.open_snapshots.value, 64u);
   EXPECT_EQ(with_defaults(unset, {uint64_t{1} << 40, 1}).client_memory.value, 1024 * kMebibyte);
-  EXPECT_EQ(with_defaults(unset, {kMebibyte, 1}).client_memory.value, 64 * kMebibyte);
+  EXPECT_EQ(with_defaults(unset, {128 * kMebibyte, 1}).client_memory.value, 16 * kMebibyte);
 
   const Limits set =
       with_defaults({.client_memory = {4096 * kMebibyte}, .client_connections = {5000}}, {kMebibyte, 874});
