@@ -7,6 +7,9 @@ import sys
 
 import pytest
 
+# The temporary directory may be on tmpfs or an overlay, which members would report.
+os.environ["HOLDFAST_ALLOW_VOLATILE_STORAGE"] = "1"
+
 
 @pytest.fixture(scope="module", autouse=True)
 def no_server_crashes():

@@ -98,6 +98,7 @@ class Cluster:
         self.processes = []
         # The user's settings for another cluster don't apply here.
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD_", "ETCDCTL_"))}
+        self.environment["HOLDFAST_ALLOW_VOLATILE_STORAGE"] = "1"  # /tmp is often a tmpfs
         self.environment.update(PATH=os.pathsep.join([str(BINARIES), *os.get_exec_path()]), ETCDCTL_ENDPOINTS=self.endpoints)
 
     def __enter__(self):

@@ -5,6 +5,7 @@
 
 #include "apps/holdfast/member_settings.h"
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "config/validate.h"
 #include "fmt/format.h"
 #include "os/posix_file_system.h"
@@ -63,7 +64,8 @@ absl::StatusOr<config::TlsFiles> self_signed_files(env::FileSystem& files, Logge
     kept.auto_tls = false;
     return kept;
   }
-  if (years == 0) return invalid_argument("selfSignedCertValidity is invalid,it should be greater than 0");
+  if (years == 0)
+    return make_permanent(invalid_argument("selfSignedCertValidity is invalid,it should be greater than 0"));
   // As in etcd, the other given TLS settings are dropped. describe_security() shows the result.
   config::TlsFiles made;
   made.auto_tls = true;
@@ -104,15 +106,15 @@ void add_url(const config::ServerConfig& config, const config::TlsFiles& tls, co
 
 absl::Status check_certificates(const config::TlsFiles& tls, const Url& url, Logger& log) {
   if (url.is_tls() && tls.empty())
-    return invalid_argument(fmt::format(
-        "TLS key/cert (--cert-file, --key-file) must be provided for client url {} with HTTPS scheme", url.text()));
+    return make_permanent(invalid_argument(fmt::format(
+        "TLS key/cert (--cert-file, --key-file) must be provided for client url {} with HTTPS scheme", url.text())));
   if (url.is_tls() && (tls.cert_file.empty() || tls.key_file.empty()))
-    return invalid_argument(
-        fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]", tls.key_file, tls.cert_file));
+    return make_permanent(invalid_argument(
+        fmt::format("KeyFile and CertFile must both be present[key: {}, cert: {}]", tls.key_file, tls.cert_file)));
   if (url.is_tls() && tls.client_cert_file.empty() != tls.client_key_file.empty())
-    return invalid_argument(
+    return make_permanent(invalid_argument(
         fmt::format("ClientKeyFile and ClientCertFile must both be present or both absent: key: {}, cert: {}]",
-                    tls.client_key_file, tls.client_cert_file));
+                    tls.client_key_file, tls.client_cert_file)));
   if (url.is_tls()) return absl::OkStatus();
   if (!tls.empty())
     log.warn("scheme is http or unix while key and cert files are present; ignoring key and cert files",
@@ -161,7 +163,7 @@ absl::StatusOr<Port> port_of(const config::ServerConfig& config, const Url& url)
   const std::string number = url.port();
   const auto parsed = std::from_chars(number.data(), number.data() + number.size(), port.options.port);
   if (parsed.ec != std::errc() || parsed.ptr != number.data() + number.size())
-    return invalid_argument(fmt::format("invalid port in {}", url.text()));
+    return make_permanent(invalid_argument(fmt::format("invalid port in {}", url.text())));
   port.options.reuse_port = config.socket_reuse_port;
   port.options.reuse_address = true;
   return port;
@@ -180,8 +182,8 @@ absl::StatusOr<std::vector<Port>> client_ports(const config::ServerConfig& confi
   std::vector<Port> http_ports;
   for (const Url& url : config.listen_client_http_urls) {
     if (find(ports, url) != nullptr)
-      return invalid_argument(fmt::format(
-          "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {}", url.text()));
+      return make_permanent(invalid_argument(fmt::format(
+          "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {}", url.text())));
     RETURN_IF_ERROR(add(config, tls, url, http_ports));
   }
   for (Port& port : http_ports) {
@@ -195,7 +197,8 @@ absl::StatusOr<std::vector<Port>> metrics_ports(const config::ServerConfig& conf
   std::vector<Port> ports;
   for (const Url& url : config.listen_metrics_urls) {
     if (url.is_tls() && tls.empty())
-      return invalid_argument("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url");
+      return make_permanent(
+          invalid_argument("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"));
     RETURN_IF_ERROR(add(config, tls, url, ports));
     ports.back().grpc = false;
   }

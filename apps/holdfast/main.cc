@@ -11,6 +11,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/strings/numbers.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_settings.h"
 #include "apps/holdfast/proxy_command.h"
@@ -20,6 +21,7 @@
 #include "apps/holdfast/tcp_gateway.h"
 #include "backend/lmdb_engine.h"
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "cli/command_tree.h"
 #include "config/build_info.h"
 #include "config/command_line.h"
@@ -28,6 +30,7 @@
 #include "os/crash_report.h"
 #include "os/default_host.h"
 #include "os/posix_file_system.h"
+#include "os/storage_check.h"
 #include "os/zap_logger.h"
 
 extern char** environ;
@@ -97,6 +100,17 @@ void log_notices(const config::Outcome& outcome, Logger& log) {
     if (log.enabled(notice.level)) log.write(notice.level, notice.message, notice.fields, __FILE__, __LINE__);
 }
 
+// Tells systemd why startup has failed, and returns the exit code. That is etcd's, unless the unit has asked for another
+// one for permanent errors.
+int report_failure(const absl::Status& error, int etcd_code = EXIT_FAILURE) {
+  os::set_systemd_status(message(error));
+  const char* const wanted = std::getenv("HOLDFAST_PERMANENT_EXIT_STATUS");
+  int code = 0;
+  return is_permanent(error) && wanted != nullptr && absl::SimpleAtoi(wanted, &code) && code > 0 && code < 256
+             ? code
+             : etcd_code;
+}
+
 // Logs the notices, which contain the reason for the exit, and returns the exit code. Always logs to stderr, because
 // the configured outputs may be the error.
 int leave(const config::Outcome& outcome) {
@@ -108,29 +122,37 @@ int leave(const config::Outcome& outcome) {
                       std::move(outputs), clock);
     log_notices(outcome, log);
   }
-  return outcome.exit_code;
+  if (outcome.exit_code == EXIT_SUCCESS) return EXIT_SUCCESS;
+  const auto blocked = os::StorageCheck::of_this_process().explain(outcome.error);
+  return report_failure(make_permanent(invalid_argument(blocked ? blocked->text() : outcome.error)), outcome.exit_code);
 }
 
-// Returns the error text of a failed startup. It names the owner if the data directory belongs to another user, as
-// after a restore as root.
-std::string start_error(const absl::Status& status, const config::ServerConfig& config) {
-  std::string text(message(status));
-  if (!absl::IsPermissionDenied(status)) return text;
+// Adds the reason to a file error: systemd's sandbox, or a data directory that belongs to another user, as after a
+// restore as root.
+absl::Status start_error(const absl::Status& status, const config::ServerConfig& config) {
+  const std::string text(message(status));
+  const auto with_reason = [&](const std::string& reason) {
+    return make_status(status.code(), text + " (" + reason + ")");
+  };
+  if (const auto blocked = os::StorageCheck::of_this_process().explain(text))
+    return make_permanent(with_reason(blocked->text()));
+  if (!absl::IsPermissionDenied(status)) return status;
   for (const std::string& directory : {config.data_dir, config.wal_dir}) {
     if (directory.empty()) continue;
     if (text.find(directory) == std::string::npos && text.find("data directory") == std::string::npos) continue;
     const std::string owner = os::explain_file_owner(directory, geteuid());
-    if (!owner.empty()) return text + " (" + owner + ")";
+    if (!owner.empty()) return with_reason(owner);
   }
-  return text;
+  return status;
 }
 
 int serve(const config::Outcome& outcome, const std::function<config::Outcome()>& read_again, const sigset_t& signals) {
   os::SystemClock clock;
   auto opened = os::open_zap_logger(log_destinations(outcome.config), log_options(outcome.config), clock);
   if (!opened.ok()) {
-    std::fprintf(stderr, "holdfast: %s\n", std::string(message(opened.status())).c_str());
-    return EXIT_FAILURE;
+    const absl::Status error = start_error(opened.status(), outcome.config);
+    std::fprintf(stderr, "holdfast: %s\n", std::string(message(error)).c_str());
+    return report_failure(error);
   }
   os::ZapLogger& log = **opened;
   log_notices(outcome, log);
@@ -139,7 +161,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
   if (const absl::Status status = check_resources(outcome.config); !status.ok()) {
     log.fatal("discovery failed", {{"error", message(status)}});
     log.flush();
-    return EXIT_FAILURE;
+    return report_failure(make_permanent(status));
   }
   os::ProcessExit process(log, [&log] { log.flush(); });
   // That flag is meant for one start: another one would remove the members that were added since.
@@ -159,11 +181,12 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
     return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
   };
   if (absl::Status status = server.start(interrupted); !status.ok()) {
-    log.fatal("discovery failed", {{"error", start_error(status, outcome.config)}});  // etcd's message for any failure
+    status = start_error(status, outcome.config);
+    log.fatal("discovery failed", {{"error", message(status)}});  // etcd's message for any failure
     log.flush();
     save_coverage();
     if (interrupted()) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);  // the pending signal kills the process here
-    std::_Exit(EXIT_FAILURE);
+    std::_Exit(report_failure(status));
   }
   int signal = 0;
   sigwait(&signals, &signal);

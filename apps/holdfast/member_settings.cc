@@ -9,6 +9,7 @@
 #include "auth/password.h"
 #include "auth/tokens.h"
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "cluster/desired_members.h"
 #include "cluster/member_status.h"
 #include "config/go_values.h"
@@ -100,9 +101,9 @@ absl::StatusOr<cluster::MemberConfig> member_settings(const config::ServerConfig
   if (!config.max_cluster_version.empty()) {
     const auto version = membership::parse_version_or_major_minor(config.max_cluster_version);
     if (!version || membership::is_too_old_for_a_peer(*version) || version->without_patch() > membership::own_version())
-      return invalid_argument(fmt::format("--max-cluster-version must be a version from {} to {}, and not \"{}\"",
-                                          membership::kOldestPeerVersion, membership::kEtcdVersion,
-                                          config.max_cluster_version));
+      return make_permanent(invalid_argument(
+          fmt::format("--max-cluster-version must be a version from {} to {}, and not \"{}\"",
+                      membership::kOldestPeerVersion, membership::kEtcdVersion, config.max_cluster_version)));
     member.max_cluster_version = version->without_patch().to_string();
   }
   member.force_new_cluster = config.force_new_cluster;
@@ -165,7 +166,8 @@ absl::Status read_auth_settings(const config::ServerConfig& config, env::FileSys
     const absl::StatusOr<std::string> password = auth::read_password_file(files, config.root_password_file);
     if (!password.ok()) return invalid_argument(fmt::format("--root-password-file: {}", message(password.status())));
     if (config.auth_token.empty() && !config.client_tls.client_cert_auth)
-      return invalid_argument("--root-password-file needs --auth-token or --client-cert-auth, or nobody could log in");
+      return make_permanent(
+          invalid_argument("--root-password-file needs --auth-token or --client-cert-auth, or nobody could log in"));
     member.root_password = *password;
   }
   const auto invalid = [](const absl::Status& reason) {
@@ -242,10 +244,10 @@ absl::StatusOr<net::ListenerOptions> peer_listener_settings(const config::Server
   net::ListenerOptions options = std::move(port->options);
   if (url.is_tls()) {
     if (files.empty())
-      return invalid_argument(
+      return make_permanent(invalid_argument(
           fmt::format("cannot listen on TLS for {}: KeyFile and CertFile are not presented; set --peer-cert-file and "
                       "--peer-key-file",
-                      port->address));
+                      port->address)));
     tls::TlsServerOptions& tls = options.tls.emplace(tls_settings(config, files));
     // TLS-05. A client of a unix socket has no address to check.
     if (!files.skip_client_san_verification && !url.is_unix())

@@ -279,6 +279,7 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   // The SRV records stand in for --initial-cluster, which only a new member needs.
   if (const absl::StatusOr<bool> has_wal = wal::exists(w.files, w.settings.wal_path()); !has_wal.ok() || *has_wal)
     return has_wal.status();
+  os::set_systemd_status("looking up the members in DNS");
   // The task owns its result, because it may outlive this call.
   std::packaged_task<absl::Status()> find(
       [&w, this] { return find_initial_cluster_by_dns(config_, w.names, log_, w.settings, w.dialling.tls_name); });
@@ -355,7 +356,11 @@ void RunningServer::create_boot() {
                             .backup = w.backup ? w.backup->parts() : std::nullopt,
                             .restore = w.backup ? w.backup->restore_source() : std::nullopt,
                             .on_transition = [this](auto from, auto to) { on_transition(from, to); },
-                            .on_progress = [&w](const std::string& step) { w.probes.set_step(step); }};
+                            .on_progress =
+                                [&w](const std::string& step) {
+                                  w.probes.set_step(step);
+                                  os::set_systemd_status(step);
+                                }};
   if (!config_.discovery.endpoints.empty())
     parts.discovery = [&w, this]() -> startup::Discovery& {
       w.meeting = std::make_unique<DiscoverySession>(config_.discovery, clock_, log_);
@@ -369,8 +374,16 @@ absl::Status RunningServer::open_member(const std::function<bool()>& interrupted
   std::promise<absl::Status> promise;
   std::future<absl::Status> opened = promise.get_future();
   w.boot->open([promise = std::move(promise)](absl::Status status) mutable { promise.set_value(std::move(status)); });
+  env::Instant next_extension = clock_.now();
   while (opened.wait_for(kQueryInterval) != std::future_status::ready) {
-    if (!interrupted()) continue;
+    if (!interrupted()) {
+      if (w.boot->is_processing_data() && clock_.now() >= next_extension) {
+        // systemd's default timeout. What is left of the last extension is for the election.
+        os::notify_systemd("EXTEND_TIMEOUT_USEC=90000000");
+        next_extension = clock_.now() + std::chrono::seconds(10);
+      }
+      continue;
+    }
     if (!w.boot->cancel()) continue;
     if (w.backup) w.backup->cancel_restore();
     w.inspector.stop();  // lets the current step finish
@@ -740,6 +753,7 @@ void RunningServer::on_ready() {
         describe_security(config_, users_and_roles(w.member->authenticator()), w.loaded_tls);
     log_.write(protection.is_exposed ? LogLevel::warn : LogLevel::info, protection.text, {}, __FILE__, __LINE__);
   });
+  os::set_systemd_status("started");
   os::notify_systemd("READY=1");
 }
 
@@ -748,6 +762,7 @@ void RunningServer::on_ready() {
 void RunningServer::stop() {
   Parts& w = *parts_;
   os::notify_systemd("STOPPING=1");
+  os::set_systemd_status(w.removed ? "removed from the cluster" : "");
   w.boot->cancel();
   w.findings->stop();
   w.member->announce_stop();

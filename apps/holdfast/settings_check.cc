@@ -9,6 +9,7 @@
 
 #include "api/quota.h"
 #include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/durable_paths.h"
 #include "apps/holdfast/member_backup.h"
 #include "apps/holdfast/member_settings.h"
 #include "auth/tokens.h"
@@ -86,6 +87,16 @@ bool has_pipe(const std::vector<std::string>& paths) {
   return std::ranges::any_of(paths, [&](const std::string& path) { return std::filesystem::is_other(path, ignored); });
 }
 
+std::string fingerprint(const tls::Certificates& certificates) {
+  std::set<std::string> keys;
+  for (const auto& certificate : certificates)
+    if (const ASN1_BIT_STRING* key = X509_get0_pubkey_bitstr(certificate.get()))
+      keys.emplace(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)), ASN1_STRING_length(key));
+  return fingerprint(fmt::format("{}", fmt::join(keys, "")));
+}
+
+}  // namespace
+
 std::vector<std::string> named_files(const config::ServerConfig& config) {
   std::vector<std::string> paths = {config.config_file, config.backup_key_file, config.root_password_file};
   for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
@@ -97,20 +108,11 @@ std::vector<std::string> named_files(const config::ServerConfig& config) {
   return paths;
 }
 
-std::string fingerprint(const tls::Certificates& certificates) {
-  std::set<std::string> keys;
-  for (const auto& certificate : certificates)
-    if (const ASN1_BIT_STRING* key = X509_get0_pubkey_bitstr(certificate.get()))
-      keys.emplace(reinterpret_cast<const char*>(ASN1_STRING_get0_data(key)), ASN1_STRING_length(key));
-  return fingerprint(fmt::format("{}", fmt::join(keys, "")));
-}
-
-}  // namespace
-
 absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
                                                         const env::Clock& clock, Logger& log) {
   absl::StatusOr<cluster::MemberConfig> settings = member_settings(config);
   RETURN_IF_ERROR(settings.status());
+  RETURN_IF_ERROR(check_durable_paths(config, log));
   RETURN_IF_ERROR(read_auth_settings(config, files, log, *settings));
   if (settings->auth_token_type == "jwt") RETURN_IF_ERROR(auth::JsonWebTokens::create(settings->jwt, clock).status());
   RETURN_IF_ERROR(check_backup_settings(config, files, clock));
@@ -260,8 +262,7 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
     error_ = tls_.error;
     if (can_read_again_) error_.Update(predict_restart());
   }
-  std::vector<Finding> findings;
-  findings.reserve(ignored_.size());
+  std::vector<Finding> findings = diagnose_durable_paths(config_);
   for (const std::string& setting : ignored_)
     findings.push_back({Severity::warning, "setting-ignored", fmt::format("{} ignores {}.", config_.name, setting),
                         "The member doesn't behave as configured.",

@@ -25,9 +25,12 @@ class InspectResponse;
 
 namespace holdfast::app {
 
-// Reads the keys and the prefix rules. For the certificates, see plan_listeners(). Blocks.
+// Reads the keys and the prefix rules, and checks the mounts. For the certificates, see plan_listeners(). Blocks.
 absl::StatusOr<cluster::MemberConfig> validate_settings(const config::ServerConfig& config, env::FileSystem& files,
                                                         const env::Clock& clock, Logger& log);
+
+// Returns the paths of the configuration file, and of the certificates, keys and passwords that it names.
+std::vector<std::string> named_files(const config::ServerConfig& config);
 
 // Returns the files as startup would use them. Those of --auto-tls aren't created.
 config::TlsFiles planned_files(config::TlsFiles given);
@@ -54,7 +57,7 @@ class SettingsWatch {
                 std::function<config::Outcome()> read_again, const LoadedTls& loaded_tls, env::FileSystem& files,
                 const env::Clock& clock);
 
-  // Looks for changed files, and returns the findings about them and about ignored settings. Blocks.
+  // Looks for changed files, and returns the findings about them, about mounts and about ignored settings. Blocks.
   std::vector<cluster::Finding> check(size_t member_count);
   // The settings in effect that must agree on all members, by flag. Secrets appear as fingerprints.
   const std::map<std::string, std::string>& shared_settings() const { return shared_; }

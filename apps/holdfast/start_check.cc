@@ -12,6 +12,7 @@
 #include "api/quota.h"
 #include "apps/holdfast/check_report.h"
 #include "apps/holdfast/client_ports.h"
+#include "apps/holdfast/durable_paths.h"
 #include "apps/holdfast/inspection.h"
 #include "apps/holdfast/limits.h"
 #include "apps/holdfast/member_backup.h"
@@ -97,6 +98,7 @@ class StartCheck {
     auto settings = validate_settings(config_, files_, clock_, report_);
     if (!report_.expect(settings.status())) return false;
     settings_ = *std::move(settings);
+    check_paths_in_unit(config_, named_files(config_), report_);
     report_.expect(check_resources(config_));
     if (config_.memory_mlock) report_.expect(lock_memory());
 

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "datadir/data_check.h"
 #include "datadir/data_format.h"
 #include "datadir/member_identity.h"
@@ -60,6 +61,14 @@ bool needs_second_voter(const cluster::MemberConfig& config, const cluster::Memb
          std::ranges::count(status.members, false, &membership::MemberRecord::is_learner) < 2;
 }
 
+// Returns true if an error in `state` is a verdict on the data that another start would only repeat.
+bool needs_operator(const cluster::MemberConfig& config, State state, const absl::Status& status) {
+  if (state != State::inspecting && state != State::opening && state != State::repairing) return false;
+  if (!datadir::needs_new_id(status)) return absl::IsFailedPrecondition(status);
+  // Automatic membership can replace the data in its next run, and one of two volumes may just be late.
+  return !config.is_auto() && config.wal_dir.empty();
+}
+
 }  // namespace
 
 bool Boot::enter(State next) {
@@ -83,8 +92,16 @@ bool Boot::is_cancelled() const {
   return is_cancelled_;
 }
 
+bool Boot::is_processing_data() const {
+  using enum State;
+  const MutexLock lock(mutex_);
+  return state_ == restoring || state_ == checking_takeover || state_ == opening || state_ == repairing ||
+         state_ == verifying;
+}
+
 void Boot::fail(absl::Status status) {
   CHECK(!status.ok());
+  if (const MutexLock lock(mutex_); needs_operator(config_, state_, status)) status = make_permanent(std::move(status));
   if (enter(State::failed)) opened_(std::move(status));
 }
 

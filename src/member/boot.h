@@ -62,6 +62,7 @@ class Boot {
       : parts_(std::move(parts)), config_(config), member_files_(parts_.environment.files, config) {}
 
   // Runs until the member is open and verified, which may wait for peers indefinitely. Any thread, once.
+  // is_permanent() is true for an error that another start would repeat.
   void open(UniqueFunction<void(absl::Status)> done);
   // Starts the member after open() has succeeded. `events.ready` runs when it may serve clients. Any thread, once;
   // on_transition and on_progress for the state `waiting_for_leader` run inside the call.
@@ -69,6 +70,8 @@ class Boot {
   // Prevents all further transitions and callbacks of open(). Returns false and does nothing while the member is being
   // opened or verified, because it must then be stopped properly. Any thread.
   bool cancel();
+  // True while startup reads, converts, restores or repairs data, which a start timeout shouldn't interrupt. Any thread.
+  bool is_processing_data() const;
 
   // Call these from a callback, or after open() has finished.
   bool had_wal() const { return had_wal_; }  // known after `inspecting`

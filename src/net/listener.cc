@@ -17,6 +17,7 @@
 #include "absl/strings/ascii.h"
 #include "base/check.h"
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "fmt/format.h"
 #include "net/addresses.h"
 #include "net/connection.h"
@@ -260,6 +261,8 @@ absl::Status Listener::Core::bind() {
     acceptor_.set_option(ReusePort(true), error);
   }
   acceptor_.bind(endpoint, error);
+  // Retries would take the port, and with it the clients, as soon as its owner restarts.
+  if (error == boost::asio::error::address_in_use) return make_permanent(failed("bind"));
   if (error) return failed("bind");
   acceptor_.listen(boost::asio::socket_base::max_listen_connections, error);
   if (error) return failed("listen");

@@ -27,7 +27,9 @@ std::vector<Mount> read_mounts(const std::string& root) {
                 .options = fields.back(),
                 .device = fields[2],
                 .id = fields[0],
-                .parent = fields[1]};
+                .parent = fields[1],
+                .is_read_only = fields[5].starts_with("ro"),
+                .has_master = fields[6].starts_with("master:") || fields[7].starts_with("master:")};
     if (!absl::CUnescape(fields[3], &mount.subtree) || !absl::CUnescape(fields[4], &mount.path)) continue;
     if (mount.subtree == "/") mount.subtree.clear();
     mounts.push_back(std::move(mount));
@@ -35,21 +37,30 @@ std::vector<Mount> read_mounts(const std::string& root) {
   return mounts;
 }
 
+std::vector<const Mount*> enclosing_mounts(const std::vector<Mount>& mounts, const std::string& path) {
+  std::vector<const Mount*> candidates, enclosing;
+  const std::string directory = path + "/";
+  for (const Mount& mount : mounts)
+    if (mount.path == "/" || directory.starts_with(mount.path + "/")) candidates.push_back(&mount);
+  std::ranges::stable_sort(candidates, {}, &Mount::path);
+  for (const Mount* mount : candidates)
+    if (enclosing.empty() || mount->parent == enclosing.back()->id)
+      enclosing.push_back(mount);  // otherwise it is covered
+  return enclosing;
+}
+
 env::MountPoint mount_point_of(const std::string& directory) {
   std::error_code error;
-  const std::string path = std::filesystem::weakly_canonical(std::filesystem::absolute(directory, error), error) / "";
+  const std::string path = std::filesystem::weakly_canonical(std::filesystem::absolute(directory, error), error);
   if (error) return {};
-  std::vector<Mount> enclosing = read_mounts();
-  for (Mount& mount : enclosing) mount.path = std::filesystem::path(mount.path) / "";
-  std::erase_if(enclosing, [&](const Mount& mount) { return !path.starts_with(mount.path); });
-  std::ranges::stable_sort(enclosing, {}, &Mount::path);
+  const std::vector<Mount> mounts = read_mounts();
   env::MountPoint found;
   const Mount* outer = nullptr;
-  for (const Mount& mount : enclosing) {
-    if (outer != nullptr && mount.parent != outer->id) continue;  // `outer` hides it
-    if (outer == nullptr || mount.device != outer->device)
-      found = {mount.path, static_cast<uint64_t>(std::ranges::count(mount.subtree, '/')), directory};
-    outer = &mount;
+  for (const Mount* mount : enclosing_mounts(mounts, path)) {
+    if (outer == nullptr || mount->device != outer->device)
+      found = {std::filesystem::path(mount->path) / "", static_cast<uint64_t>(std::ranges::count(mount->subtree, '/')),
+               directory};
+    outer = mount;
   }
   return found;
 }

@@ -5,11 +5,13 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cstddef>
 #include <cstdlib>
 #include <cstring>
 #include <ctime>
+#include <utility>
 
 #include "base/check.h"
 
@@ -80,6 +82,17 @@ void notify_systemd(std::string_view state) {
   (void)sendto(fd, state.data(), state.size(), MSG_NOSIGNAL, reinterpret_cast<sockaddr*>(&address),
                static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + length));
   close(fd);
+}
+
+void set_systemd_status(std::string_view text) {
+  constexpr size_t kBytesMax = 2000;  // systemd drops messages above PIPE_BUF
+  std::string state = "STATUS=" + std::string(text.substr(0, kBytesMax));
+  // The text can come from a peer. A newline would begin another command, and systemd ignores invalid UTF-8.
+  std::ranges::replace_if(state, [](unsigned char byte) { return byte < ' ' || byte > '~'; }, '?');
+  static Mutex mutex;
+  static std::string previous;
+  const MutexLock lock(mutex);
+  if (std::exchange(previous, state) != state) notify_systemd(state);
 }
 
 }  // namespace holdfast::os

@@ -59,5 +59,7 @@ class ProcessExit final : public env::Process {
 // Notifies systemd about the state of the service (OPS-18): sends one datagram to $NOTIFY_SOCKET. `state` has
 // sd_notify's format: "READY=1", "STOPPING=1". Does nothing if $NOTIFY_SOCKET isn't set, and ignores errors.
 void notify_systemd(std::string_view state);
+// Sets the line that `systemctl status` shows, unless it is unchanged. Thread-safe.
+void set_systemd_status(std::string_view text);
 
 }  // namespace holdfast::os

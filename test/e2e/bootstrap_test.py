@@ -210,14 +210,18 @@ class Readiness(unittest.TestCase):
         first.prefix = ["env", f"NOTIFY_SOCKET={path}"]
         first.start()
         harness_wait(lambda: first.has_said("became pre-candidate"), 20, first.log, first)
-        # Connections wait in the backlog. The member doesn't respond and sends no notification.
+        # Connections wait in the backlog. The member doesn't respond and isn't reported as ready.
         self.assertNotEqual(first.etcdctl("get", "k", check=False, timeout="500ms").returncode, 0)
         socket.create_connection(("127.0.0.1", first.client_port), timeout=5).close()
+        received = []
         with self.assertRaises(BlockingIOError):
-            manager.recv(100)
+            while True:
+                received.append(manager.recv(4096))
+        self.assertNotIn(b"READY=1", received)
+        self.assertEqual(received[-1], b"STATUS=applying the log and waiting for a leader")
         manager.settimeout(20)
         second.start()
-        self.assertEqual(manager.recv(100), b"READY=1")
+        self.assertEqual(list(iter(lambda: manager.recv(4096), b"READY=1"))[-1], b"STATUS=started")
         harness_wait(lambda: first.has_said("published local member to cluster through raft"), 20, first.log, first)
         harness_wait(lambda: first.has_said("ready to serve client requests"), 20, first.log, first)
         self.assertEqual(first.etcdctl("get", "k").returncode, 0)

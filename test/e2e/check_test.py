@@ -3,7 +3,9 @@ import os
 import pathlib
 import socket
 import subprocess
+import tempfile
 import unittest
+from unittest import mock
 
 import harness
 from authority import Authority
@@ -41,6 +43,30 @@ class Check(unittest.TestCase):
             with self.subTest(flag):
                 self.check(1, "PROBLEM +" + pattern, flag)
                 self.assertNotEqual(self.member.start(flag).process.wait(60), 0)
+
+    def test_only_permanent_errors_get_the_units_exit_status(self):
+        def statuses(*flags):
+            return [subprocess.run(["env", *variable, *self.member.command(*flags)], capture_output=True, timeout=120).returncode
+                    for variable in ([], ["HOLDFAST_PERMANENT_EXIT_STATUS=78"])]
+        secure = "--listen-client-urls=" + self.member.url.replace("http", "https")
+        self.assertEqual(statuses("--no-such-flag"), [2, 78])
+        self.assertEqual(statuses("--election-timeout=60"), [1, 78])
+        self.assertEqual(statuses(secure), [1, 78])
+        self.assertEqual(statuses(secure, "--cert-file=/late.crt", "--key-file=/late.key"), [1, 1])
+        self.assertEqual(statuses("--initial-cluster-state=existing"), [1, 1])
+        for port in self.member.peer_port, self.member.client_port:
+            with socket.create_server(("127.0.0.1", port)):
+                self.assertEqual(statuses(), [1, 78])
+        os.makedirs(f"{self.member.data_dir}/member", exist_ok=True)
+        pathlib.Path(self.member.data_dir, "member/format-999").touch()
+        self.assertEqual(statuses(), [1, 78])
+
+    def test_volatile_storage(self):
+        memory = self.enterContext(tempfile.TemporaryDirectory(dir="/dev/shm"))
+        flags = f"--audit-log={memory}/audit", f"--backup-url=file://{memory}", "--backup-unencrypted", "--audit-key-log=/dev/null", "--audit-read-prefixes=/"
+        self.check(0, r"(?s)\A(?!.*tmpfs)", *flags)
+        with mock.patch.dict(os.environ, HOLDFAST_ALLOW_VOLATILE_STORAGE=""):
+            self.check(0, "warning .*--backup-url: .* a tmpfs.*\nwarning .*--audit-log: .* a tmpfs.*\n(?!.*audit-key-log)", *flags)
 
     def test_ports(self):
         with socket.create_server(("127.0.0.1", self.member.peer_port)):

@@ -11,6 +11,7 @@ import resource
 import shutil
 import socket
 import subprocess
+import tempfile
 import time
 import urllib.request
 from unittest import mock
@@ -315,6 +316,16 @@ class Findings(FindingsCase):
         self.victim.wait_ready()
 
     # --- hosts, object stores and clients ---
+
+    @fault("volatile-storage")
+    def test_audit_log_in_memory(self):
+        self.observer = self.victim = self.single()
+        memory = self.enterContext(tempfile.TemporaryDirectory(dir="/dev/shm"))
+        with mock.patch.dict(os.environ, HOLDFAST_ALLOW_VOLATILE_STORAGE=""):
+            self.restart(f"--audit-log={memory}/audit")
+        yield self.victim.wait_ready()
+        self.restart()
+        self.victim.wait_ready()
 
     @fault("few-descriptors")
     def test_limit_on_files(self):
