@@ -24,6 +24,7 @@
 #include "net/system_name_resolver.h"
 #include "os/posix_file_system.h"
 #include "os/prometheus_metrics.h"
+#include "os/resources.h"
 #include "os/system.h"
 #include "os/zap_logger.h"
 #include "proxy/grpc_proxy.h"
@@ -151,6 +152,7 @@ proxy::GrpcProxy::Options proxy_options(ProxySettings s, const limits::Limits& l
   s.server.max_request_bytes = cluster.max_request_bytes;
   if (s.max_streams > 0) s.server.max_concurrent_streams = std::min<uint64_t>(s.max_streams, UINT32_MAX);
   s.proxy.server = grpc_settings(s.server, limits);
+  s.proxy.memory_bytes = os::available_memory();
   char host[HOST_NAME_MAX + 1] = {};
   if (gethostname(host, HOST_NAME_MAX) == 0) s.proxy.name = host;
   return s.proxy;

@@ -478,7 +478,12 @@ absl::Status RunningServer::open_audit_log() {
       both[0].size >= 0 && both[0] == both[1])
     return invalid_argument("--audit-log and --audit-key-log are the same file");
   w.audit = std::make_unique<rpc::AuditLog>(
-      rpc::AuditFile::Parts{.writer = writer, .write = *write, .metrics = w.metrics, .log = log_},
+      rpc::AuditFile::Parts{
+          .writer = writer,
+          .write = *write,
+          .metrics = w.metrics,
+          .log = log_,
+          .buffer_bytes = scale_to_memory(rpc::AuditFile::kWaitingBytesMax, os::available_memory(), 4 << 20)},
       w.limits.audit_refusals,
       rpc::AuditLog::KeyLog{*write_keys, config_.audit_read_prefixes, config_.audit_write_prefixes});
   log_.set_audit_sink(w.audit.get());

@@ -140,7 +140,7 @@ Forwarder::Forwarder(const Upstream& upstream, Options options)
     : upstream_(upstream),
       options_(options),
       repeatable_(repeatable_paths()),
-      cache_(upstream.executor().clock(), upstream.metrics),
+      cache_(upstream.executor().clock(), upstream.metrics, options.memory_bytes),
       auth_check_(upstream.client) {
   if (options_.leasing != nullptr) check_for_auth();
 }

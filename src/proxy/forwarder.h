@@ -19,6 +19,7 @@ class Forwarder {
   struct Options {
     client::Leasing* leasing = nullptr;  // null: none
     bool monotonic_reads = false;        // the cache returns nothing that is older than an earlier response
+    uint64_t memory_bytes = UINT64_MAX;  // of the process
   };
   // `upstream` and `leasing` must outlive the forwarder, which must outlive the server's calls.
   Forwarder(const Upstream& upstream, Options options);

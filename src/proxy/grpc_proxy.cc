@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "base/thresholds.h"
 #include "client/async_naming.h"
 #include "client_grpc/network_transport.h"
 #include "grpc/grpc_call.h"
@@ -24,7 +25,10 @@ constexpr env::Duration kOwnCallTimeout = std::chrono::seconds(5);
 std::unique_ptr<client::Leasing> open_leasing(client::AsyncClient& client, const GrpcProxy::Options& options) {
   if (options.leasing_prefix.empty()) return nullptr;
   return std::make_unique<client::Leasing>(
-      client, client::LeasingOptions{.prefix = options.leasing_prefix, .key_prefix = options.key_prefix});
+      client,
+      client::LeasingOptions{.prefix = options.leasing_prefix,
+                             .key_prefix = options.key_prefix,
+                             .max_bytes = scale_to_memory(client::LeasingOptions().max_bytes, options.memory_bytes)});
 }
 
 // The metadata of a registered proxy are a JSON string that contains the object {"name":NAME}.
@@ -54,7 +58,7 @@ struct GrpcProxy::Services {
         client(transport, options.cluster),
         upstream{client, parts.metrics, parts.log, options.key_prefix, options.log_messages, options.credentials},
         leasing(open_leasing(client, options)),
-        forwarder(upstream, {leasing.get(), options.cluster.monotonic_reads}),
+        forwarder(upstream, {leasing.get(), options.cluster.monotonic_reads, options.memory_bytes}),
         watches(upstream, server),
         keep_alives(upstream, server),
         pages(upstream, options.cluster, parts.metrics_text),

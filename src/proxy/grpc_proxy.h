@@ -33,6 +33,7 @@ class GrpcProxy {
     client::Options cluster{.connect_timeout = {}, .keep_alive_time = {}};
     std::shared_ptr<tls::CredentialLoader> credentials;  // for `cluster`; shared with its connections; may be null
     grpc::GrpcOptions server;
+    uint64_t memory_bytes = UINT64_MAX;  // of the process; it limits the caches
     // --namespace: prepended to all keys, invisibly to clients.
     std::string key_prefix;
     // Enables client::Leasing, a cache for linearizable reads, with its ownership keys under this prefix. Empty: off.

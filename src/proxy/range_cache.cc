@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/thresholds.h"
 #include "client/encoding.h"
 
 namespace holdfast::proxy {
@@ -17,8 +18,9 @@ bool is_not_after(std::string_view key, std::string_view first, std::string_view
 
 }  // namespace
 
-RangeCache::RangeCache(const env::Clock& clock, env::Metrics& metrics)
+RangeCache::RangeCache(const env::Clock& clock, env::Metrics& metrics, uint64_t memory_bytes)
     : clock_(clock),
+      bytes_max_(scale_to_memory(kBytesMax, memory_bytes, 2 * kEntryBytesMax)),
       hits_(metrics.gauge("etcd_grpc_proxy_cache_hits_total", "Serializable reads that the cache answered.")),
       misses_(metrics.gauge("etcd_grpc_proxy_cache_misses_total", "Serializable reads that went to the cluster.")),
       keys_(metrics.gauge("etcd_grpc_proxy_cache_keys_total", "Responses in the cache.")) {}
@@ -46,7 +48,7 @@ void RangeCache::add(const std::string& token, const etcdserverpb::RangeRequest&
   if (const auto previous = entries_.find(key); previous != entries_.end()) erase(previous);
   const size_t bytes = token.size() + request.ByteSizeLong() + request.range_end().size() + response.size();
   if (generation != generation_ || revision < written_ || bytes > kEntryBytesMax) return;
-  while (entries_.size() >= kEntriesMax || bytes_ + bytes > kBytesMax) erase(entries_.find(*uses_.front()));
+  while (entries_.size() >= kEntriesMax || bytes_ + bytes > bytes_max_) erase(entries_.find(*uses_.front()));
   Entry entry{request.range_end(), std::move(response), clock_.now() + kAgeMax, bytes, {}};
   const auto added = entries_.emplace(std::move(key), std::move(entry)).first;
   added->second.use = uses_.insert(uses_.end(), &added->first);

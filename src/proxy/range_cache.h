@@ -26,7 +26,8 @@ class RangeCache {
   static constexpr size_t kEntryBytesMax = kBytesMax / 16;  // so that one response can't evict all others
   static constexpr env::Duration kAgeMax = std::chrono::seconds(5);
 
-  RangeCache(const env::Clock& clock, env::Metrics& metrics);
+  // With less than 4 GiB of `memory_bytes`, the cache is smaller than kBytesMax.
+  RangeCache(const env::Clock& clock, env::Metrics& metrics, uint64_t memory_bytes = UINT64_MAX);
 
   // Returns the encoded response, or nil.
   SharedBytes find(const std::string& token, const etcdserverpb::RangeRequest& request);
@@ -60,6 +61,7 @@ class RangeCache {
   Entries::iterator erase(Entries::iterator entry);
 
   const env::Clock& clock_;
+  const size_t bytes_max_;
   env::Gauge& hits_;
   env::Gauge& misses_;
   env::Gauge& keys_;

@@ -36,7 +36,7 @@ std::string AuditFile::head(std::string_view event, std::string_view user, std::
 
 void AuditFile::append(const std::string& line, Priority priority) {
   MutexLock lock(mutex_);
-  if (waiting_bytes_ + line.size() > (priority == Priority::low ? kWaitingBytesMax / 8 : kWaitingBytesMax) &&
+  if (waiting_bytes_ + line.size() > (priority == Priority::low ? parts_.buffer_bytes / 8 : parts_.buffer_bytes) &&
       (priority != Priority::required || is_stalled())) {
     if (lost_++ == 0) parts_.log.error("the audit log is losing lines, because it can't be written");
     lost_metric_.increment();
@@ -96,7 +96,7 @@ bool AuditFile::is_failing() {
 
 bool AuditFile::is_congested() {
   const MutexLock lock(mutex_);
-  return waiting_bytes_ > kWaitingBytesMax / 4 && !is_stalled();
+  return waiting_bytes_ > parts_.buffer_bytes / 4 && !is_stalled();
 }
 
 }  // namespace holdfast::rpc

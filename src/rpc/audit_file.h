@@ -18,7 +18,7 @@ namespace holdfast::rpc {
 
 class AuditFile {
  public:
-  static constexpr size_t kWaitingBytesMax = 32 << 20;  // the size of the buffer
+  static constexpr size_t kWaitingBytesMax = 32 << 20;  // the usual size of the buffer
   static constexpr env::Duration kStallTime = std::chrono::seconds(5);
   // Lines with a low priority may use only the first eighth of the buffer, so that they can't crowd out the others.
   // Required ones, whose source can't be slowed down, may exceed the buffer as long as the disk accepts lines.
@@ -31,6 +31,7 @@ class AuditFile {
     Write write;  // called on `writer`, and by the destructor
     env::Metrics& metrics;
     Logger& log;
+    size_t buffer_bytes = kWaitingBytesMax;
   };
   explicit AuditFile(Parts parts);
   ~AuditFile();  // writes the remaining lines and a "stop" event; `writer` must have been stopped

@@ -103,8 +103,11 @@ AuditLog::AuditLog(const AuditFile::Parts& parts, limits::Limit refusals_per_min
       write_prefixes_(std::move(keys.write_prefixes)),
       file_(parts) {
   if (keys.write)
-    key_file_ = std::make_unique<AuditFile>(AuditFile::Parts{
-        .writer = writer_, .write = std::move(keys.write), .metrics = parts.metrics, .log = parts.log});
+    key_file_ = std::make_unique<AuditFile>(AuditFile::Parts{.writer = writer_,
+                                                             .write = std::move(keys.write),
+                                                             .metrics = parts.metrics,
+                                                             .log = parts.log,
+                                                             .buffer_bytes = parts.buffer_bytes});
 }
 
 AuditLog::~AuditLog() { end_minute(); }
