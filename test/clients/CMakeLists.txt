@@ -1,6 +1,13 @@
-# Tests with unmodified clients.
-holdfast_python_test(client_python_etcd3 python_etcd3_test.py NEEDS programs PARTS clients)
-holdfast_python_test(client_node_etcd3 node_etcd3_test.py NEEDS programs PARTS clients)
-holdfast_python_test(client_go_etcd go_etcd_test.py NEEDS programs PARTS clients BUSY)
-holdfast_python_test(client_java_jetcd java_jetcd_test.py NEEDS programs PARTS clients BUSY)
+# Tests with unmodified clients. Each runs twice: with large messages against the real thresholds, and with all thresholds lowered.
+function(client_tests name)
+  holdfast_python_test(client_${name} ${name}_test.py NEEDS programs PARTS clients ${ARGN})
+  holdfast_python_test(client_${name}_small_thresholds ${name}_test.py NEEDS programs PARTS clients ${ARGN}
+                       ENVIRONMENT HOLDFAST_TEST_THRESHOLDS=small)
+  set_tests_properties(client_${name} client_${name}_small_thresholds PROPERTIES RESOURCE_LOCK ${name})  # they share downloads
+endfunction()
+client_tests(python_etcd3)
+client_tests(python_etcd3gw)
+client_tests(node_etcd3)
+client_tests(go_etcd BUSY)
+client_tests(java_jetcd BUSY)
 holdfast_python_test(client_cpp_examples cpp_examples_test.py NEEDS programs holdfast-client PARTS clients BUSY)

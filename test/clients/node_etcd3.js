@@ -92,6 +92,18 @@ async function main() {
   await secondCampaign.resign();
   other.close();
 
+  const large = await client.watch().prefix('/big/').withPreviousKV().create();
+  for (const size of [70000, 600000, 1400000]) {
+    const values = ['a'.repeat(size), 'b'.repeat(size)], previous = [];
+    const gone = new Promise((resolve) => large.on('delete', (_, old) => { if (previous.push(`${old.value}`) === 2) resolve(); }));
+    for (const value of values) await client.put(`/big/${value[0]}`).value(value);
+    assert.ok(Object.values(await client.getAll().prefix('/big/').strings()).join() === values.join());
+    await client.delete().prefix('/big/');
+    await gone;
+    assert.ok(previous.join() === values.join());
+  }
+  await large.cancel();
+
   await assert.rejects(client.put('').value('x'), /key is not provided/);
   await assert.rejects(client.get('a').revision(99999).string(), /required revision is a future revision/);
 

@@ -55,6 +55,18 @@ class PythonEtcd3(unittest.TestCase):
         self.assertEqual(len(list(self.client.get_all())), 11)
         self.assertEqual(self.client.delete_prefix("/p/").deleted, 10)
 
+    def test_large_messages(self):
+        events, cancel = self.client.watch_prefix("/big/", prev_kv=True)
+        for size in 70_000, 600_000, 1_400_000:
+            values = [os.urandom(size) for _ in range(2)]
+            for n, value in enumerate(values):
+                self.client.put(f"/big/{n}", value)
+                self.assertTrue(next(events).value == value)
+            self.assertTrue([value for value, _ in self.client.get_prefix("/big/")] == values)
+            self.client.delete_prefix("/big/")
+            self.assertTrue([next(events).prev_value for _ in values] == values)
+        cancel()
+
     def test_transactions(self):
         t = self.client.transactions
         ok, responses = self.client.transaction(

@@ -73,12 +73,10 @@ class Stream:
             self.head = self.file.readline()
             while self.file.readline() != b"\r\n":
                 pass
-        out = bytearray()
-        while not out.endswith(b"\n"):
-            size = int(self.file.readline(), 16)
-            out += self.file.read(size)
-            self.file.readline()
-        return json.loads(out)
+        # Like etcd3gw, it takes each chunk for a message. etcd may send the newline as a chunk of its own.
+        while not (chunk := self.file.read(int(self.file.readline(), 16) + 2).strip()):
+            pass
+        return json.loads(chunk)
 
     def close(self):
         self.file.close()
@@ -350,6 +348,19 @@ class BesideEtcd(unittest.TestCase):
                 gateway, ws, lambda m, ws=ws: ws.send(json.dumps(m)), lambda ws=ws: json.loads(ws.receive()[1]))))
         self.assertEqual(for_http[0], for_http[1])
         self.assertEqual(for_socket[0], for_socket[1])
+
+    def test_a_large_watch_message_is_one_chunk(self):
+        keys, value = {"key": b64("big/"), "range_end": b64("big0")}, b64("v" * 600_000)
+        for gateway in (self.ours, self.theirs):
+            for n in range(3):
+                gateway.ask("/v3/kv/put", {"key": b64(f"big/{n}"), "value": value})
+            stream = Stream(gateway, "/v3/watch")
+            self.addCleanup(stream.close)
+            stream.send({"create_request": {**keys, "prev_kv": True}})
+            stream.finish()
+            stream.line()
+            gateway.ask("/v3/kv/deleterange", keys)
+            self.assertTrue([event["prev_kv"]["value"] for event in stream.line()["result"]["events"]] == [value] * 3)
 
     def test_websocket(self):
         for gateway in (self.ours, self.theirs):

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -44,6 +45,27 @@ func expect[T comparable](t *testing.T, got, want T) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("got %v, want %v", got, want)
+	}
+}
+
+func TestMessagesAboveEachSizeThreshold(t *testing.T) {
+	c, ctx := open(t)
+	for _, size := range []int{20_000, 150_000, 1_400_000} {
+		value := strings.Repeat("v", size)
+		for i := 0; i < 4; i++ {
+			_, err := c.Put(ctx, fmt.Sprintf("sizes/%d", i), value)
+			check(t, err)
+		}
+		got, err := c.Get(ctx, "sizes/", clientv3.WithPrefix())
+		check(t, err)
+		deleted, err := c.Delete(ctx, "sizes/", clientv3.WithPrefix(), clientv3.WithPrevKV())
+		check(t, err)
+		watched := <-c.Watch(ctx, "sizes/", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithRev(deleted.Header.Revision))
+		for i := 0; i < 4; i++ {
+			for _, pair := range []*mvccpb.KeyValue{got.Kvs[i], deleted.PrevKvs[i], watched.Events[i].PrevKv} {
+				expect(t, string(pair.Value) == value, true)
+			}
+		}
 	}
 }
 

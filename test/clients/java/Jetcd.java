@@ -136,6 +136,17 @@ public final class Jetcd {
     of(kv.put(bytes("/w/a"), bytes("2")));
     of(kv.delete(bytes("/w/a")));
     for (String wanted : List.of("PUT /w/a 1 ", "PUT /w/a 2 1", "DELETE /w/a  2")) same(wanted, next(seen));
+    for (int size : List.of(70_000, 600_000, 1_400_000)) {
+      String value = "v".repeat(size);
+      for (String key : List.of("/w/b", "/w/c")) {
+        of(kv.put(bytes(key), bytes(value)));
+        same(true, next(seen).equals("PUT " + key + " " + value + " "));
+      }
+      GetResponse both = of(kv.get(bytes("/w/"), GetOption.builder().isPrefix(true).build()));
+      same(true, pairs(both).equals(List.of("/w/b=" + value, "/w/c=" + value)));
+      of(kv.delete(bytes("/w/"), DeleteOption.builder().isPrefix(true).build()));
+      for (String key : List.of("/w/b", "/w/c")) same(true, next(seen).equals("DELETE " + key + "  " + value));
+    }
     watcher.close();
 
     BlockingQueue<Long> past = new LinkedBlockingQueue<>();
