@@ -13,6 +13,7 @@ nav:
   - Getting started:
       - first-steps.md
       - install.md
+      - hosts.md
       - cluster.md
       - tls.md
       - helm.md

@@ -39,9 +39,9 @@ struct LogStartTest : ::testing::Test {
     ASSERT_TRUE(log.wal->save({Term(3), log.member, Index(commit)}, entries, wal::Sync::always).ok());
     reopen();
   }
-  void reopen() {
+  void reopen(raft::EntryId applied = {}) {
     log.wal.reset();
-    auto reopened = reopen_log(world.world, config);
+    auto reopened = reopen_log(world.world, config, applied);
     ASSERT_TRUE(reopened.ok()) << reopened.status();
     log = *std::move(reopened);
   }
@@ -67,6 +67,27 @@ struct LogStartTest : ::testing::Test {
   raft::ConfState voters;
   std::vector<MemberId> others;
 };
+
+TEST_F(LogStartTest, ALargeLogIsTrimmedToTheAppliedEntry) {
+  write(2);
+  config.thresholds.snapshot_log_bytes = 1;
+  reopen({Term(3), Index(4)});
+  EXPECT_EQ(log.snapshot.index, Index(4));
+  EXPECT_EQ(log.contents.hard_state.commit, Index(4));
+  ASSERT_EQ(log.contents.entries.size(), 1u);
+  EXPECT_EQ(log.contents.entries[0].data.view(), "x");
+}
+
+TEST_F(LogStartTest, ALogWithoutTheAppliedEntryIsReadWhole) {
+  write(2);
+  config.thresholds.snapshot_log_bytes = 1;
+  for (const raft::EntryId applied : {raft::EntryId{Term(4), Index(4)}, raft::EntryId{Term(3), Index(6)}}) {
+    reopen(applied);
+    EXPECT_EQ(log.contents.hard_state.commit, Index(2));
+    ASSERT_EQ(log.contents.entries.size(), 5u);
+    for (const raft::Entry& read : log.contents.entries) EXPECT_EQ(read.data.view(), "x");
+  }
+}
 
 // MEM-01, RAL-15
 TEST_F(LogStartTest, InitialMembersComeFromFlags) {

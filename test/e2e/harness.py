@@ -80,9 +80,7 @@ class Server:
             return log.read()
 
     def memory(self):
-        """Bytes of memory that the member has allocated. Mapped files don't count: the kernel can drop them."""
-        with open(f"/proc/{self.process.pid}/status") as f:
-            return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)  # 0: it has exited
+        return anonymous_memory(self.process.pid)
 
     def listens(self):
         return listens(self.client_port)
@@ -135,6 +133,15 @@ class Server:
 
 CRASH_SIGNALS = signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV
 CRASHES = []  # test/conftest.py reports them
+
+
+def anonymous_memory(pid):
+    """Returns the bytes that a process has allocated, or 0 if it has exited. Mapped files don't count: the kernel can drop them."""
+    try:
+        with open(f"/proc/{pid}/status") as f:
+            return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
 
 
 def note_crash(process, read_log):

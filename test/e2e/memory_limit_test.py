@@ -1,0 +1,144 @@
+"""Takes members with a memory limit through each phase of their life, and checks their peak (docs/decisions/0128).
+
+They see an imitation of /sys/fs/cgroup, so that the test can report by how much they exceed it. test/guest has real limits."""
+import concurrent.futures
+import os
+import pathlib
+import shutil
+import subprocess
+import threading
+import unittest
+
+import harness
+import rpc
+from cluster_harness import Cluster, harness_wait
+
+LIMIT = int(os.environ.get("HOLDFAST_MEMORY_MIB", "128")) << 20
+KERNEL_BYTES = 16 << 20  # for socket buffers, page tables and the program's code
+
+
+class MemoryLimit(unittest.TestCase):
+    def create(self, size, *flags, binary=harness.HOLDFAST):
+        harness.require(rpc.available and subprocess.run(["unshare", "--mount", "true"]).returncode == 0, "needs root and python3-grpcio")
+        self.cluster = Cluster(*[binary] * size, flags=["--election-timeout=3000", "--quota-backend-bytes=8000000000", *flags])
+        self.addCleanup(self.cluster.close)
+        self.folder, self.peaks, done = pathlib.Path(self.cluster.folder), {}, threading.Event()
+        self.addCleanup(done.set)
+
+        def observe():
+            while not done.wait(0.005):
+                for member in self.cluster.members:
+                    if member.prefix and member.process:
+                        self.peaks[member.name] = max(self.peaks.get(member.name, 0), harness.anonymous_memory(member.process.pid))
+        threading.Thread(target=observe).start()
+        return self.cluster.members
+
+    def limit(self, *members, to=LIMIT):
+        (self.folder / "cgroup/memory").mkdir(parents=True, exist_ok=True)
+        for name in "memory.max", "memory/memory.limit_in_bytes":
+            (self.folder / "cgroup" / name).write_text(str(to))
+        for member in members:
+            member.prefix = ["unshare", "--mount", "sh", "-ec", f'mount --bind {self.folder}/cgroup /sys/fs/cgroup; exec "$@"', "sh"]
+            member.flags = ["--io-threads=0"]
+
+    def check(self, phase):
+        peaks, self.peaks = dict(self.peaks), {}
+        print(f"{phase}: {[peak >> 20 for peak in peaks.values()]} MiB")
+        with self.subTest(phase):
+            self.assertLess(max(peaks.values()), LIMIT - KERNEL_BYTES)
+
+    def write(self, *members, megabytes=200, size=1_400_000, connections=10, streams=4, must_succeed=True):
+        def run(member):
+            return subprocess.run([harness.BENCH, "put", f"--endpoint=127.0.0.1:{member.client_port}", f"--value-size={size}",
+                                   f"--requests={megabytes * 10**6 // size // len(members)}", f"--connections={connections}",
+                                   f"--streams={streams}", "--key-space=150", "--value-random=100", "--timeout=120s"],
+                                  capture_output=True, text=True)
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            for done in threads.map(run, members):
+                self.assertTrue(done.returncode == 0 or not must_succeed, done.stdout + done.stderr)
+
+    def ctl(self, member, *words):
+        subprocess.run([harness.CTL, f"--endpoints={member.url}", "--command-timeout=120s", *words], check=True, stdout=subprocess.DEVNULL)
+
+    def test_too_little_is_refused(self):
+        member, = self.create(1)
+        self.limit(member, to=64 << 20)
+        self.assertIn("a member needs at least 96 MiB", member.start_in_vain())
+        self.assertFalse(os.path.exists(member.data_dir))
+
+    def test_single_member_with_backup(self):
+        member, = self.create(1, "--initial-cluster-state=auto", "--backup-unencrypted", "--backup-interval=1s")
+        self.cluster.flags += [f"--backup-url={self.folder}/backup", "--restore-from-backup=if-any"]
+        (self.folder / "backup").mkdir()
+        self.limit(member)
+        self.cluster.start()
+        for size, connections, streams in (1_400_000, 1, 100), (1_400_000, 140, 1), (100_000, 50, 10), (10_000, 20, 100):
+            self.write(member, size=size, connections=connections, streams=streams)
+            self.check(f"{connections} x {streams} writes of {size} bytes")
+        self.write(member)
+        self.ctl(member, "get", "", "--prefix")
+        self.ctl(member, "compaction", "--physical", str(member.hash_kv()[1]))
+        for command in ("snapshot", "save", self.folder / "snapshot"), ("defrag",), ("scrub",), ("backup", "snapshot"):
+            self.ctl(member, *command)
+            self.check(command[0])
+        self.write(member, megabytes=100)
+        expected = member.hash_kv()
+        member.kill()
+        member.start().wait_ready()
+        self.ctl(member, "backup", "snapshot")
+        self.check("restart")
+        self.assertEqual(member.hash_kv(), expected)
+        self.write(member, megabytes=60)
+        member.stop()
+        shutil.rmtree(member.data_dir)
+        member.start().wait_ready()
+        self.check("restore")
+        self.assertGreaterEqual(member.hash_kv()[1], expected[1])
+
+    def test_cluster(self):
+        for flags in [], ["--snapshot-catchup-entries=10"]:  # a follower catches up from the WAL, or gets a snapshot
+            members = self.create(3, *flags)
+            self.limit(*members)
+            self.cluster.start()
+            self.write(*members)
+            self.check("writes to all members")
+            leader, absent = self.cluster.leader(), self.cluster.followers()[0]
+            absent.pause()
+            self.write(leader)
+            self.check("frozen follower")
+            absent.resume()
+            self.write(leader)
+            self.cluster.assert_equal_hashes(self)
+            self.check("snapshot" if flags else "catch-up")
+            self.doCleanups()
+
+    def test_one_slow_disk(self):
+        members = self.create(3, binary=harness.PRELOADABLE)
+        self.limit(*members)
+        subprocess.run(["gcc", "-shared", "-fPIC", "-o", self.folder / "sick.so", pathlib.Path(__file__).with_name("sick_machine.c")], check=True)
+        for member in members:
+            member.prefix += ["env", f"LD_PRELOAD={self.folder}/sick.so", f"MACHINE={member.data_dir}"]
+        self.cluster.start()
+        for role in "follower", "leader":
+            slow = self.cluster.leader() if role == "leader" else self.cluster.followers()[0]
+            pathlib.Path(slow.data_dir + ".slow").touch()
+            self.write(*(member for member in members if member is not slow), must_succeed=role == "follower")
+            os.remove(slow.data_dir + ".slow")
+            self.cluster.assert_equal_hashes(self)
+            self.check(f"slow {role}")
+
+    def test_wal_that_is_larger_than_the_limit(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        for binary in harness.ETCD_37, harness.HOLDFAST:
+            member, = self.create(1, binary=binary)
+            self.cluster.start()
+            self.write(member, megabytes=240, connections=1)
+            expected = member.hash_kv()
+            member.kill()
+            member.binary = harness.HOLDFAST
+            self.limit(member)
+            member.start().wait_ready()
+            self.assertEqual(member.hash_kv(), expected)
+            harness_wait(lambda: member.has_said("saved snapshot to disk"), 60, member.log)
+            self.check(f"WAL of {os.path.basename(binary)}")
+            self.doCleanups()
