@@ -78,35 +78,6 @@ int released(StreamSocket& socket) {
   return socket.release(error);
 }
 
-// Collects the results of concurrent look-ups. The first match wins.
-struct Verdict {
-  void add(bool fits) {
-    --open;
-    if ((open == 0 || fits) && done) std::exchange(done, nullptr)(fits);
-  }
-  std::function<void(bool)> done;
-  size_t open = 1;
-};
-
-// Resolves the address to names and the names to addresses, all at once. `done` runs later, on `thread`.
-void look_up_client(IoThread& thread, const std::string& address, std::vector<std::string> hosts,
-                    std::function<void(bool)> done) {
-  const auto verdict = std::make_shared<Verdict>(Verdict{std::move(done)});  // shared by the look-ups
-  boost::system::error_code ignored;  // the address of a Unix socket matches no host
-  const boost::asio::ip::address client =
-      unmapped(boost::asio::ip::make_address(address.substr(0, address.find('%')), ignored));
-  for (const std::string& host : hosts) {
-    if (host.starts_with("*.")) continue;
-    ++verdict->open;
-    look_up_addresses(thread.context(), host, [verdict, client](const absl::StatusOr<Addresses>& found) {
-      verdict->add(found.ok() && std::ranges::count(*found, client) != 0);
-    });
-  }
-  look_up_names(thread.context(), client, [verdict, hosts = std::move(hosts)](const std::vector<std::string>& names) {
-    verdict->add(std::ranges::any_of(names, [&](const std::string& name) { return tls::fits_name(name, hosts); }));
-  });
-}
-
 }  // namespace
 
 Connection::Connection(Parts parts, StreamSocket socket)
@@ -344,7 +315,10 @@ void Connection::check_address() {
   }
   checking_address_ = true;
   arm_handshake_timer();
-  look_up_client(thread_, remote_address_, std::move(names->hosts), [weak = weak_from_this()](bool fits) {
+  boost::system::error_code ignored;  // the address of a Unix socket matches no host
+  const boost::asio::ip::address client =
+      unmapped(boost::asio::ip::make_address(remote_address_.substr(0, remote_address_.find('%')), ignored));
+  match_address(thread_.context(), client, std::move(names->hosts), [weak = weak_from_this()](bool fits) {
     if (auto self = weak.lock(); self && !self->closed_) self->address_checked(fits);
   });
 }

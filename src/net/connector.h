@@ -27,8 +27,9 @@ class ClientLink {
     std::string unix_path;
     std::string local_address;
     std::optional<tls::TlsClientOptions> tls;
-    env::Duration timeout;         // for dial(); the TLS handshake gets a separate timeout of this length
-    bool uses_https_proxy = true;  // if the environment names one for this server
+    env::Duration timeout;               // for dial(); the TLS handshake gets a separate timeout of this length
+    bool uses_https_proxy = true;        // if the environment names one for this server
+    bool accepts_stale_address = false;  // see DialTarget
   };
 
   ClientLink(IoThread& thread, Server server);

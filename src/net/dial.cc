@@ -59,10 +59,8 @@ class Dial : public std::enable_shared_from_this<Dial> {
     error_code is_name;
     const asio::ip::address address = asio::ip::make_address(host(), is_name);
     if (!is_name) return try_all({address});
-    // The look-up may outlast the deadline.
-    look_up_addresses(io_, host(), [weak = weak_from_this()](const absl::StatusOr<Addresses>& found) {
-      if (const auto self = weak.lock()) found.ok() ? self->try_all(*found) : self->fail(message(found.status()));
-    });
+    is_name_ = true;
+    look_up();
   }
 
  private:
@@ -72,22 +70,42 @@ class Dial : public std::enable_shared_from_this<Dial> {
     return fmt::format("{}:{}", is_v6 ? '[' + target_.address + ']' : target_.address, target_.port);
   }
 
+  void look_up() {
+    if (std::exchange(is_looking_up_, true)) return;
+    look_up_addresses(io_, host(), target_.accepts_stale_address, weak_from_this(),
+                      [this](const absl::StatusOr<Addresses>& found) {
+                        is_looking_up_ = false;
+                        if (!found.ok() && endpoints_.empty()) return fail(message(found.status()));
+                        found.ok() ? try_all(*found) : try_next();
+                      });
+  }
   void try_all(const Addresses& addresses) {
-    for (const auto& address : interleaved(addresses))
-      endpoints_.emplace_back(tcp::endpoint(address, target_.proxy ? target_.proxy->port : target_.port));
+    for (const auto& address : interleaved(addresses)) {
+      const StreamSocket::endpoint_type endpoint =
+          tcp::endpoint(address, target_.proxy ? target_.proxy->port : target_.port);
+      if (std::ranges::count(endpoints_, endpoint) == 0) endpoints_.push_back(endpoint);
+    }
     try_next();
   }
   void try_next() {
-    if (!is_racing() || sockets_.size() == endpoints_.size()) return;
+    if (!is_racing()) return;
+    next_address_.expires_after(kNextAddressDelay);
+    next_address_.async_wait([self = shared_from_this()](const error_code& error) {
+      if (!error && self->is_racing()) self->on_silence();
+    });
+    if (sockets_.size() == endpoints_.size()) return;
     const StreamSocket::endpoint_type& endpoint = endpoints_[sockets_.size()];
     StreamSocket& socket = sockets_.emplace_back(io_);
     if (const error_code error = bind_to_local_address(socket, endpoint)) return on_attempt(socket, error);
     socket.async_connect(
         endpoint, [self = shared_from_this(), &socket](const error_code& error) { self->on_attempt(socket, error); });
-    next_address_.expires_after(kNextAddressDelay);
-    next_address_.async_wait([self = shared_from_this()](const error_code& error) {
-      if (!error) self->try_next();
-    });
+  }
+  void on_silence() {
+    if (sockets_.size() < endpoints_.size()) return try_next();
+    if (!is_name_) return;
+    // A deleted pod's address drops packets, and its replacement has another address.
+    distrust_addresses(host());
+    look_up();
   }
   bool is_racing() const { return done_ && !connected_.is_open(); }
 
@@ -115,6 +133,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
     // An address of a family that this machine can't reach says nothing about the server.
     if (!error_ || error == asio::error::connection_refused) error_ = error;
     if (++failures_ < endpoints_.size()) return try_next();
+    if (is_name_) distrust_addresses(host());
     absl::Status status = unavailable("connect: " + error_.message());
     if (error_ == asio::error::connection_refused && !target_.proxy) status.SetPayload(kRefused, absl::Cord());
     finish(status);
@@ -168,6 +187,7 @@ class Dial : public std::enable_shared_from_this<Dial> {
   asio::steady_timer deadline_, next_address_;
   std::vector<StreamSocket::endpoint_type> endpoints_;
   std::deque<StreamSocket> sockets_;  // one for each endpoint that has been tried
+  bool is_name_ = false, is_looking_up_ = false;
   size_t failures_ = 0;
   error_code error_;
   StreamSocket connected_;

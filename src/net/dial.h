@@ -1,6 +1,6 @@
 // dial() connects a socket to a server, like Go's net.Dialer. If a name has several addresses, it tries the next one
 // when the last has failed or hasn't responded for 300 ms, and the first connection wins (Happy Eyeballs, RFC 8305;
-// NET-03).
+// NET-03). While no address responds, it also tries any new ones that the name gets.
 #pragma once
 
 #include <boost/asio/generic/stream_protocol.hpp>
@@ -25,6 +25,9 @@ struct DialTarget {
   std::string local_address;        // source IP address for TCP; empty: the system's choice
   std::optional<HttpsProxy> proxy;  // HTTP proxy to tunnel through
   env::Duration timeout;            // for all steps together
+  // While DNS is down, use the host's last good address even if it may have changed owners, and fail after a second if
+  // there is none. Only for callers that retry, and whose requests any other server would refuse.
+  bool accepts_stale_address = false;
 };
 
 // Must be called on the thread that runs `io`. `done` runs once on that thread, after dial() has returned, with the

@@ -11,18 +11,17 @@
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
 #include <cstring>
-#include <deque>
 #include <fstream>
 #include <map>
 #include <memory>
 #include <optional>
-#include <span>
 #include <utility>
 
 #include "base/text.h"
 #include "fmt/format.h"
-#include "fmt/ranges.h"
+#include "net/name_cache.h"
 #include "net/resolver_files.h"
+#include "tls/certificate_names.h"
 
 namespace holdfast::net {
 namespace {
@@ -30,25 +29,29 @@ namespace {
 namespace asio = boost::asio;
 using boost::system::error_code;
 
-// Shorter than the timeouts for connecting, so that the second name server is queried in time. Each round doubles it.
-constexpr int kFirstTimeoutMs = 700;
-constexpr int kRounds = 4;
+// Shorter than the timeouts for connecting, so that the second name server is queried in time.
+constexpr env::Duration kNextServerDelay = std::chrono::milliseconds(700);
 // Some networks drop the queries for one family of addresses. After this time, the other family's response is enough.
-constexpr auto kBothFamiliesWait = std::chrono::milliseconds(400);
+constexpr env::Duration kBothFamiliesWait = std::chrono::milliseconds(400);
 
-// Runs one query of c-ares in an io_context. Its timer and its waits for sockets keep it alive.
+env::Instant now() { return {env::Duration(asio::steady_timer::clock_type::now().time_since_epoch()).count()}; }
+
+// Never destroyed, because I/O threads may still run when the process exits.
+NameCache& name_cache() {
+  static NameCache* const cache = new NameCache;
+  return *cache;
+}
+
+enum class Question : uint8_t { ipv4, ipv6, both_families, services, names };
+
+// Sends one question to one name server with c-ares, without retries. Its timer and its waits for sockets keep it alive.
 class Query : public std::enable_shared_from_this<Query> {
  public:
-  // Skips the name servers before `first_server`.
-  Query(asio::io_context& io, const ResolverSettings& settings, size_t first_server = 0)
-      : io_(io),
-        timer_(io),
-        deadline_(began_ + std::chrono::seconds(settings.timeout_seconds * settings.attempts) *
-                               std::max<int>(1, static_cast<int>(settings.servers.size()))) {
+  Query(asio::io_context& io, const ResolverSettings& settings, size_t server) : io_(io), timer_(io) {
     ares_options options{};
     options.flags = ARES_FLAG_USEVC;
-    options.timeout = kFirstTimeoutMs;
-    options.tries = kRounds;
+    options.timeout = 1000 * settings.timeout_seconds;
+    options.tries = 1;
     char only_dns[] = "b";
     options.lookups = only_dns;
     options.sock_state_cb_data = this;
@@ -58,10 +61,8 @@ class Query : public std::enable_shared_from_this<Query> {
     status_ = ares_init_options(&channel_, &options,
                                 ARES_OPT_TIMEOUTMS | ARES_OPT_TRIES | ARES_OPT_LOOKUPS | ARES_OPT_SOCK_STATE_CB |
                                     (settings.only_tcp ? ARES_OPT_FLAGS : 0));
-    if (status_ == ARES_SUCCESS && first_server > 0) {
-      const std::span rest = std::span(settings.servers).subspan(first_server);
-      status_ = ares_set_servers_csv(channel_, fmt::format("{}", fmt::join(rest, ",")).c_str());
-    }
+    if (status_ == ARES_SUCCESS && settings.servers.size() > 1)
+      status_ = ares_set_servers_csv(channel_, settings.servers[server].c_str());
     finished_ = status_ != ARES_SUCCESS;
   }
   Query(const Query&) = delete;
@@ -69,32 +70,24 @@ class Query : public std::enable_shared_from_this<Query> {
     if (channel_ != nullptr) ares_destroy(channel_);
   }
 
-  void find_addresses(const std::string& host) {
-    unsplit_host_ = host;
-    ask(host, AF_UNSPEC, on_addresses);
-  }
-  void find_services(const std::string& name) {
-    if (!finished_) ares_query(channel_, name.c_str(), ns_c_in, ns_t_srv, on_services, this);
-  }
-  void find_names(const asio::ip::address& address) {
-    if (finished_) return;
-    if (address.is_v4())
-      return ares_gethostbyaddr(channel_, address.to_v4().to_bytes().data(), 4, AF_INET, on_names, this);
-    ares_gethostbyaddr(channel_, address.to_v6().to_bytes().data(), 16, AF_INET6, on_names, this);
-  }
   // Posts `done` when the query has finished.
-  void wait(std::function<void(const Query&)> done) {
+  void start(const std::string& name, Question question, std::function<void(const Query&)> done) {
     done_ = std::move(done);
+    if (!finished_) ask(name.c_str(), question);
+    go_on();
+  }
+  // `done` won't run.
+  void cancel() {
+    done_ = nullptr;
+    finished_ = true;
     go_on();
   }
 
   int status() const { return status_; }
-  const Addresses& addresses() const { return addresses_; }
-  const std::vector<std::string>& names() const { return names_; }
+  const DnsRecords& records() const { return records_; }
   const std::vector<env::NameResolver::Service>& services() const { return services_; }
 
  private:
-  using Clock = asio::steady_timer::clock_type;
   struct Interest {
     bool wanted = false;
     bool awaited = false;
@@ -107,13 +100,12 @@ class Query : public std::enable_shared_from_this<Query> {
     Interest read, write;
   };
 
-  void ask(const std::string& host, int family, ares_addrinfo_callback on_response) {
+  void ask(const char* name, Question question) {
+    if (question == Question::services) return ares_query(channel_, name, ns_c_in, ns_t_srv, on_services, this);
+    if (question == Question::names) return ares_query(channel_, name, ns_c_in, ns_t_ptr, on_names, this);
+    const int family = question == Question::ipv4 ? AF_INET : question == Question::ipv6 ? AF_INET6 : AF_UNSPEC;
     const ares_addrinfo_hints hints{.ai_family = family, .ai_socktype = SOCK_STREAM};
-    if (!finished_) ares_getaddrinfo(channel_, host.c_str(), nullptr, &hints, on_response, this);
-  }
-  static void on_one_family(void* self, int status, int timeouts, ares_addrinfo* found) {
-    if (found != nullptr && found->nodes != nullptr) return on_addresses(self, status, timeouts, found);
-    if (found != nullptr) ares_freeaddrinfo(found);
+    ares_getaddrinfo(channel_, name, nullptr, &hints, on_addresses, this);
   }
 
   static Query& finish(void* self, int status) {
@@ -129,7 +121,8 @@ class Query : public std::enable_shared_from_this<Query> {
       asio::ip::tcp::endpoint endpoint;
       if (node->ai_addrlen > endpoint.capacity()) continue;
       std::memcpy(endpoint.data(), node->ai_addr, node->ai_addrlen);
-      if (std::ranges::count(query.addresses_, endpoint.address()) == 0) query.addresses_.push_back(endpoint.address());
+      const std::string address = endpoint.address().to_string();
+      if (std::ranges::count(query.records_, address) == 0) query.records_.push_back(address);
     }
     if (found != nullptr) ares_freeaddrinfo(found);
   }
@@ -141,12 +134,16 @@ class Query : public std::enable_shared_from_this<Query> {
           {.target = each->host, .port = each->port, .priority = each->priority, .weight = each->weight});
     ares_free_data(found);
   }
-  static void on_names(void* self, int status, int, hostent* found) {
+  static void on_names(void* self, int status, int, unsigned char* response, int size) {
+    hostent* found = nullptr;
+    const in_addr unused{};  // c-ares only copies it into the result
+    if (status == ARES_SUCCESS) status = ares_parse_ptr_reply(response, size, &unused, sizeof unused, AF_INET, &found);
     Query& query = finish(self, status);
     if (found == nullptr) return;
-    query.names_.emplace_back(found->h_name);
+    query.records_.emplace_back(found->h_name);
     for (char** alias = found->h_aliases; alias != nullptr && *alias != nullptr; ++alias)
-      query.names_.emplace_back(*alias);
+      query.records_.emplace_back(*alias);
+    ares_free_hostent(found);
   }
 
   void on_socket_state(ares_socket_t socket, bool reads, bool writes) {
@@ -162,16 +159,12 @@ class Query : public std::enable_shared_from_this<Query> {
   }
 
   void go_on() {
-    const Clock::time_point now = Clock::now();
-    if (!unsplit_host_.empty() && now >= began_ + kBothFamiliesWait) {
-      for (const int family : {AF_INET, AF_INET6}) ask(unsplit_host_, family, on_one_family);
-      unsplit_host_.clear();
-    }
-    if (!finished_ && now >= deadline_) finish(this, ARES_ETIMEOUT);
     if (finished_) {
       sockets_.clear();
       timer_.cancel();
-      if (done_) asio::post(io_, [self = shared_from_this(), done = std::exchange(done_, nullptr)] { done(*self); });
+      asio::post(io_, [self = shared_from_this()] {
+        if (self->done_) std::exchange(self->done_, nullptr)(*self);
+      });
       return;
     }
     for (const auto& [number, socket] : sockets_) {
@@ -180,8 +173,7 @@ class Query : public std::enable_shared_from_this<Query> {
     }
     timeval longest{.tv_sec = 1}, space{};
     const timeval* next = ares_timeout(channel_, &longest, &space);
-    const Clock::time_point retry = now + std::chrono::seconds(next->tv_sec) + std::chrono::microseconds(next->tv_usec);
-    timer_.expires_at(std::min(retry, unsplit_host_.empty() ? deadline_ : began_ + kBothFamiliesWait));
+    timer_.expires_after(std::chrono::seconds(next->tv_sec) + std::chrono::microseconds(next->tv_usec));
     timer_.async_wait([self = shared_from_this()](const error_code& error) {
       if (!error) self->process(ARES_SOCKET_BAD, ARES_SOCKET_BAD);
     });
@@ -207,15 +199,12 @@ class Query : public std::enable_shared_from_this<Query> {
 
   asio::io_context& io_;
   asio::steady_timer timer_;
-  const Clock::time_point began_ = Clock::now(), deadline_;
-  std::string unsplit_host_;  // until each family has a query of its own
   ares_channel channel_ = nullptr;
   std::map<ares_socket_t, std::shared_ptr<Socket>> sockets_;  // waits refer to them weakly
   std::function<void(const Query&)> done_;
   int status_ = ARES_SUCCESS;
   bool finished_ = false;
-  Addresses addresses_;
-  std::vector<std::string> names_;
+  DnsRecords records_;
   std::vector<env::NameResolver::Service> services_;
 };
 
@@ -234,9 +223,9 @@ Addresses local_addresses(const std::string& host) {
 
 // Returns the absolute names that the search list makes of `host`, in Go's order. c-ares would give up at the first
 // domain whose server is broken.
-std::deque<std::string> names_to_try(const std::string& host, const ResolverSettings& settings) {
+std::vector<std::string> names_to_try(const std::string& host, const ResolverSettings& settings) {
   if (host.ends_with('.')) return {host};
-  std::deque<std::string> names;
+  std::vector<std::string> names;
   const auto add_domain = [&](std::string_view domain) {
     if (domain != ".") names.push_back(fmt::format("{}.{}{}", host, domain, domain.ends_with('.') ? "" : "."));
   };
@@ -257,68 +246,226 @@ std::string_view reason(int status) {
   return status == ARES_ETIMEOUT ? "i/o timeout" : ares_strerror(status);
 }
 
-// The state of a look-up between its queries.
-struct Search {
-  std::string host;
-  ResolverSettings settings;
-  std::deque<std::string> names;
-  size_t first_server = 0;
-  int status = ARES_SUCCESS;  // the most informative error so far
-  void (Query::*find)(const std::string& name);
-  std::function<void(const absl::Status&, const Query& last)> done;
+// Returns the question that asks for the address families in `example`.
+Question question_like(const DnsRecords& example) {
+  const auto is_v6 = [](const std::string& address) { return address.find(':') != std::string::npos; };
+  if (std::ranges::none_of(example, is_v6)) return Question::ipv4;
+  return std::ranges::all_of(example, is_v6) ? Question::ipv6 : Question::both_families;
+}
+
+// Carries out the cache's plan for `host`, one question at a time, and reports the outcome to the cache. SRV records
+// bypass the cache. Its timer keeps it alive.
+class Lookup : public std::enable_shared_from_this<Lookup> {
+ public:
+  // `kind` is both_families, services or names.
+  Lookup(asio::io_context& io, std::string host, Question kind)
+      : io_(io), timer_(io), host_(std::move(host)), kind_(kind), plan_{.names = names_to_try(host_, settings_)} {
+    if (is_cached()) plan_ = name_cache().plan(host_, std::move(plan_.names), now());
+  }
+  Lookup(const Lookup&) = delete;
+  ~Lookup() {
+    if (is_cached() && !is_finished_) name_cache().abandon(host_);
+  }
+
+  void ask_next_name() {
+    is_follow_up_ = false;
+    ask(kind_ == Question::both_families ? question_like(plan_.example) : kind_, timeout());
+  }
+  const absl::Status& status() const { return outcome_.records.status(); }
+  const std::vector<env::NameResolver::Service>& services() const { return services_; }
+
+ private:
+  bool is_cached() const { return kind_ != Question::services; }
+  size_t server_count() const { return std::max<size_t>(1, settings_.servers.size()); }
+  env::Duration timeout() const {
+    return std::chrono::seconds(settings_.timeout_seconds) * settings_.attempts * static_cast<int>(server_count());
+  }
+  // A search first asks for IPv4 only, because NXDOMAIN holds for both families (RFC 8020).
+  bool may_follow_up() const { return kind_ == Question::both_families && !plan_.is_probe && !is_follow_up_; }
+
+  void ask(Question question, env::Duration limit) {
+    question_ = question;
+    asked_at_ = now();
+    deadline_ = asked_at_ + limit;
+    servers_.clear();
+    for (size_t server = 0; server < server_count(); ++server) servers_.push_back(server);
+    transmit();
+  }
+
+  // Sends the question to the next server. A late response to an earlier transmission still counts.
+  void transmit() {
+    if (now() >= deadline_) return conclude(ARES_ETIMEOUT);
+    const NameCache::Demand demand = is_cached() ? name_cache().demand(host_, now()) : NameCache::Demand();
+    if (!demand.is_wanted) return outcome_.records.ok() ? conclude(ARES_ETIMEOUT) : cancel_question();
+    if (demand.is_failing || queries_.size() < server_count()) {
+      const size_t server = servers_.front();
+      std::ranges::rotate(servers_, servers_.begin() + 1);
+      ++outcome_.queries;
+      queries_.push_back(std::make_shared<Query>(io_, settings_, server));
+      queries_.back()->start(plan_.names[name_], question_, [weak = weak_from_this(), server](const Query& query) {
+        if (const auto self = weak.lock()) self->on_response(server, query);
+      });
+    }
+    const env::Duration delay = queries_.size() < server_count() ? kNextServerDelay : demand.retry_interval;
+    timer_.expires_after(std::min(delay, deadline_ - now()));
+    timer_.async_wait([self = shared_from_this(), wait = ++waits_](const error_code&) {
+      if (wait == self->waits_) self->transmit();
+    });
+  }
+
+  void on_response(size_t server, const Query& query) {
+    const int status = query.status();
+    if (!query.records().empty() || !query.services().empty()) {
+      outcome_.records = query.records();
+      outcome_.source = plan_.names[name_];
+      services_ = query.services();
+      return conclude(status);
+    }
+    if (status == ARES_ETIMEOUT) return;
+    // An empty response isn't final, because c-ares doesn't say whether it comes from a server that doesn't recurse.
+    std::erase(servers_, server);
+    if (servers_.empty() || status == ARES_ENOTFOUND || (is_unknown(status) && may_follow_up()))
+      return conclude(status);
+    if (queries_.size() < server_count()) transmit();
+  }
+
+  void cancel_question() {
+    ++waits_;
+    timer_.cancel();
+    for (const auto& query : std::exchange(queries_, {})) query->cancel();
+  }
+
+  void conclude(int status) {
+    cancel_question();
+    if (is_unknown(status_)) status_ = status;
+    if (may_follow_up() && status != ARES_ENOTFOUND) {
+      is_follow_up_ = true;
+      // Asking for both makes c-ares sort them by RFC 6724.
+      if (outcome_.records.ok()) return ask(Question::both_families, now() - asked_at_ + kBothFamiliesWait);
+      if (is_unknown(status)) return ask(Question::both_families, timeout());
+      return ask(Question::ipv6, status == ARES_ETIMEOUT ? kNextServerDelay : timeout());
+    }
+    if (!outcome_.records.ok()) {
+      const bool has_ipv4_failed = is_follow_up_ && question_ == Question::ipv6;
+      if (is_unknown(status) && !has_ipv4_failed) outcome_.absent.push_back(plan_.names[name_]);
+      if (++name_ < plan_.names.size()) return ask_next_name();
+      outcome_.records = absl::NotFoundError(fmt::format("lookup {}: {}", host_, reason(status_)));
+    }
+    is_finished_ = true;
+    if (is_cached()) name_cache().finish(host_, outcome_, now());
+  }
+
+  asio::io_context& io_;
+  asio::steady_timer timer_;
+  uint64_t waits_ = 0;  // identifies the current wait, because an expired timer can't be cancelled
+  const std::string host_;
+  const Question kind_;
+  const ResolverSettings settings_ = parse_resolv_conf(std::ifstream("/etc/resolv.conf"));
+  NameCache::Plan plan_;
+  NameCache::Outcome outcome_{.records = absl::NotFoundError(""), .queries = 0};
+  std::vector<env::NameResolver::Service> services_;
+  int status_ = ARES_SUCCESS;  // the most informative error so far
+  bool is_finished_ = false;
+
+  // The current question:
+  size_t name_ = 0;  // index in the plan
+  Question question_ = Question::ipv4;
+  bool is_follow_up_ = false;
+  env::Instant asked_at_, deadline_;
+  std::vector<size_t> servers_;                  // those that haven't responded, the next one first
+  std::vector<std::shared_ptr<Query>> queries_;  // shared with their own waits
 };
 
-void try_next_name(asio::io_context& io, Search search) {
-  const auto query = std::make_shared<Query>(io, search.settings, search.first_server);
-  (*query.*search.find)(search.names.front());
-  query->wait([&io, search = std::move(search)](const Query& found) mutable {
-    if (!found.addresses().empty() || !found.services().empty()) return search.done(absl::OkStatus(), found);
-    if (is_unknown(search.status)) search.status = found.status();
-    // A server that doesn't recurse gives empty responses, and c-ares doesn't distinguish these from real ones.
-    const bool is_empty = found.status() == ARES_SUCCESS || found.status() == ARES_ENODATA;
-    if (is_empty) ++search.first_server;
-    if (!is_empty || search.first_server >= search.settings.servers.size()) {
-      search.first_server = 0;
-      search.names.pop_front();
-    }
-    if (!search.names.empty()) return try_next_name(io, std::move(search));
-    search.done(absl::NotFoundError(fmt::format("lookup {}: {}", search.host, reason(search.status))), found);
+// Waits until the cache has a result, and starts a look-up when the cache asks for one. It polls, so that no thread has
+// to post to an io_context that another thread may be destroying.
+struct Waiter {
+  asio::io_context& io;
+  std::string name;
+  Question kind;
+  NameCache::Caller caller;
+  std::weak_ptr<void> owner;
+  std::function<void(const absl::StatusOr<DnsRecords>&)> done;
+  env::Backoff polls{std::chrono::milliseconds(1), std::chrono::milliseconds(50)};
+};
+
+void wait_for_cache(Waiter waiter, env::Duration delay = {}) {
+  const auto timer = std::make_shared<asio::steady_timer>(waiter.io, delay);
+  timer->async_wait([timer, waiter = std::move(waiter)](const error_code&) mutable {
+    const auto owner = waiter.owner.lock();
+    if (!owner) return;
+    const NameCache::Advice advice = name_cache().poll(waiter.name, waiter.caller, now());
+    if (advice.result) return waiter.done(*advice.result);
+    if (advice.must_look_up) std::make_shared<Lookup>(waiter.io, waiter.name, waiter.kind)->ask_next_name();
+    const env::Duration next = waiter.polls.next(now());
+    wait_for_cache(std::move(waiter), next);
   });
 }
 
-// Runs `find` for the names that the search list makes of `host`, until one has records.
-void search_dns(asio::io_context& io, const std::string& host, decltype(Search::find) find,
-                decltype(Search::done) done) {
-  const ResolverSettings settings = parse_resolv_conf(std::ifstream("/etc/resolv.conf"));
-  try_next_name(io, {.host = host,
-                     .settings = settings,
-                     .names = names_to_try(host, settings),
-                     .find = find,
-                     .done = std::move(done)});
+// Returns the absolute name that has the PTR records of `address`.
+std::string reverse_name(const asio::ip::address& address) {
+  std::string name = address.is_v4() ? "in-addr.arpa." : "ip6.arpa.";
+  if (address.is_v4())
+    for (const int byte : address.to_v4().to_bytes()) name = fmt::format("{}.{}", byte, name);
+  else
+    for (const int byte : address.to_v6().to_bytes()) name = fmt::format("{:x}.{:x}.{}", byte % 16, byte / 16, name);
+  return name;
 }
+
+// Collects the results of match_address()'s concurrent look-ups. The first match wins, and cancels the others.
+struct AddressMatch {
+  bool fits(Question kind, const DnsRecords& records) const {
+    return std::ranges::any_of(records, [&](const std::string& record) {
+      return kind == Question::names ? tls::fits_name(record, hosts) : record == address;
+    });
+  }
+  void add(bool is_match) {
+    if (!is_match && ++mismatches < questions.size()) return;
+    if (!is_match)  // the client may have moved
+      for (const auto& [name, kind] : questions) name_cache().distrust(name);
+    owner.reset();
+    done(is_match);
+  }
+
+  std::string address;
+  std::vector<std::string> hosts;
+  std::function<void(bool)> done;
+  std::map<std::string, Question> questions = {};
+  size_t mismatches = 0;
+  std::shared_ptr<void> owner = std::make_shared<bool>();  // the owner of the waiters
+};
 
 }  // namespace
 
-void look_up_addresses(asio::io_context& io, const std::string& host,
+void look_up_addresses(asio::io_context& io, const std::string& host, bool accepts_stale, std::weak_ptr<void> owner,
                        std::function<void(const absl::StatusOr<Addresses>&)> done) {
   if (Addresses addresses = local_addresses(host); !addresses.empty())
-    return asio::post(io, [addresses = std::move(addresses), done = std::move(done)] { done(addresses); });
-  search_dns(io, host, &Query::find_addresses,
-             [done = std::move(done)](const absl::Status& status, const Query& found) {
-               status.ok() ? done(found.addresses()) : done(status);
-             });
+    return asio::post(io, [addresses = std::move(addresses), owner = std::move(owner), done = std::move(done)] {
+      if (const auto alive = owner.lock()) done(addresses);
+    });
+  wait_for_cache({.io = io,
+                  .name = host,
+                  .kind = Question::both_families,
+                  .caller = {.since = now(), .accepts_stale = accepts_stale},
+                  .owner = std::move(owner),
+                  .done = [done = std::move(done)](const absl::StatusOr<DnsRecords>& records) {
+                    if (!records.ok()) return done(records.status());
+                    Addresses addresses;
+                    error_code is_name;  // if `host` is the name of a PTR record
+                    for (const std::string& record : *records)
+                      if (const auto address = asio::ip::make_address(record, is_name); !is_name)
+                        addresses.push_back(address);
+                    if (addresses.empty()) return done(absl::NotFoundError("lookup: no such host"));
+                    done(addresses);
+                  }});
 }
 
 absl::StatusOr<std::vector<env::NameResolver::Service>> wait_for_services(const std::string& name) {
   asio::io_context io;
-  absl::Status status;
-  std::vector<env::NameResolver::Service> services;
-  search_dns(io, name, &Query::find_services, [&](const absl::Status& outcome, const Query& found) {
-    status = outcome;
-    services = found.services();
-  });
+  const auto lookup = std::make_shared<Lookup>(io, name, Question::services);
+  lookup->ask_next_name();
   io.run();
-  if (!status.ok()) return status;
+  if (!lookup->status().ok()) return lookup->status();
+  std::vector<env::NameResolver::Service> services = lookup->services();
   std::ranges::stable_sort(services, {}, [](const auto& each) { return std::pair(each.priority, -each.weight); });
   return services;
 }
@@ -328,20 +475,44 @@ absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
   if (const auto literal = asio::ip::make_address(host, error); !error) return Addresses{literal};
   asio::io_context io;
   absl::StatusOr<Addresses> result;
-  look_up_addresses(io, host, [&](const absl::StatusOr<Addresses>& found) { result = found; });
+  const auto owner = std::make_shared<bool>();
+  look_up_addresses(io, host, /*accepts_stale=*/false, owner,
+                    [&](const absl::StatusOr<Addresses>& found) { result = found; });
   io.run();
   return result;
 }
 
-void look_up_names(asio::io_context& io, const asio::ip::address& address,
-                   std::function<void(const std::vector<std::string>&)> done) {
-  std::vector<std::string> names;
+void match_address(asio::io_context& io, const asio::ip::address& address, std::vector<std::string> hosts,
+                   std::function<void(bool)> done) {
+  const auto match = std::make_shared<AddressMatch>(
+      AddressMatch{.address = address.to_string(), .hosts = std::move(hosts), .done = std::move(done)});
+  DnsRecords local_names;
   for (auto& [listed, name] : parse_hosts(std::ifstream("/etc/hosts")))
-    if (listed == address) names.push_back(std::move(name));
-  if (!names.empty()) return asio::post(io, [names = std::move(names), done = std::move(done)] { done(names); });
-  const auto query = std::make_shared<Query>(io, parse_resolv_conf(std::ifstream("/etc/resolv.conf")));
-  query->find_names(address);
-  query->wait([done = std::move(done)](const Query& found) { done(found.names()); });
+    if (listed == address) local_names.push_back(std::move(name));
+  if (local_names.empty()) match->questions[reverse_name(address)] = Question::names;
+  bool is_match = match->fits(Question::names, local_names);
+  for (const std::string& host : match->hosts) {
+    if (host.starts_with("*.")) continue;
+    const Addresses local = local_addresses(host);
+    if (local.empty()) match->questions.emplace(host, Question::both_families);
+    is_match = is_match || std::ranges::count(local, address) != 0;
+  }
+  for (const auto& [name, kind] : match->questions)
+    is_match = is_match || match->fits(kind, name_cache().peek(name, now()));
+  if (is_match || match->questions.empty()) return asio::post(io, [match, is_match] { match->done(is_match); });
+  for (const auto& [name, kind] : match->questions)
+    wait_for_cache({.io = io,
+                    .name = name,
+                    .kind = kind,
+                    .caller = {.since = now()},
+                    .owner = match->owner,
+                    .done = [match, kind = kind](const absl::StatusOr<DnsRecords>& records) {
+                      match->add(records.ok() && match->fits(kind, *records));
+                    }});
 }
+
+void distrust_addresses(const std::string& host) { name_cache().distrust(host); }
+
+void confirm_addresses(const std::string& host) { name_cache().confirm(host, now()); }
 
 }  // namespace holdfast::net

@@ -18,6 +18,25 @@ std::optional<DialAddress> socket_address(DialAddress address, std::string_view 
   return address;
 }
 
+http::HttpClientOptions client_options(const TransportSettings& settings, const DialAddress& address,
+                                       size_t response_bytes_max) {
+  http::HttpClientOptions options;
+  options.address = address.name;
+  options.port = address.port;
+  options.unix_path = address.unix_path;
+  options.local_address = settings.local_address;
+  options.host = address.host;
+  options.connect_timeout = settings.dial_timeout;
+  options.write_timeout = settings.write_timeout;
+  options.max_body_bytes = response_bytes_max;
+  if (address.tls) {
+    options.tls = settings.tls;
+    if (options.tls->server_name.empty()) options.tls->server_name = address.name;
+    options.tls->protocols = tls::TlsClientOptions::Protocols::http1;
+  }
+  return options;
+}
+
 }  // namespace
 
 std::optional<DialAddress> parse_address(std::string_view text) {
@@ -50,20 +69,13 @@ void UrlPicker::unreachable(const DialAddress& address) {
 
 std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
                                               const DialAddress& address, size_t response_bytes_max) {
-  http::HttpClientOptions options;
-  options.address = address.name;
-  options.port = address.port;
-  options.unix_path = address.unix_path;
-  options.local_address = settings.local_address;
-  options.host = address.host;
-  options.connect_timeout = settings.dial_timeout;
-  options.write_timeout = settings.write_timeout;
-  options.max_body_bytes = response_bytes_max;
-  if (address.tls) {
-    options.tls = settings.tls;
-    if (options.tls->server_name.empty()) options.tls->server_name = address.name;
-    options.tls->protocols = tls::TlsClientOptions::Protocols::http1;
-  }
+  return std::make_unique<http::HttpClient>(thread, client_options(settings, address, response_bytes_max));
+}
+
+std::unique_ptr<http::HttpClient> make_raft_client(net::IoThread& thread, const TransportSettings& settings,
+                                                   const DialAddress& address) {
+  http::HttpClientOptions options = client_options(settings, address, kResponseBytesMax);
+  options.accepts_stale_address = true;
   return std::make_unique<http::HttpClient>(thread, std::move(options));
 }
 

@@ -51,8 +51,11 @@ inline constexpr size_t kResponseBytesMax = 64 * 1024;
 
 // Returns a client with one connection, which the first request opens.
 std::unique_ptr<http::HttpClient> make_client(net::IoThread& thread, const TransportSettings& settings,
-                                              const DialAddress& address,
-                                              size_t response_bytes_max = kResponseBytesMax);
+                                              const DialAddress& address, size_t response_bytes_max);
+// Like make_client(), for Raft traffic, which any other member or cluster refuses. So while DNS is down, this client
+// keeps trying the peer's last good address.
+std::unique_ptr<http::HttpClient> make_raft_client(net::IoThread& thread, const TransportSettings& settings,
+                                                   const DialAddress& address);
 
 // Destroys `client` in a task on `thread`, so it is safe to call this from one of the client's callbacks. Callbacks may
 // still run until then: they must check whether their owner has given up the client.

@@ -69,7 +69,7 @@ void Pipeline::start(const std::shared_ptr<Lane>& lane) {
   }
   if (!lane->client || lane->address != *address) {
     dispose(environment_.thread, std::move(lane->client));
-    lane->client = make_client(environment_.thread, environment_.settings, *address);
+    lane->client = make_raft_client(environment_.thread, environment_.settings, *address);
     lane->address = *address;
   }
   http::HttpClientRequest request;

@@ -200,7 +200,8 @@ void Prober::probe() {
       probe_->prober = nullptr;
       dispose(environment_.thread, std::move(probe_->client));
     }
-    probe_ = std::make_shared<Probe>(Probe{this, make_client(environment_.thread, environment_.settings, *address)});
+    probe_ = std::make_shared<Probe>(
+        Probe{this, make_client(environment_.thread, environment_.settings, *address, kResponseBytesMax)});
     client_address_ = address;
   }
   http::HttpClientRequest request;

@@ -70,7 +70,7 @@ void SnapshotUpload::Transfer::start(const DialAddress& address) {
   address_ = address;
   TransportSettings settings = environment_.settings;
   settings.write_timeout = kStallMax;
-  client_ = make_client(environment_.thread, settings, address);
+  client_ = make_raft_client(environment_.thread, settings, address);
   http::HttpClientRequest request;
   request.method = "POST";
   request.target = "/raft/snapshot";

@@ -10,6 +10,7 @@
 #include "fmt/format.h"
 #include "membership/version.h"
 #include "net/connector.h"
+#include "net/resolver.h"
 #include "peer/dialer.h"
 #include "peer/stream_codec.h"
 #include "raft/raftpb.h"
@@ -274,8 +275,8 @@ void StreamReader::dial() {
   dialled_at_ = heard_at_ = environment_.thread.now();
   const auto address = parts_.picker.pick();
   if (!address) return lost("dial", "the member has no URL that can be dialled");
-  dial_ =
-      std::make_shared<Dial>(Dial{this, *address, make_client(environment_.thread, environment_.settings, *address)});
+  dial_ = std::make_shared<Dial>(
+      Dial{this, *address, make_raft_client(environment_.thread, environment_.settings, *address)});
   http::HttpClientRequest request;
   request.target = fmt::format("{}/{}", stream_path(type_), hex_id(environment_.self.member.value));
   request.fields = introduction(environment_.self);
@@ -309,6 +310,8 @@ void StreamReader::on_head(const http::HttpResponse& head) {
   environment_.member.report_version(remote_, head.field("X-Server-Version").value_or(""),
                                      head.field(kRulesField).value_or(""));
   established_ = true;
+  backoff_.reset();
+  net::confirm_addresses(dial_->address.name);
   parts_.status.activate();
   environment_.log.info("established TCP streaming connection with remote peer",
                         {{"stream-reader-type", stream_name(type_)},
@@ -408,6 +411,7 @@ void StreamReader::lost(std::string_view action, std::string_view reason) {
                            {"error", why}});
   } else if (dial_) {
     parts_.picker.unreachable(dial_->address);
+    net::distrust_addresses(dial_->address.name);  // another member or cluster may have taken over the address
   }
   if (dial_ && dial_->sender != cluster::Incarnation::unknown)
     parts_.gate.on_closed(dial_->sender);
@@ -417,7 +421,7 @@ void StreamReader::lost(std::string_view action, std::string_view reason) {
   // EOF is an orderly end, so the peer may still be alive: the next attempt will show it.
   if (why != "EOF") parts_.status.deactivate(stream_name(type_), action, why);
   environment_.thread.cancel(redial_);
-  redial_ = environment_.thread.post_at(dialled_at_ + environment_.settings.redial_interval, [this] { dial(); });
+  redial_ = environment_.thread.post_at(dialled_at_ + backoff_.next(dialled_at_), [this] { dial(); });
 }
 
 void StreamReader::drop_dial() {

@@ -11,6 +11,7 @@
 #include <string_view>
 #include <vector>
 
+#include "env/backoff.h"
 #include "http/http.h"
 #include "http/http_client.h"
 #include "peer/dialer.h"
@@ -142,6 +143,8 @@ class StreamReader {
   bool paused_ = false;
   env::Instant dialled_at_;
   env::Instant heard_at_;
+  // The maximum is low, because an empty member listens only briefly for a running cluster (startup::AutoFinder).
+  env::Backoff backoff_{environment_.settings.redial_interval, 3 * environment_.settings.redial_interval};
   env::TimerId redial_ = 0;
   env::TimerId silence_ = 0;
 };

@@ -8,6 +8,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/mutant.h"
+#include "base/url.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 
@@ -23,6 +24,8 @@ constexpr env::Duration kTimeoutMin = std::chrono::seconds(2);
 constexpr env::Duration kReminderInterval = std::chrono::seconds(30);
 // A running member dials each of its peers several times in this time, even those that no list names.
 constexpr env::Duration kListening = std::chrono::seconds(1);
+// If this member's URL has a host name, a running member may need two more seconds to resolve it (net::NameCache).
+constexpr env::Duration kListeningByName = std::chrono::seconds(3);
 constexpr env::Duration kCallRemembered = std::chrono::seconds(10);
 constexpr env::Duration kRetryInterval = std::chrono::seconds(30);
 constexpr size_t kCallersMax = 16, kUrlBytesMax = 300, kReasonBytesMax = 4000;
@@ -310,9 +313,13 @@ void AutoFinder::conclude(const NamedStatuses& others) {
 // Two equal rounds show that there was a moment at which all were empty. The responses of one round may be of any age.
 bool AutoFinder::may_bootstrap(const cluster::ClusterOrigin& origin,
                                const std::optional<cluster::ClusterOrigin>& before) const {
+  const bool has_name = std::ranges::any_of(config_.advertise_peer_urls, [](const std::string& text) {
+    const Url url = split_url(text);
+    return url.is_http() && !is_ip_address(url.hostname()) && !is_loopback_host(url.hostname());
+  });
   const MutexLock lock(mutex_);
   return before && before->members == origin.members && callers_.empty() && wanted_.file_error().ok() &&
-         parts_.executor.now() - began_ >= kListening;
+         parts_.executor.now() - began_ >= (has_name ? kListeningByName : kListening);
 }
 
 void AutoFinder::wait(std::string reason) {

@@ -7,6 +7,7 @@ import struct
 import subprocess
 import tempfile
 import threading
+import time
 import unittest
 
 import harness
@@ -20,6 +21,7 @@ DEAD = "10.9.9.9"  # packets to it vanish
 GOOD, NOT_RECURSIVE, ONLY_TCP = "127.0.0.53", "127.0.0.54", "127.0.0.55"  # name servers
 RESOLV_CONF = tempfile.NamedTemporaryFile()
 RECORDS = {}  # lists of addresses or names, by name; None: queries get no response
+QUERIES = []  # the name in each query
 
 
 def encoded(kind, value):
@@ -37,6 +39,7 @@ def answer_to(query, server):
         labels.append(query[end + 1:end + 1 + query[end]].decode().lower())
         end += 1 + query[end]
     name, kind = ".".join(labels), int.from_bytes(query[end + 1:end + 3], "big")
+    QUERIES.append(name)
     if RECORDS.get(name, []) is None or (kind == AAAA and name.endswith(".drops-aaaa.test")):
         return b""
     found = [data for value in RECORDS.get(name, []) if (data := encoded(kind, value))]
@@ -151,6 +154,46 @@ class Names:
 
 class OnHoldfast(Names, unittest.TestCase):
     server, client = harness.HOLDFAST, harness.CTL
+
+    def test_a_member_that_is_away_costs_few_queries_and_returns_at_another_address(self):
+        set_resolver(f"nameserver {GOOD}", "search ns.svc.test svc.test test", "options ndots:5")
+        cluster = Cluster(self.server, self.server)
+        self.addCleanup(cluster.close)
+        stays, moves = cluster.members
+        urls = {member: f"http://{member.name}.ns.svc.test:{member.peer_port}" for member in cluster.members}
+
+        def start(member, address):
+            member.bootstrap = ["--initial-cluster", f"m1={urls[stays]},m2={urls[moves]}"]
+            member.start(f"--listen-peer-urls=http://{address}:{member.peer_port}", f"--initial-advertise-peer-urls={urls[member]}")
+
+        def assert_few_queries():
+            """A slow machine sends fewer. The constant allows for one walk of the search list."""
+            began = time.monotonic()
+            QUERIES.clear()
+            harness_wait(lambda: len(QUERIES) >= 2 and time.monotonic() - began > 2, 60, stays.log)
+            self.assertLess(len(QUERIES), 12 + 2 * (time.monotonic() - began), QUERIES[:20])
+
+        def streams_opened():
+            lines = pathlib.Path(stays.log_path).read_text().splitlines()
+            return sum("established TCP" in line and "stream-reader-type" in line for line in lines)
+
+        RECORDS.update({"m1.ns.svc.test": ["127.0.1.1"], "m2.ns.svc.test": ["127.0.1.2"]})
+        start(stays, "127.0.1.1")
+        start(moves, "127.0.1.2")
+        harness_wait(lambda: streams_opened() >= 2, 60, stays.log)
+        moves.kill()
+        RECORDS["m2.ns.svc.test"] = None
+        assert_few_queries()
+        before = streams_opened()
+        start(moves, "127.0.1.2")
+        harness_wait(lambda: streams_opened() >= before + 2, 60, stays.log)  # at the last good address
+        moves.kill()
+        del RECORDS["m2.ns.svc.test"]
+        assert_few_queries()
+        before = streams_opened()
+        RECORDS["m2.ns.svc.test"] = ["127.0.1.3"]
+        start(moves, "127.0.1.3")
+        harness_wait(lambda: streams_opened() >= before + 2, 60, stays.log)
 
 
 class OnEtcd(Names, unittest.TestCase):

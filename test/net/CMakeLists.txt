@@ -1,3 +1,3 @@
 holdfast_test(net_test
-  SOURCES https_proxy_test.cc io_thread_test.cc socket_poller_test.cc
+  SOURCES https_proxy_test.cc io_thread_test.cc name_cache_test.cc socket_poller_test.cc
   DEPENDS net grpc)

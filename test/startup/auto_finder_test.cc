@@ -116,6 +116,7 @@ TEST_F(AutoFinderTest, BootstrapsOnlyIfAllAreEmptyAndAgree) {
 TEST_F(AutoFinderTest, AMemberThatNoListNamesPreventsTheBootstrap) {
   config.initial_cluster = {{"a", {"http://a:1"}}};
   start();
+  run_rounds(8);  // b has yet to resolve the name
   finder->on_call_from({"http://b:1"});
   run_rounds();
   EXPECT_FALSE(origin);
