@@ -373,9 +373,8 @@ absl::Status RepositoryWriter::upload_snapshot(const ObjectInfo& object, const R
 void RepositoryWriter::finish_snapshot(const absl::Status& status) {
   parts_.health.report(Work::snapshot, status);
   if (!status.ok()) parts_.on_action_done(status);
-  snapshot_failures_ = status.ok() ? 0 : snapshot_failures_ + 1;
-  next_snapshot_ = now() + std::min(1 + snapshot_failures_ * snapshot_failures_, 2 * parts_.options.audit_intervals) *
-                               parts_.options.interval;
+  if (status.ok()) snapshot_backoff_.reset();
+  next_snapshot_ = now() + (status.ok() ? parts_.options.interval : snapshot_backoff_.next(now()));
   if (!is_beginning() && base_ && !has_skipped_audit_) return;
   if (is_beginning()) state_ = State::detached;
   next_listing_ = {};

@@ -11,6 +11,7 @@
 #include "backup/log_appender.h"
 #include "backup/ownership.h"
 #include "backup/timeline_audit.h"
+#include "env/backoff.h"
 
 namespace holdfast::backup {
 
@@ -110,7 +111,8 @@ class RepositoryWriter {
   std::optional<ObjectInfo> base_;  // the snapshot from which the head can be restored
 
   bool is_bulk_busy_ = false, has_skipped_audit_ = false;
-  int64_t snapshot_failures_ = 0;
+  env::Backoff snapshot_backoff_{2 * parts_.options.interval,
+                                 2 * parts_.options.audit_intervals* parts_.options.interval};
   env::Instant next_snapshot_;
   env::Instant audited_at_ = now() - parts_.options.audit_intervals * parts_.options.interval;
 };

@@ -8,13 +8,14 @@
 #include "client/client.h"
 #include "client/encoding.h"
 #include "client/txn.h"
+#include "env/backoff.h"
 #include "fmt/format.h"
 
 namespace holdfast::client {
 namespace {
 
-// CLI-03
-constexpr env::Duration kPauseBetweenRounds = std::chrono::milliseconds(25);
+// CLI-03: about 25 ms after jitter. It doesn't grow, because the number of attempts is limited.
+constexpr env::Duration kPauseBetweenRounds = std::chrono::milliseconds(28);
 constexpr env::Duration kSyncTimeout = std::chrono::seconds(5);
 
 constexpr const char* kApiVersion = "3.7";
@@ -256,7 +257,6 @@ AsyncClient::AsyncClient(Transport& transport, Options options)
     : transport_(transport),
       options_(std::move(options)),
       balancer_(std::make_shared<Balancer>(transport, options_.endpoints, options_.health_check_interval)),
-      random_(static_cast<uint64_t>(transport.executor().clock().unix_nanoseconds())),
       token_(options_.token),
       has_token_(!has_password()) {
   if (!options_.token.empty() && !(options_.user.empty() && options_.password.empty()))
@@ -382,8 +382,7 @@ std::shared_ptr<TransportCall> AsyncClient::unary(Request request, const CallOpt
 env::Duration AsyncClient::pause_after(size_t attempt, size_t endpoints) {
   const size_t quorum = endpoints / 2 + 1;
   if (attempt % quorum != 0) return {};
-  const int64_t tenth = kPauseBetweenRounds.count() / 10;
-  return kPauseBetweenRounds + env::Duration(random_.between(-tenth, tenth));
+  return env::jittered(kPauseBetweenRounds, executor().now());
 }
 
 bool AsyncClient::renew_token(const absl::Status& error, const std::string& token) {

@@ -13,7 +13,6 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "base/random.h"
 #include "base/task.h"
 #include "client/balancer.h"
 #include "client/encoding.h"
@@ -111,7 +110,6 @@ class AsyncClient {
   std::vector<std::shared_ptr<Balancer>> retired_;              // see release()
   env::TimerId retire_timer_ = 0;
   env::TimerId sync_timer_ = 0;
-  Random random_;
   int64_t newest_revision_ = 0;  // in any KV response
   std::string token_;
   bool has_token_;

@@ -7,7 +7,6 @@
 namespace holdfast::client {
 namespace {
 
-constexpr env::Duration kGrantPause = std::chrono::seconds(1);
 constexpr env::Duration kGrantTimeout = std::chrono::seconds(10);  // then another endpoint is tried
 constexpr env::Duration kRevokeTimeout = std::chrono::seconds(2);  // the lease expires anyway
 
@@ -16,7 +15,7 @@ constexpr env::Duration kRevokeTimeout = std::chrono::seconds(2);  // the lease 
 class AsyncSession::Renewals final : public LeaseKeeper::Listener {
  public:
   explicit Renewals(AsyncSession& session) : session_(session) {}
-  void on_renewed(const pb::LeaseKeepAliveResponse&) override {}
+  void on_renewed(const pb::LeaseKeepAliveResponse&) override { session_.backoff_.reset(); }
   void on_end(const absl::Status& status) override { session_.replace(status); }
 
  private:
@@ -47,7 +46,7 @@ void AsyncSession::grant() {
 }
 
 void AsyncSession::replace(const absl::Status& reason) {
-  close([this] { steps_.pause(kGrantPause, [this] { grant(); }); });
+  close([this] { steps_.back_off(backoff_, [this] { grant(); }); });
   callbacks_.on_loss(reason);
 }
 

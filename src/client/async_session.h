@@ -9,6 +9,7 @@
 #include "client/async_client.h"
 #include "client/lease_keeper.h"
 #include "client/steps.h"
+#include "env/backoff.h"
 
 namespace holdfast::client {
 
@@ -43,6 +44,7 @@ class AsyncSession {
   Callbacks callbacks_;
   int64_t lease_ = 0;
   uint64_t renewal_ = 0;  // the keeper's number
+  env::Backoff backoff_{std::chrono::seconds(1), std::chrono::seconds(3)};
   LeaseKeeper keeper_;
   Steps steps_;
 };

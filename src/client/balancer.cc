@@ -12,9 +12,6 @@ namespace {
 
 // If an endpoint hasn't responded after this time, the next one is tried as well.
 constexpr env::Duration kNextAttemptAfter = std::chrono::milliseconds(250);
-// Backoff after the first failure of an endpoint. It doubles with each further one.
-constexpr env::Duration kFirstPause = std::chrono::milliseconds(100);
-constexpr env::Duration kLongestPause = std::chrono::seconds(3);
 
 constexpr int64_t kServing = 1;  // grpc.health.v1.HealthCheckResponse.ServingStatus
 
@@ -40,9 +37,7 @@ class Balancer::HealthEvents final : public CallEvents {
 };
 
 Balancer::Balancer(Transport& transport, std::vector<std::string> endpoints, env::Duration health_check_interval)
-    : transport_(transport),
-      random_(static_cast<uint64_t>(transport.executor().clock().unix_nanoseconds())),
-      health_check_interval_(health_check_interval) {
+    : transport_(transport), health_check_interval_(health_check_interval) {
   if (endpoints.empty()) status_ = invalid_argument("etcdclient: no available endpoints");
   endpoints_.resize(endpoints.size());
   for (size_t i = 0; i < endpoints.size(); ++i) {
@@ -140,15 +135,14 @@ void Balancer::connect_next() {
 void Balancer::on_connected(Endpoint& endpoint, const absl::Status& status) {
   endpoint.connecting = false;
   if (status.ok()) {
-    endpoint.failures = 0;
+    endpoint.backoff.reset();
     connection_error_ = absl::OkStatus();
     serve_waiting();
     return;
   }
   connection_error_ = status;
-  const env::Duration pause = std::min(kFirstPause * (1 << std::min(endpoint.failures, 10)), kLongestPause);
-  ++endpoint.failures;
-  endpoint.retry_at = transport_.executor().now() + pause - env::Duration(random_.below(pause.count() / 4));
+  const env::Instant now = transport_.executor().now();
+  endpoint.retry_at = now + endpoint.backoff.next(now);
   if (waiting_.empty()) return;
   transport_.executor().cancel(timer_);
   connect_next();

@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "base/random.h"
 #include "base/task.h"
 #include "client/transport.h"
+#include "env/backoff.h"
 
 namespace holdfast::client {
 
@@ -46,7 +46,7 @@ class Balancer {
   struct Endpoint {
     std::unique_ptr<Channel> channel;
     bool connecting = false;
-    int failures = 0;         // since the last success
+    env::Backoff backoff{std::chrono::milliseconds(100), std::chrono::seconds(3)};
     env::Instant retry_at{};  // no attempt before
     bool healthy = true;
     std::shared_ptr<TransportCall> health_check;  // in flight; shared with the channel
@@ -66,7 +66,6 @@ class Balancer {
   absl::Status connection_error_;
   std::vector<Endpoint> endpoints_;  // never resized
   size_t next_ = 0;
-  Random random_;
   std::map<uint64_t, Ready> waiting_;  // by ticket, oldest first
   uint64_t last_ticket_ = 0;
   env::TimerId timer_ = 0;

@@ -11,8 +11,6 @@ namespace holdfast::client {
 namespace {
 
 constexpr int64_t kKeysPerLoad = 10'000;  // etcd counts all remaining keys for each page, so small pages are slow
-constexpr env::Duration kFirstReloadPause = std::chrono::milliseconds(50);  // doubles with each failure
-constexpr env::Duration kLongestReloadPause = std::chrono::seconds(2);
 
 }  // namespace
 
@@ -130,7 +128,7 @@ void PrefixFollower::follow() {
   pb::WatchCreateRequest request = watch_prefix(prefix_, revision_after(all.header().revision()));
   request.set_progress_notify(true);
   auto on_response = [this](pb::WatchResponse& response) {
-    failures_ = 0;
+    backoff_.reset();
     callbacks_.on_change(response);
   };
   steps_.watch(watcher_, std::move(request), on_response, [this](const absl::Status& status) { restart(status); });
@@ -139,8 +137,7 @@ void PrefixFollower::follow() {
 
 void PrefixFollower::restart(const absl::Status& reason) {
   pages_ = {};
-  steps_.pause(std::min(kFirstReloadPause * (1 << std::min(failures_++, 10)), kLongestReloadPause),
-               [this] { read_page(); });
+  steps_.back_off(backoff_, [this] { read_page(); });
   callbacks_.on_error(reason);
 }
 

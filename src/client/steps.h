@@ -15,6 +15,7 @@
 #include "base/task.h"
 #include "client/async_client.h"
 #include "client/watcher.h"
+#include "env/backoff.h"
 
 namespace holdfast::client {
 
@@ -47,6 +48,8 @@ class Steps {
   // Waits for the deletion of a key that existed at `revision`.
   void wait_for_delete(Watcher& watcher, const std::string& key, int64_t revision, Done done);
   void pause(env::Duration time, Task next);
+  // Pauses for the next delay of `backoff`.
+  void back_off(env::Backoff& backoff, Task next) { pause(backoff.next(client_.executor().now()), std::move(next)); }
   // Ends the current step without a callback.
   void cancel();
 
@@ -86,7 +89,7 @@ class PrefixFollower {
   const std::string prefix_;
   Callbacks callbacks_;
   pb::RangeResponse pages_;  // read so far
-  int failures_ = 0;         // since the last change
+  env::Backoff backoff_{std::chrono::milliseconds(50), std::chrono::seconds(2)};
   Watcher watcher_;
   Steps steps_;
 };

@@ -12,8 +12,6 @@
 namespace holdfast::client {
 namespace {
 
-constexpr env::Duration kFirstPauseAfterBreak = std::chrono::milliseconds(1);
-constexpr env::Duration kLongestPauseAfterBreak = std::chrono::milliseconds(100);
 constexpr int kMostLogins = 3;  // in a row, without a response between them
 
 // True if a new stream may repair this error (etcd client/v3 isHaltErr). CANCELLED comes from proxies that close a
@@ -162,7 +160,8 @@ void Watcher::on_message(std::string_view bytes) {
     return on_stream_end(absl::InternalError("the response can't be parsed"));
   }
   if (response.created()) return on_created(std::move(response));
-  breaks_ = logins_ = 0;
+  backoff_.reset();
+  logins_ = 0;
   if (response.watch_id() == -1) return on_progress(response);
   // A watch that was removed or paused may still have responses on their way.
   const auto found = by_server_id_.find(response.watch_id());
@@ -186,7 +185,8 @@ void Watcher::on_created(pb::WatchResponse response) {
     }
     return create_next();
   }
-  breaks_ = logins_ = 0;
+  backoff_.reset();
+  logins_ = 0;
   if (found == watches_.end() || found->second.paused) {
     send_cancel(response.watch_id());
     return create_next();
@@ -266,7 +266,7 @@ void Watcher::restart_stream() {
     watch.fragments.Clear();
     if (std::exchange(watch.server_id, -1) >= 0) to_create_.push_back(number);
   }
-  const env::Duration pause = std::min(kFirstPauseAfterBreak * (1 << std::min(breaks_++, 10)), kLongestPauseAfterBreak);
+  const env::Duration pause = backoff_.next(client_.executor().now());
   client_.executor().cancel(timer_);
   timer_ = client_.executor().post_after(pause, [this] {
     timer_ = 0;

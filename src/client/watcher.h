@@ -13,6 +13,7 @@
 #include "absl/status/status.h"
 #include "client/async_client.h"
 #include "client/options.h"
+#include "env/backoff.h"
 #include "rpc.pb.h"
 
 namespace holdfast::client {
@@ -83,9 +84,9 @@ class Watcher {
   std::deque<uint64_t> to_create_;
   uint64_t creating_ = 0;                  // the watch whose `created` response is awaited; 0: none
   std::shared_ptr<TransportCall> stream_;  // shared with the client
-  int breaks_ = 0;                         // since the last response
-  int logins_ = 0;                         // after refused tokens, since the last response
-  env::TimerId timer_ = 0;                 // of the next attempt
+  env::Backoff backoff_{std::chrono::milliseconds(1), std::chrono::milliseconds(100)};
+  int logins_ = 0;          // after refused tokens, since the last response
+  env::TimerId timer_ = 0;  // of the next attempt
 };
 
 // Returns why the server ended a watch.

@@ -108,14 +108,11 @@ void SnapshotAdmission::admit(env::FileSystem& files, SnapshotDownload& download
 }
 
 void SnapshotAdmission::on_result(const SnapshotDownload& download, const absl::Status& result, env::Instant now) {
-  // Only another transfer shows whether etcd's database has become smaller.
-  constexpr env::Duration kBackoffMin = std::chrono::seconds(5), kBackoffMax = std::chrono::minutes(5);
   const MutexLock lock(mutex_);
   if (result.ok()) last_ = {};
   if (!absl::IsResourceExhausted(result) || !download.available_bytes) return;
-  const env::Duration backoff =
-      download.sender == last_.sender ? std::clamp(2 * last_.backoff, kBackoffMin, kBackoffMax) : kBackoffMin;
-  last_ = {download.sender, download.announced_bytes, *download.available_bytes, backoff, now + backoff};
+  if (download.sender != last_.sender) backoff_.reset();
+  last_ = {download.sender, download.announced_bytes, *download.available_bytes, now + backoff_.next(now)};
 }
 
 namespace {

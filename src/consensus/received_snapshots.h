@@ -13,6 +13,7 @@
 #include "absl/status/status.h"
 #include "base/mutex.h"
 #include "base/types.h"
+#include "env/backoff.h"
 #include "env/executor.h"
 #include "env/file_system.h"
 #include "raft/raftpb.h"
@@ -64,11 +65,12 @@ class SnapshotAdmission {
     std::string sender;
     uint64_t announced_bytes = 0;
     uint64_t available_bytes = 0;
-    env::Duration backoff{};
     env::Instant retry_at;
   };
   Mutex mutex_;
   Failure last_ ABSL_GUARDED_BY(mutex_);
+  // Only another transfer shows whether etcd's database has become smaller.
+  env::Backoff backoff_ ABSL_GUARDED_BY(mutex_){std::chrono::seconds(5), std::chrono::minutes(5)};
 };
 
 // Checks a received, fsynced file and the free space for its import, and renames it durably to {index:016x}.snap.db. If

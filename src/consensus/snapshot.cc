@@ -233,8 +233,8 @@ void SnapshotSender::request(raft::Message message) {
 void SnapshotSender::send(raft::Message message) {
   if (stopped_) return;
   const MemberId to = message.to;
-  if (const auto backoff = backoffs_.find(to);
-      backoff != backoffs_.end() && parts_.apply.now() < backoff->second.retry_at) {
+  if (const auto refusal = refusals_.find(to);
+      refusal != refusals_.end() && parts_.apply.now() < refusal->second.retry_at) {
     // Raft repeats its request at the first heartbeat after the failure.
     parts_.apply.post_after(std::chrono::seconds(1), [this, to] {
       if (!stopped_) fail(to);
@@ -266,15 +266,13 @@ void SnapshotSender::fail(MemberId to) {
 
 void SnapshotSender::on_refused(MemberId follower) {
   parts_.apply.post([this, follower] {
-    // Each attempt scans the database, but a follower that has space again shouldn't wait long.
-    constexpr env::Duration kDelayMin = std::chrono::seconds(1), kDelayMax = std::chrono::seconds(30);
     const env::Instant now = parts_.apply.now();
-    std::erase_if(backoffs_, [&](const auto& each) { return each.second.retry_at + 2 * kDelayMax < now; });
-    Backoff& backoff = backoffs_[follower];
-    backoff.delay = std::clamp(2 * backoff.delay, kDelayMin, kDelayMax);
-    backoff.retry_at = now + backoff.delay;
+    std::erase_if(refusals_, [&](const auto& each) { return each.second.retry_at + 2 * kRetryDelayMax < now; });
+    Refusal& refusal = refusals_[follower];
+    const auto delay = std::chrono::floor<std::chrono::milliseconds>(refusal.backoff.next(now));
+    refusal.retry_at = now + delay;
     parts_.log.warn("a follower has no disk space for a snapshot; free some space on it",
-                    {{"to", follower}, {"retry-in", go_duration(backoff.delay)}});
+                    {{"to", follower}, {"retry-in", go_duration(delay)}});
   });
 }
 

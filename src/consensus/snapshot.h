@@ -36,6 +36,7 @@
 #include "base/types.h"
 #include "consensus/listeners.h"
 #include "consensus/peers.h"
+#include "env/backoff.h"
 #include "env/executor.h"
 #include "env/file_system.h"
 #include "env/metrics.h"
@@ -184,8 +185,10 @@ class SnapshotSender : public SnapshotSink {
   void stop() { stopped_ = true; }
 
  private:
-  struct Backoff {
-    env::Duration delay{};
+  // Each attempt scans the database, but a follower that has space again shouldn't wait long.
+  static constexpr env::Duration kRetryDelayMax = std::chrono::seconds(30);
+  struct Refusal {
+    env::Backoff backoff{std::chrono::seconds(1), kRetryDelayMax};
     env::Instant retry_at;
   };
   void send(raft::Message message);
@@ -194,7 +197,7 @@ class SnapshotSender : public SnapshotSink {
   Parts parts_;
   bool stopped_ = false;
   size_t under_way_ = 0;
-  std::map<MemberId, Backoff> backoffs_;
+  std::map<MemberId, Refusal> refusals_;
 };
 
 // SnapshotInstaller replaces the member's state with a received snapshot, while the old state still serves reads (etcd

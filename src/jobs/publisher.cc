@@ -4,6 +4,7 @@
 
 #include "apply/serialize.h"
 #include "base/errors.h"
+#include "env/backoff.h"
 #include "membership.pb.h"
 
 namespace holdfast::jobs {
@@ -40,7 +41,7 @@ void Publisher::on_result(const absl::Status& status) {
   if (status.ok()) return finish();
   parts_.log.warn("failed to publish local member to cluster through raft",
                   {{"local-member-id", attributes_.member}, {"error", message(status)}});
-  parts_.executor.post_after(kRetryPause, [this] { publish(); });
+  parts_.executor.post_after(env::jittered(kRetryPause, parts_.executor.now()), [this] { publish(); });
 }
 
 void Publisher::on_installed(Index) {

@@ -76,6 +76,7 @@ struct GrpcProxy::Services {
   KeepAliveProxy keep_alives;
   StatusPages pages;
   client::Steps recovery, sync;
+  env::Backoff recovery_backoff{std::chrono::milliseconds(250), std::chrono::seconds(1)};
   std::optional<client::Registration> registration;
   std::optional<client::Resolver> proxies;
 };
@@ -125,8 +126,8 @@ void GrpcProxy::recover_ordering(std::function<void(const absl::Status&)> ready)
   services_->recovery.call(request, [this, ready = std::move(ready)](const absl::Status& status, pb::RangeResponse&) {
     if (needs_user(status)) log_.warn("authentication is on; reads are only ordered from the first response on");
     if (status.ok() || needs_user(status)) return ready(absl::OkStatus());
-    log_.warn("ordering recovery failed, retrying in 1s", {{"error", message(status)}});
-    services_->recovery.pause(std::chrono::seconds(1), [this, ready] { recover_ordering(ready); });
+    log_.warn("ordering recovery failed, retrying", {{"error", message(status)}});
+    services_->recovery.back_off(services_->recovery_backoff, [this, ready] { recover_ordering(ready); });
   });
 }
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "base/errors.h"
+#include "env/backoff.h"
 #include "rpc/replies.h"
 
 namespace holdfast::proxy {
@@ -19,7 +20,6 @@ constexpr size_t kRenewalBytes = 128;  // about what each of them occupies
 constexpr env::Duration kResponseInterval = std::chrono::milliseconds(50);
 // Another member is tried if one doesn't respond for this long. An election usually takes less.
 constexpr env::Duration kRenewalTimeout = std::chrono::seconds(3);
-constexpr env::Duration kPauseAfterBreak = std::chrono::milliseconds(50);
 
 }  // namespace
 
@@ -131,6 +131,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
     const auto asked = std::find(unanswered_.begin(), unanswered_.end(), response.id());
     if (asked == unanswered_.end()) return;
     unanswered_.erase(asked);
+    backoff_.reset();
     responses_[response.id()] = message;
     if (unanswered_.empty()) return end_round({});
     set_timer(kRenewalTimeout, &Renewer::repeat_round);
@@ -157,7 +158,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
     if (stream_) std::exchange(stream_, nullptr)->cancel();
     unanswered_.clear();
     waiting_.insert(in_round_.begin(), in_round_.end());
-    end_round(kPauseAfterBreak);
+    end_round(backoff_.next(executor().now()));
   }
 
   void end_round(env::Duration pause) {
@@ -173,6 +174,7 @@ class KeepAliveProxy::Renewer final : public client::CallEvents, public std::ena
   std::deque<int64_t> unanswered_;            // in the order of sending
   std::map<int64_t, std::string> responses_;  // of this round, by lease
   env::Instant next_responses_;
+  env::Backoff backoff_{std::chrono::milliseconds(50), std::chrono::milliseconds(200)};  // after a broken stream
   env::TimerId timer_ = 0;  // 0 only if no round is running or due
 };
 

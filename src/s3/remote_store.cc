@@ -15,7 +15,7 @@ namespace holdfast::s3 {
 namespace {
 
 constexpr int kAttempts = 6;
-constexpr env::Duration kFirstPause = std::chrono::milliseconds(100), kRequestTimeout = std::chrono::seconds(10);
+constexpr env::Duration kRequestTimeout = std::chrono::seconds(10);
 // An upload has at most 10,000 parts. Some stores want equal ones, so they only grow beyond 40 to 130 GB.
 constexpr size_t kEqualParts = 8000, kLatePartBytes = 256 << 20;
 constexpr size_t kPagesMax = 10'000;  // in case a server paginates forever
@@ -134,17 +134,13 @@ absl::StatusOr<XmlTexts> RemoteStore::call_for(const Request& request, const std
   return inner;
 }
 
-void RemoteStore::back_off(int failures) {
-  const env::Duration pause = kFirstPause * (1 << (std::min(failures, kAttempts) - 1));
-  http_.wait(pause / 2 + env::Duration(parts_.random.next() % static_cast<uint64_t>(pause.count())));
-}
-
 absl::StatusOr<http::HttpResponse> RemoteStore::call(const Request& request) {
   const int attempts_max = retries_ ? kAttempts : 1;
+  env::Backoff backoff = kBackoff;
   for (int attempts = 1;; ++attempts) {
     absl::StatusOr<http::HttpResponse> response = attempt(request);
     if (!absl::IsUnavailable(response.status()) || attempts == attempts_max) return response;
-    back_off(attempts);
+    back_off(backoff);
   }
 }
 

@@ -8,6 +8,7 @@
 #include <span>
 
 #include "absl/functional/function_ref.h"
+#include "env/backoff.h"
 #include "s3/s3_store.h"
 
 namespace holdfast::s3 {
@@ -23,8 +24,9 @@ class RemoteStore : public backup::ObjectStore {
   virtual std::unique_ptr<RemoteStore> clone() const = 0;
   void disable_retries() { retries_ = false; }
   bool has_responded() const { return has_responded_; }
-  // Sleeps before a retry, longer with each failure, or until cancel() is called.
-  void back_off(int failures);
+  static constexpr env::Backoff kBackoff{std::chrono::milliseconds(120), std::chrono::seconds(4)};
+  // Sleeps for the next delay of `backoff`, or until cancel() is called.
+  void back_off(env::Backoff& backoff) { http_.wait(backoff.next(parts_.clock.now())); }
   void disconnect() { http_.disconnect(); }
 
  protected:

@@ -154,12 +154,12 @@ class PrefetchingStore final : public ReadOnlyStore {
   template <class Result>
   absl::StatusOr<Result> with_retries(absl::FunctionRef<absl::StatusOr<Result>()> attempt) {
     const env::Instant began = clock_.now();
-    for (int failures = 1;; ++failures) {
+    for (env::Backoff backoff = RemoteStore::kBackoff;;) {
       absl::StatusOr<Result> result = attempt();
       const env::Duration patience = store_->has_responded() ? kOutageMax : kFirstResponseWait;
       if (!absl::IsUnavailable(result.status()) || clock_.now() - began >= patience) return result;
       if (on_retry_) RETURN_IF_ERROR(on_retry_(std::string(message(result.status()))));
-      store_->back_off(failures);
+      store_->back_off(backoff);
     }
   }
 

@@ -14,6 +14,7 @@
 #include "base/errors.h"
 #include "base/task.h"
 #include "consensus/member_info.h"
+#include "env/backoff.h"
 #include "env/executor.h"
 #include "limits/requester.h"
 #include "membership/cluster.h"
@@ -52,11 +53,11 @@ struct LeaderCall {
     LeaderCall call;
     Done done;
     size_t next_url = 0;
+    // Before the leader's URLs are tried again; etcd has none. The maximum is low, because a lease may be expiring.
+    env::Backoff backoff{std::chrono::milliseconds(50), std::chrono::milliseconds(200)};
   };
   using RunningRef = std::shared_ptr<Running>;  // shared by the consecutive steps
 
-  // The pause before the leader's URLs are tried again; etcd has none.
-  static constexpr env::Duration kPause = std::chrono::milliseconds(50);
   static constexpr env::Duration kLeaderPollMax = std::chrono::seconds(1);
 
   static void next(const RunningRef& running) {
@@ -73,12 +74,12 @@ struct LeaderCall {
     if (!leader) return again_after(std::min({call.election_timeout, kLeaderPollMax, call.deadline - now}));
     if (leader->peer_urls.empty()) return running->done(error(EtcdError::no_leader));
     if (leader->id == call.member.member_id()) {
-      if (!call.serve_here(running->done)) again_after(kPause);
+      if (!call.serve_here(running->done)) again_after(running->backoff.next(now));
       return;
     }
     if (running->next_url >= leader->peer_urls.size()) {
       running->next_url = 0;
-      return again_after(kPause);
+      return again_after(running->backoff.next(now));
     }
     if (call.check)
       if (absl::Status status = call.check(); !status.ok()) return running->done(std::move(status));

@@ -10,6 +10,7 @@
 #include "base/mutant.h"
 #include "base/url.h"
 #include "datadir/member_identity.h"
+#include "env/backoff.h"
 #include "fmt/format.h"
 
 namespace holdfast::startup {
@@ -339,7 +340,7 @@ void AutoFinder::wait(std::string reason) {
       parts_.log.write(level, "waiting for a cluster", {{"reason", reason}}, __FILE__, __LINE__);
     next_warning_ = now + kReminderInterval;
   }
-  parts_.executor.post_after(kRoundPause, [this] { query(); });
+  parts_.executor.post_after(env::jittered(kRoundPause, now), [this] { query(); });
 }
 
 void AutoFinder::finish(cluster::ClusterOrigin origin) {

@@ -6,6 +6,7 @@
 
 #include "base/errors.h"
 #include "base/url.h"
+#include "env/backoff.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "membership/initial_cluster.h"
@@ -189,7 +190,7 @@ void ClusterFinder::compare_urls(std::vector<std::string> a, std::vector<std::st
   if (status.code() != absl::StatusCode::kUnavailable || parts_.executor.now() + kResolveRetry > deadline)
     return next(std::move(status));
   parts_.log.warn("failed to resolve URL Host", {{"error", message(status)}});
-  parts_.executor.post_after(kResolveRetry,
+  parts_.executor.post_after(env::jittered(kResolveRetry, parts_.executor.now()),
                              [this, a = std::move(a), b = std::move(b), deadline, next = std::move(next)]() mutable {
                                compare_urls(std::move(a), std::move(b), deadline, std::move(next));
                              });

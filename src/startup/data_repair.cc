@@ -21,7 +21,6 @@ namespace {
 
 using Kind = cluster::RepairRequest::Kind;
 
-constexpr env::Duration kRoundPauseMin = std::chrono::milliseconds(250), kRoundPauseMax = std::chrono::seconds(3);
 constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
@@ -83,6 +82,7 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   CHECK(!done_ && can_try(error));
   error_ = std::move(error);
   done_ = std::move(done);
+  backoff_.reset();
   began_ = next_warning_ = parts_.executor.now();
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
   if (!local.ok()) {
@@ -148,8 +148,7 @@ void DataRepair::end_round(const std::string& obstacle) {
                         : survey_.old_urls != 0 ? "Holdfast 0.1.0 can't send its log; upgrade those members"
                                                 : message(survey_.error)}});
   }
-  parts_.executor.post_after(std::clamp((parts_.executor.now() - began_) / 10, kRoundPauseMin, kRoundPauseMax),
-                             [this] { begin_round(); });
+  parts_.executor.post_after(backoff_.next(parts_.executor.now()), [this] { begin_round(); });
 }
 
 void DataRepair::give_up(std::string_view reason) {

@@ -10,6 +10,7 @@
 
 #include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
+#include "env/backoff.h"
 #include "startup/database_fetcher.h"
 
 namespace holdfast::startup {
@@ -81,6 +82,7 @@ class DataRepair {
   UniqueFunction<void(absl::Status)> done_;
   bool is_for_log_ = false;
   env::Instant began_, next_warning_, next_download_, next_rebuild_;
+  env::Backoff backoff_{std::chrono::milliseconds(250), std::chrono::seconds(1)};  // between rounds
   size_t downloads_ = 0;
   std::vector<raft::Snapshot> bases_;  // committed states at which a recovered log may begin, ascending
   std::unique_ptr<backend::OfflineRebuild> rebuild_;

@@ -115,8 +115,6 @@ absl::StatusOr<std::string> initial_cluster_from_dns(env::NameResolver& names, L
 namespace {
 
 constexpr std::string_view kRegistry = "/_etcd/registry";
-// The pause between retries doubles up to this many times, to 256 s (OPS-03).
-constexpr int kDoublingsMax = 8;
 
 // Like Go's path.Join, so that all members derive the same keys from a token with slashes.
 std::string join_path(std::string_view base, std::string_view tail) {
@@ -187,9 +185,8 @@ void V3Discovery::warn(std::string_view text, const std::string& key, const absl
 }
 
 void V3Discovery::retry(std::string_view step, Next again) {
-  retries_ = std::min(retries_ + 1, kDoublingsMax);
-  const env::Duration pause = std::chrono::seconds(1) * (1 << retries_);
-  log_.warn("retry connecting to discovery service", {{"reason", step}, {"backoff-seconds", int64_t{1} << retries_}});
+  const env::Duration pause = backoff_.next(executor_->now());
+  log_.warn("retry connecting to discovery service", {{"reason", step}, {"backoff-seconds", env::in_seconds(pause)}});
   executor_->post_after(pause, std::move(again));
 }
 
@@ -217,7 +214,7 @@ void V3Discovery::query_members(Next next) {
           return retry("cluster status check",
                        [this, next = std::move(next)]() mutable { check_cluster(std::move(next)); });
         }
-        retries_ = 0;
+        backoff_.reset();
         members_.clear();
         revision_ = response->revision;
         for (const DiscoveryStore::Pair& pair : response->pairs) add(pair);
@@ -254,7 +251,7 @@ void V3Discovery::register_self(Next next) {
       return retry("register member itself",
                    [this, next = std::move(next)]() mutable { register_self(std::move(next)); });
     }
-    retries_ = 0;
+    backoff_.reset();
     log_.info("register member itself successfully", {{"memberKey", member_key()}, {"memberInfo", own_urls_}});
     next();
   });
@@ -273,7 +270,7 @@ void V3Discovery::watch_members() {
   store_.watch(
       members_prefix_, std::min(revision_, INT64_MAX - 1) + 1,
       [this](std::vector<DiscoveryStore::Pair> pairs) {
-        retries_ = 0;
+        backoff_.reset();
         for (const DiscoveryStore::Pair& pair : pairs) add(pair);
         if (!complete()) return;
         store_.stop_watching();

@@ -10,6 +10,7 @@
 #include "absl/status/statusor.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "env/backoff.h"
 #include "env/executor.h"
 #include "env/process.h"
 #include "startup/cluster_finder.h"
@@ -104,7 +105,7 @@ class V3Discovery final : public Discovery {
   size_t size_ = 0;
   std::vector<Registered> members_;  // by create revision
   int64_t revision_ = 0;             // members_ is complete up to this revision
-  int retries_ = 0;                  // in a row
+  env::Backoff backoff_{std::chrono::seconds(2), std::chrono::seconds(256)};  // OPS-03
 };
 
 }  // namespace holdfast::startup

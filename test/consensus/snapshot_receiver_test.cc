@@ -130,7 +130,8 @@ TEST_F(ReceivedDatabase, IsRefusedEarlyIfItWillNotFit) {
   std::vector<int> admitted;
   for (int second = 0; second < 40; ++second)
     if (attempt(second)) admitted.push_back(second);
-  EXPECT_EQ(admitted, (std::vector{0, 5, 15, 35}));
+  ASSERT_EQ(admitted.size(), 4);  // after 0, 5, 15 and 35 s, less the jitter
+  EXPECT_GE(admitted.back(), 27);
   disk.set_faults({.capacity_bytes = 2 << 20});
   EXPECT_TRUE(attempt(40, 2000)) << "more space";
   EXPECT_FALSE(attempt(40, 2000));

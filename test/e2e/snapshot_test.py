@@ -63,7 +63,7 @@ class CatchUp(unittest.TestCase):
         load(others[0], 500)
         late.start()
         late.wait_until_said("the snapshot needs at least")
-        harness_wait(lambda: any(m.has_said('"retry-in":"4s"') for m in others), 60, cluster.leader(others).log)
+        harness_wait(lambda: any(m.has_said('"retry-in":"3') for m in others), 60, cluster.leader(others).log)
         subprocess.run(["mount", "-o", "remount,size=400m", snap], check=True)
         late.wait_ready(90)
         cluster.assert_equal_hashes(self)

@@ -87,7 +87,7 @@ struct V3DiscoveryTest : ::testing::Test {
     store.write("/_etcd/registry/token/members/" + id, urls);
     executor.run();
   }
-  void pass(seconds time) {
+  void pass(env::Duration time) {
     clock.advance(time);
     executor.run();
   }
@@ -165,10 +165,10 @@ TEST_F(V3DiscoveryTest, RetriesWithExponentialBackoff) {
   EXPECT_EQ(respond(), "waits");
   for (const int pause : {2, 4, 8, 16, 32, 64, 128, 256, 256, 256}) {
     const int left = store.failures;
-    pass(seconds(pause - 1));
+    pass(std::chrono::milliseconds(749 * pause));  // the jitter is at most a quarter
     EXPECT_EQ(store.failures, left) << "before " << pause << " s";
     EXPECT_EQ(respond(), "waits");
-    pass(seconds(1));
+    pass(std::chrono::milliseconds(251 * pause));
   }
   EXPECT_EQ(respond(), "one=http://one:2380");
 }
