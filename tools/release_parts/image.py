@@ -36,7 +36,7 @@ def layer_of(build):
         layer.add(f"/etc/{name}", text.encode())
     layer.add("/tmp", mode=0o1777)
     layer.add("/var/etcd", mode=0o755)
-    layer.add("/var/lib/etcd", mode=0o700)
+    layer.add("/var/lib/etcd", mode=0o1777)  # for any user ID; a new volume inherits the mode, and the data directory is private
     return layer.tar()
 
 
@@ -53,7 +53,6 @@ def configuration(architecture, version, revision, created, layer_digest):
             "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
             "Labels": {f"org.opencontainers.image.{name}": value for name, value in labels.items() if value},
             "StopSignal": "SIGTERM",
-            "Volumes": {"/var/lib/etcd": {}},
             "WorkingDir": "/var/lib/etcd/",
         },
         "rootfs": {"type": "layers", "diff_ids": [layer_digest]},
