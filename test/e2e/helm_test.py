@@ -75,7 +75,7 @@ class Templates(unittest.TestCase):
             self.assertNotEqual(self.render(*values).returncode, 0, values)
 
     def test_unknown_and_unsafe_values_are_refused(self):
-        for value in ("disasterRecovery=1", "persistence.existingClaim=old", "backup.uri=s3://b/p", "auth.peer.secureTranport=true",
+        for value in ("disasterRecovery=1", "persistence.claim=old", "backup.uri=s3://b/p", "auth.peer.secureTranport=true",
                       "auth.peer.allowInsecure=no", "replicaCount=-1", "podAntiAffinityPreset=Hard", "containerSecurityContext.privileged=true"):
             self.assertRegex(self.render(value).stderr, "(?s)schema.*" + value.split("=")[0].split(".")[-1])
         for value in ("networkPolicy.extraIngress[0].from[0].ipBlock.cidr=::/0", "networkPolicy.extraIngress[0].ports[0].protocol=TCP",

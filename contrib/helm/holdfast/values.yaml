@@ -1,5 +1,7 @@
 # The names are those of Bitnami's etcd chart where they mean the same. docs/helm.md explains how to use them.
-# values.schema.json rejects any other name.
+# bitnami.yaml lists Bitnami's other values and their replacements. values.schema.json rejects all other names.
+# Of `global`, the chart reads imageRegistry, imagePullSecrets, storageClass, defaultStorageClass and
+# compatibility.openshift.adaptSecurityContext (auto, force or disabled).
 
 # Number of pods. 0 stops the cluster and keeps its members.
 replicaCount: 3
@@ -18,6 +20,17 @@ nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 commonLabels: {}
+commonAnnotations: {}
+componentLabel: member  # part of the StatefulSet's selector, which is immutable; see docs/from-bitnami.md
+extraDeploy: []  # additional objects, which may contain Helm templates
+
+serviceAccount:
+  # create: true  # the default if name, annotations or labels is set; false uses an existing account
+  name: ""
+  annotations: {}
+  labels: {}
+  automountServiceAccountToken: false
+automountServiceAccountToken: false  # only sidecars could need the token
 
 auth:
   rbac:
@@ -26,6 +39,14 @@ auth:
     rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
     existingSecret: ""
     existingSecretPasswordKey: etcd-root-password
+  token:
+    enabled: true  # false means simple tokens
+    type: ""  # simple (the default) or jwt, which the following values configure
+    privateKey:
+      filename: jwt-token.pem
+      existingSecret: ""  # without it, the chart generates an RSA key
+    signMethod: RS256
+    ttl: 10m
   # secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
   client:
     secureTransport: false
@@ -60,10 +81,15 @@ autoCompactionMode: periodic
 autoCompactionRetention: 1h
 initialClusterToken: ""  # namespace and name of the release
 logLevel: info
+maxClusterVersion: ""  # such as "3.6": allows a rollback to that etcd release
 # Any other flag, such as [{name: ETCD_QUOTA_BACKEND_BYTES, value: "4000000000"}].
 extraEnvVars: []
+extraEnvVarsCM: ""
+extraEnvVarsSecret: ""
 extraVolumes: []
 extraVolumeMounts: []
+initContainers: []
+sidecars: []
 
 # The rules of docs/quotas.md, a line each. A change restarts no pod.
 prefixQuotas: ""
@@ -87,6 +113,11 @@ persistence:
   storageClass: ""  # "-" means none
   accessModes: [ReadWriteOnce]
   size: 8Gi
+  annotations: {}
+  labels: {}
+  selector: {}
+  existingClaim: ""  # for a single member; see "Existing claims" in docs/helm.md
+  dataDirectory: data  # the directory in existingClaim that contains `member`
   peerScheme: ""  # http or https: the peer URLs in claims that exist before `helm install`; set it only if the chart asks
 
 resources:
@@ -118,6 +149,11 @@ nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
 priorityClassName: ""
+schedulerName: ""
+runtimeClassName: ""
+hostAliases: []
+shareProcessNamespace: false
+updateStrategy: {}
 podLabels: {}
 podAnnotations: {}
 
@@ -130,12 +166,31 @@ service:
   type: ClusterIP
   ports: {client: 2379}
   annotations: {}
+  headless: {annotations: {}}
+  clusterIP: ""
+  externalIPs: []
+  extraPorts: []
+  sessionAffinity: ""
+  sessionAffinityConfig: {}
+  # For the types NodePort and LoadBalancer.
+  nodePorts: {client: ""}
+  externalTrafficPolicy: ""
+  loadBalancerIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
   # The pods listen on IPv4 and IPv6. These two are only needed to choose in a dual-stack cluster.
   ipFamilyPolicy: ""
   ipFamilies: []
 
 metrics:
   # Port 2381 always has /metrics and the probes, without TLS and authentication.
+  enabled: false  # adds the prometheus.io annotations to the pods
+  prometheusRule:
+    enabled: false  # installs the rules of alerts.yaml
+    namespace: ""
+    additionalLabels: {}
+    selector: ""  # label matchers for the members' metrics, such as job="etcd"; the default uses `namespace` and `pod`
+    rules: []  # additional rules, which may contain Helm templates
   serviceMonitor:
     enabled: false
     interval: 30s

@@ -17,7 +17,15 @@
 {{- define "holdfast.selector" -}}
 app.kubernetes.io/name: {{ include "holdfast.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/component: member
+{{- with .Values.componentLabel }}
+app.kubernetes.io/component: {{ . }}
+{{- end }}
+{{- end }}
+
+{{/* For Services and the NetworkPolicy. Under another chart's name it omits the component, so that it still selects that chart's
+     pods if Kubernetes rejects the StatefulSet. */}}
+{{- define "holdfast.networkSelector" -}}
+{{ omit (include "holdfast.selector" . | fromYaml) (eq (include "holdfast.name" .) "holdfast" | ternary "" "app.kubernetes.io/component") | toJson }}
 {{- end }}
 
 {{- define "holdfast.labels" -}}
@@ -28,9 +36,16 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
+{{/* Takes (list $ MAP). Returns an object's labels and annotations, including the map's `labels` and `annotations`. */}}
+{{- define "holdfast.metadata" -}}
+{{- $labels := merge dict ((last .).labels | default dict) (include "holdfast.labels" (first .) | fromYaml) -}}
+{{- $annotations := merge dict ((last .).annotations | default dict) ((first .).Values.commonAnnotations | default dict) -}}
+{{ include "holdfast.fields" (dict "labels" $labels "annotations" $annotations) | indent 2 }}
+{{- end }}
+
 {{- define "holdfast.image" -}}
 {{- with .Values.image -}}
-{{ with .registry }}{{ . }}/{{ end }}{{ .repository }}
+{{ with ($.Values.global).imageRegistry | default .registry }}{{ . }}/{{ end }}{{ .repository }}
 {{- if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}
 {{- end }}
 {{- end }}
@@ -55,14 +70,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if ne (len $sources) ($tls.secureTransport | ternary 1 0) -}}
 {{- fail (printf "auth.%s.secureTransport and exactly one of existingSecret, issuerRef and useAutoTLS must be set together" $kind) -}}
 {{- end -}}
-{{- if and $tls.enableAuthentication (not $issued) (not (and $tls.existingSecret $tls.caFilename)) -}}
-{{- fail (printf "auth.%s.enableAuthentication needs issuerRef, or existingSecret and caFilename" $kind) -}}
+{{- if and $tls.enableAuthentication (not $issued) (not $tls.existingSecret) -}}
+{{- fail (printf "auth.%s.enableAuthentication needs issuerRef or existingSecret" $kind) -}}
 {{- end -}}
 {{- if or $issued $tls.existingSecret }}
 secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) }}
 cert: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certFilename "tls.crt" }}
 key: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certKeyFilename "tls.key" }}
-{{- with empty $issued | ternary $tls.caFilename "ca.crt" }}
+{{- with empty $issued | ternary (or $tls.caFilename (and $tls.enableAuthentication "ca.crt")) "ca.crt" }}
 ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{- end }}
 {{- end }}
@@ -79,11 +94,33 @@ ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{ .Values.auth.rbac.existingSecret | default (include "holdfast.fullname" .) }}
 {{- end }}
 
-{{- define "holdfast.ipFamilies" -}}
-{{- with .Values.service.ipFamilyPolicy }}
-ipFamilyPolicy: {{ . }}
+{{- define "holdfast.passwordKey" -}}
+{{ .Values.auth.rbac.existingSecretPasswordKey | default "etcd-root-password" }}
 {{- end }}
-{{- with .Values.service.ipFamilies }}
-ipFamilies: {{ toJson . }}
+
+{{/* Returns the name of the Secret with the JWT key, or nothing for simple tokens. */}}
+{{- define "holdfast.tokenSecret" -}}
+{{- with .Values.auth.token }}
+{{- if and .enabled (eq .type "jwt") }}{{ .privateKey.existingSecret | default (print (include "holdfast.fullname" $) "-jwt-token") }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* Returns "true" or nothing. */}}
+{{- define "holdfast.createsServiceAccount" -}}
+{{- with .Values.serviceAccount }}{{ if dig "create" (or .name .annotations .labels) . }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* Returns "true" if the platform assigns the user and group IDs, and rejects pods that choose their own. */}}
+{{- define "holdfast.isOpenShift" -}}
+{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "auto" (.Values.global | default dict) }}
+{{- if or (eq $mode "force") (and (eq $mode "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end }}
+{{- end }}
+
+{{/* Takes a map. Returns a line of YAML for each entry that isn't empty. */}}
+{{- define "holdfast.fields" -}}
+{{- range $key, $value := . }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -7,7 +7,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   name: {{ $name }}-{{ $kind }}
-  labels: {{- include "holdfast.labels" $ | nindent 4 }}
+  {{- include "holdfast.metadata" (list $ dict) }}
 spec:
   secretName: {{ $name }}-{{ $kind }}-tls
   issuerRef: {{ toJson . }}
@@ -40,10 +40,8 @@ kind: Secret
 type: kubernetes.io/tls
 metadata:
   name: {{ $name }}-peer-tls
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: pre-install,pre-upgrade  # so that `helm rollback` can't restore a replaced key
-    holdfast/domain: {{ $domain }}
+  {{- /* A hook, so that `helm rollback` can't restore a replaced key. */}}
+  {{- include "holdfast.metadata" (list . (dict "annotations" (dict "helm.sh/hook" "pre-install,pre-upgrade" "holdfast/domain" $domain))) }}
 data:
   ca.crt: {{ b64enc $ca.Cert }}
   tls.crt: {{ b64enc $certificate.Cert }}

@@ -14,7 +14,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-members
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  {{- include "holdfast.metadata" (list . dict) }}
 data:
   count: {{ quote $count }}
   prefix-quotas: {{ .Values.prefixQuotas | default "" | quote }}
@@ -29,9 +29,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-volumes
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
-  annotations:
-    helm.sh/resource-policy: keep
+  {{- include "holdfast.metadata" (list . (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) }}
 data:
   peer-scheme: {{ include "holdfast.scheme" .Values.auth.peer }}
 {{- end }}

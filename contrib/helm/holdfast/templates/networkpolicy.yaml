@@ -1,11 +1,11 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "holdfast.fullname" . }}
-{{- $members := dict "matchLabels" (include "holdfast.selector" . | fromYaml) | toJson }}
+{{- $members := dict "matchLabels" (include "holdfast.networkSelector" . | fromYaml) | toJson }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  {{- include "holdfast.metadata" (list . dict) }}
 spec:
   podSelector: {{ $members }}
   policyTypes: [Ingress]

@@ -1,31 +1,40 @@
 {{- $name := include "holdfast.fullname" . }}
+{{- $service := .Values.service }}
 # Leads clients to the members that are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
-  {{- with .Values.service.annotations }}
-  annotations: {{ toJson . }}
-  {{- end }}
+  {{- include "holdfast.metadata" (list . $service) }}
 spec:
-  type: {{ .Values.service.type }}
-  {{- include "holdfast.ipFamilies" . | nindent 2 }}
-  selector: {{- include "holdfast.selector" . | nindent 4 }}
+  {{- include "holdfast.fields" (pick $service "type" "ipFamilyPolicy" "ipFamilies" "clusterIP" "externalIPs" "sessionAffinity" "sessionAffinityConfig") | indent 2 }}
+  {{- if ne $service.type "ClusterIP" }}
+  {{- include "holdfast.fields" (pick $service "externalTrafficPolicy") | indent 2 }}
+  {{- end }}
+  {{- if eq $service.type "LoadBalancer" }}
+  {{- include "holdfast.fields" (pick $service "loadBalancerIP" "loadBalancerClass" "loadBalancerSourceRanges") | indent 2 }}
+  {{- end }}
+  selector: {{ include "holdfast.networkSelector" . }}
   ports:
-    - {name: client, port: {{ .Values.service.ports.client }}, targetPort: client}
+    - name: client
+      port: {{ $service.ports.client }}
+      targetPort: client
+      {{- if and $service.nodePorts.client (ne $service.type "ClusterIP") }}
+      nodePort: {{ $service.nodePorts.client }}
+      {{- end }}
+    {{- with $service.extraPorts }}{{ toYaml . | nindent 4 }}{{ end }}
 ---
 # Gives each pod a name. Members must find each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-headless
-  labels: {{- include "holdfast.labels" . | nindent 4 }}
+  {{- include "holdfast.metadata" (list . $service.headless) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  {{- include "holdfast.ipFamilies" . | nindent 2 }}
-  selector: {{- include "holdfast.selector" . | nindent 4 }}
+  {{- include "holdfast.fields" (pick $service "ipFamilyPolicy" "ipFamilies") | indent 2 }}
+  selector: {{ include "holdfast.networkSelector" . }}
   ports:
     - {name: client, port: 2379, targetPort: client}
     - {name: peer, port: 2380, targetPort: peer}
@@ -37,12 +46,12 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
-  labels: {{- include "holdfast.labels" $ | nindent 4 }}
+  {{- include "holdfast.metadata" (list $ dict) }}
 spec:
   {{- if .minAvailable }}
   minAvailable: {{ .minAvailable }}
   {{- else }}
-  maxUnavailable: {{ .maxUnavailable }}
+  maxUnavailable: {{ toString .maxUnavailable | default 1 }}
   {{- end }}
   selector:
     matchLabels: {{- include "holdfast.selector" $ | nindent 6 }}
@@ -55,9 +64,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  labels:
-    {{- include "holdfast.labels" $ | nindent 4 }}
-    {{- with .labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  {{- include "holdfast.metadata" (list $ .) }}
 spec:
   selector:
     matchLabels: {{- include "holdfast.selector" $ | nindent 6 }}

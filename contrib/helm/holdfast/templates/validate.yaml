@@ -1,12 +1,30 @@
 {{- /* Refuses unsafe combinations of values, with advice that values.schema.json can't give. Helm renders this file first. */}}
-{{- if not (and .Values.backup .Values.networkPolicy) }}
+{{- if not (and .Values.backup .Values.networkPolicy .Values.serviceAccount) }}
 {{- fail "The defaults of this chart version are missing. Upgrade with --reset-then-reuse-values instead of --reuse-values" }}
 {{- end }}
+{{- include "holdfast.checkBitnamiValues" . }}
+{{- include "holdfast.checkUpgrade" . }}
 {{- $name := include "holdfast.fullname" . }}
 {{- $peer := .Values.auth.peer }}
 {{- $client := .Values.auth.client }}
 {{- $peerFiles := include "holdfast.tls" (list . "peer") | fromYaml }}
 {{- $peerCA := include "holdfast.storedFile" (list . $peerFiles.secret $peerFiles.ca) }}
+
+{{- with .Values.persistence }}
+{{- if and .existingClaim (or (not .enabled) (gt (int $.Values.replicaCount) 1)) }}
+{{- fail (printf "persistence.existingClaim needs replicaCount=1 and persistence.enabled=true. Several members use the claims named data-%s-0, -1 and so on, if they exist" $name) }}
+{{- else if and (not .existingClaim) (ne .dataDirectory "data") }}
+{{- fail "persistence.dataDirectory needs persistence.existingClaim" }}
+{{- end }}
+{{- end }}
+{{- with .Values.auth.token }}
+{{- if and .enabled (not .type) (or .privateKey.existingSecret (ne .privateKey.filename "jwt-token.pem") (ne .signMethod "RS256") (ne .ttl "10m")) }}
+{{- fail "The auth.token values have no effect unless auth.token.type is jwt" }}
+{{- end }}
+{{- end }}
+{{- if and .Values.backup.serviceAccountName (or .Values.serviceAccount.name (include "holdfast.createsServiceAccount" .)) }}
+{{- fail "A pod has only one ServiceAccount. Use either serviceAccount or backup.serviceAccountName" }}
+{{- end }}
 
 {{- range .Values.extraEnvVars }}
 {{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" .name }}
@@ -22,7 +40,7 @@
 {{- if not $peerFiles.ca }}
 {{- fail "The peer port would require no certificate, so anyone who reaches it could read and replace all data. Use the defaults of auth.peer, an issuerRef, or an existingSecret with caFilename. To accept the risk, set auth.peer.allowInsecure=true" }}
 {{- end }}
-{{- $sameSecret := and $peer.existingSecret (eq $peer.existingSecret $client.existingSecret) (eq $peer.caFilename ($client.caFilename | default $peer.caFilename)) }}
+{{- $sameSecret := and $peer.existingSecret (eq $peer.existingSecret $client.existingSecret) (has $client.caFilename (list "" (base $peerFiles.ca))) }}
 {{- $sameIssuer := and $peer.issuerRef $client.issuerRef (eq $peer.issuerRef.name $client.issuerRef.name) (eq ($peer.issuerRef.kind | default "Issuer") ($client.issuerRef.kind | default "Issuer")) }}
 {{- $clientFiles := include "holdfast.tls" (list . "client") | fromYaml }}
 {{- $clientCA := include "holdfast.storedFile" (list . $clientFiles.secret $clientFiles.ca) }}
@@ -37,6 +55,9 @@
 {{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
 {{- $guide := "To change it, see \"Turn on peer TLS in an existing cluster\" in docs/helm.md" }}
 {{- $members := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
+{{- if and $client.existingSecret $client.caFilename (not $client.enableAuthentication) (not $members) }}
+{{- fail "In Bitnami's chart, auth.client.caFilename alone makes the client port require certificates. Set auth.client.enableAuthentication=true, or remove caFilename" }}
+{{- end }}
 {{- if $members }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (and (eq $members.count "1") (eq (int .Values.replicaCount) 1) (eq (dig "spec" "replicas" 0 $running | int) 1)) }}
@@ -55,7 +76,7 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- else if .Values.persistence.enabled }}
+{{- else if and .Values.persistence.enabled (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
 {{- range until (max 3 .Values.replicaCount | int) }}
 {{- $claim := printf "data-%s-%d" $name . }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}

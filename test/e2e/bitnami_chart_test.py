@@ -1,0 +1,223 @@
+"""Gives the chart the values, parent charts and releases of Bitnami's etcd chart. Helm and the control plane are real; no pod runs."""
+import json
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+import unittest
+
+import yaml
+
+import harness
+import network
+from cluster_harness import harness_wait
+from reference_etcd import ROOT
+from small_kubernetes import ControlPlane
+
+KUBERNETES = ROOT / "build/kubernetes-1.34/bin"
+HELM = ROOT / "build/helm/bin/helm"
+CHART = ROOT / "contrib/helm/holdfast"
+OLD_CHART = ROOT / "test/e2e/charts/etcd"
+TABLE = yaml.safe_load((CHART / "bitnami.yaml").read_text())
+STATEFUL_SETS = "/apis/apps/v1/namespaces/default/statefulsets"
+
+
+def setUpModule():
+    harness.require(HELM.exists() and (KUBERNETES / "kube-apiserver").exists(), "no helm: micromamba is not installed")
+    network.enter()
+
+
+def template(values, *flags, chart=CHART):
+    return subprocess.run([HELM, "template", "db", chart, f"--set={values}", *flags], capture_output=True, text=True)
+
+
+def render(values, *flags, chart=CHART):
+    """Returns the last object of each kind, and the pod's spec."""
+    result = template(values, *flags, chart=chart)
+    assert result.returncode == 0, result.stderr
+    objects = {each["kind"]: each for each in yaml.safe_load_all(result.stdout) if each}
+    return objects, objects["StatefulSet"]["spec"]["template"]["spec"]
+
+
+def leaves(schema, path=()):
+    if schema is True or "properties" not in schema:
+        return {".".join(path): schema}
+    return {name: leaf for key, inner in schema["properties"].items() for name, leaf in leaves(inner, (*path, key)).items()}
+
+
+def make_parent(test, subchart, name):
+    parent = pathlib.Path(test.enterContext(tempfile.TemporaryDirectory()))
+    shutil.copytree(subchart, parent / "charts" / name)
+    (parent / "templates").mkdir()
+    (parent / "Chart.yaml").write_text(json.dumps(
+        {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": [{"name": name, "version": "*", "alias": "etcd"}]}))
+    return parent
+
+
+class Values(unittest.TestCase):
+    def test_the_table_judges_all_that_the_schema_lets_through(self):
+        schema = leaves(json.loads((CHART / "values.schema.json").read_text()))
+        self.assertLessEqual({path for path, leaf in schema.items() if leaf is True}, set(TABLE))
+        rows = {path for path, row in TABLE.items() if row.get("allow") != ".*" and "deny" not in row}
+        error = template(",".join(f"{path}=7" for path in rows) + ",auth.rbac.create=false").stderr
+        self.assertEqual(set(re.findall(r"(?m)^  (\S+): \w", error)), rows, error)
+
+    def test_refusals_name_the_replacement(self):
+        for value, advice in {"disasterRecovery.enabled=true": "backup.url", "auth.rbac.enabled=false": "auth.rbac.create=false",
+                              "image.repository=bitnamilegacy/etcd": "Holdfast's image", "image.tag=3.5.25-r1": "Holdfast's image",
+                              "extraEnvVars[0].name=ETCD_ROOT_PASSWORD": "auth.rbac", "auth.token.ttl=1h": "auth.token.type",
+                              "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.client.caFilename=ca": "enableAuthentication",
+                              "podLabels.a=x{{ .Release.Name }}": "its result", "persistence.existingClaim=c": "data-db-holdfast-0"}.items():
+            self.assertIn(advice, template(value).stderr, value)
+
+    def test_harmless_defaults_change_nothing(self):
+        fixed = "auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i"
+        self.assertEqual(render(fixed), render(
+            f"{fixed},disasterRecovery.enabled=false,disasterRecovery.pvc.size=2Gi,containerPorts.peer=2380,configuration=,"
+            "auth.rbac.existingSecretPasswordKey=,auth.rbac.allowNoneAuthentication=false,autoCompactionMode=,pdb.maxUnavailable="))
+
+    def test_values_reach_the_objects(self):
+        paths = """commonAnnotations.a extraEnvVarsCM extraEnvVarsSecret sidecars[0].name initContainers[0].name hostAliases[0].ip schedulerName
+            runtimeClassName updateStrategy.type extraDeploy[0].kind serviceAccount.labels.a persistence.annotations.a persistence.labels.a
+            persistence.selector.matchLabels.a service.headless.annotations.b service.clusterIP service.externalIPs[0] service.extraPorts[0].name
+            service.nodePorts.client service.loadBalancerSourceRanges[0] service.externalTrafficPolicy auth.token.ttl
+            auth.token.privateKey.existingSecret global.imageRegistry global.imagePullSecrets[0] global.defaultStorageClass""".split()
+        result = template("service.type=LoadBalancer,auth.token.type=jwt," + ",".join(f"{path}=mark-{n}-" for n, path in enumerate(paths)))
+        self.assertEqual([path for n, path in enumerate(paths) if f"mark-{n}-" not in result.stdout], [], result.stderr)
+
+    def test_existing_claim_and_service_account(self):
+        objects, pod = render("replicaCount=1,persistence.existingClaim=old,persistence.dataDirectory=.,serviceAccount.annotations.role=r")
+        self.assertNotIn("volumeClaimTemplates", objects["StatefulSet"]["spec"])
+        self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": "old"}}, pod["volumes"])
+        self.assertIn({"name": "ETCD_DATA_DIR", "value": "/var/lib/etcd"}, pod["containers"][0]["env"])
+        self.assertEqual(pod["serviceAccountName"], objects["ServiceAccount"]["metadata"]["name"])
+        objects, pod = render("serviceAccount.create=false,serviceAccount.name=mine")
+        self.assertEqual((pod["serviceAccountName"], objects.get("ServiceAccount")), ("mine", None))
+
+    def test_openshift_chooses_the_ids(self):
+        pod = json.dumps(render("", "--api-versions=security.openshift.io/v1")[1])
+        self.assertNotRegex(pod, '"(runAsUser|runAsGroup|fsGroup)"')
+        self.assertIn('"runAsNonRoot": true', pod)
+
+    def test_alerts_are_the_shipped_ones_limited_to_the_release(self):
+        selector = 'namespace="default",pod=~"db-holdfast-[0-9]+"'
+        group, = render("metrics.prometheusRule.enabled=true")[0]["PrometheusRule"]["spec"]["groups"]
+        shipped, = yaml.safe_load((ROOT / "contrib/monitoring/alerts.yaml").read_text())["groups"]
+        for rule, original in zip(group["rules"], shipped["rules"], strict=True):
+            self.assertEqual(rule["expr"].replace(f"{{{selector}}}", "").replace(f"{selector},", ""), original["expr"])
+            rest = re.sub(rf"\w+\{{{re.escape(selector)}[^{{}}]*\}}|(by|on) \([\w, ]*\)|\w+\(", "", rule["expr"])
+            self.assertNotRegex(rest, r"[_{]|\bup\b")
+
+    def test_parents_like_apisix_and_milvus(self):
+        parent = make_parent(self, CHART, "holdfast")
+        (parent / "values.yaml").write_text(json.dumps({"etcd": {
+            "name": "etcd", "prefix": "/app", "timeout": 9, "auth": {"tls": {"verify": True}}, "service": {"port": 2379},
+            "containerSecurityContext": {"enabled": False}, "persistence": {"storageClass": None, "accessMode": "ReadWriteOnce"}}}))
+        (parent / "templates/app.yaml").write_text('kind: App\nsecret: {{ include "common.names.fullname" .Subcharts.etcd }}')
+        objects, pod = render("", "--no-hooks", chart=parent)
+        self.assertEqual((objects["App"]["secret"], objects["Secret"]["metadata"]["name"]), ("db-etcd", "db-etcd"))
+        self.assertNotIn("component", json.dumps([objects["Service"]["spec"], objects["NetworkPolicy"]["spec"]]))
+        self.assertEqual(pod["securityContext"]["runAsUser"], 65532)
+
+        for path in "charts/kafka", "charts/kafka/charts/common":
+            (parent / path / "templates").mkdir(parents=True)
+            (parent / path / "Chart.yaml").write_text(f"{{apiVersion: v2, name: {os.path.basename(path)}, version: 1.0.0}}")
+        (parent / path / "templates/_names.tpl").write_text('{{ define "common.names.fullname" }}theirs{{ end }}')
+        self.assertEqual(render("", chart=parent)[0]["App"]["secret"], "theirs")
+
+
+class Upgrades(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.folder = pathlib.Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.api = ControlPlane(KUBERNETES, cls.folder)
+        cls.addClassCleanup(cls.api.close)
+        cls.api.start()
+
+    def helm(self, *arguments, succeeds=True):
+        result = subprocess.run([HELM, f"--kubeconfig={self.api.kubeconfig}", *arguments], capture_output=True, text=True,
+                                env={**os.environ, "HOME": str(self.folder)})
+        self.assertEqual(result.returncode == 0, succeeds, result.stderr)
+        return result.stderr
+
+    def install(self, release, *flags, chart=OLD_CHART):
+        """Installs the old chart, and reports its pods as ready."""
+        self.helm("install", release, chart, *flags)
+
+        def is_ready():
+            live = self.api.call("GET", f"{STATEFUL_SETS}/{release}-etcd")
+            for number in range(live["spec"]["replicas"]):
+                self.api.call("PATCH", f"pods/{release}-etcd-{number}/status",
+                              {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}})
+            return live["status"].get("readyReplicas") == live["spec"]["replicas"]
+        harness_wait(is_ready, 120, self.api.logs)
+
+    def objects(self):
+        return {each["metadata"]["uid"]: each.get("spec") or each.get("data")
+                for kind in (STATEFUL_SETS, "services", "secrets", "serviceaccounts") for each in self.api.call("GET", kind)["items"]}
+
+    def refusal(self, release, *flags, chart=CHART):
+        before = self.objects()
+        error = self.helm("upgrade", release, chart, "--reset-values", *flags, succeeds=False)
+        self.assertEqual(self.objects(), before)
+        return error
+
+    def take_over(self, release, *flags, chart=CHART):
+        """Upgrades with the values that the chart asks for. Returns the new pod's spec."""
+        before, labels = self.objects(), self.api.call("GET", f"pods/{release}-etcd-0")["metadata"]["labels"]
+        error = self.refusal(release, *flags, chart=chart)
+        self.assertIn("\n  --set ", error)
+        self.helm("upgrade", release, chart, "--reset-values", *flags, *shlex.split(re.search("(?m)^  --set .*", error)[0]))
+        self.helm("upgrade", release, chart, "--reuse-values")
+        self.assertLessEqual(before.keys(), self.objects().keys())
+        new = self.api.call("GET", f"{STATEFUL_SETS}/{release}-etcd")["spec"]["template"]
+        for service in "etcd", "etcd-headless":
+            selector = self.api.call("GET", f"services/{release}-{service}")["spec"]["selector"]
+            self.assertLessEqual(selector.items(), labels.items() & new["metadata"]["labels"].items())
+        self.assertEqual([container["name"] for container in new["spec"]["containers"]], ["holdfast"])
+        return new["spec"]
+
+    def test_takeover_changes_only_the_binary(self):
+        self.install("plain", "--set=size=3Gi,replicaCount=1")
+        self.assertIn("componentLabel=etcd", self.helm("template", "plain", CHART, "--dry-run=server", succeeds=False))
+        container, = self.take_over("plain")["containers"]
+        self.assertEqual((container["command"], container["securityContext"]["runAsUser"]), (["holdfast"], 1001))
+        self.assertIn({"name": "ETCD_AUTO_COMPACTION_RETENTION", "value": "0"}, container["env"])
+        self.assertIn({"name": "ETCD_MAX_CLUSTER_VERSION", "value": "3.6"}, container["env"])
+        self.assertEqual(self.api.call("GET", "configmaps/plain-etcd-members")["data"]["members"].split(),
+                         ["plain-etcd-0=http://plain-etcd-0.plain-etcd-headless.default.svc.cluster.local:2380"])
+        self.assertIn("helm get values", self.refusal("plain"))
+
+    def test_takeover_of_a_subchart_keeps_its_protection(self):
+        secrets = {"": {"etcd-root-password": "cHc="}, "-jwt-token": {"jwt-token.pem": "a2V5"}}
+        self.install("safe", "--set-json=etcd=" + json.dumps({
+            "labels": None, "secrets": secrets,
+            "env": {"ETCD_ROOT_PASSWORD_FILE": "/s/etcd-root-password", "ETCD_AUTH_TOKEN": "jwt,priv-key=/t/jwt-token.pem,sign-method=RS256,ttl=3m",
+                    "ETCD_LISTEN_CLIENT_URLS": "https://0.0.0.0:2379", "ETCD_CERT_FILE": "/c/a", "ETCD_KEY_FILE": "/c/b", "ETCD_TRUSTED_CA_FILE": "/c/ca",
+                    "ETCD_LISTEN_PEER_URLS": "https://0.0.0.0:2380", "ETCD_PEER_AUTO_TLS": "true"},
+            "volumes": [{"name": "etcd-secrets", "projected": {"sources": [{"secret": {"name": "safe-etcd"}}]}},
+                        {"name": "etcd-jwt-token", "secret": {"secretName": "safe-etcd-jwt-token"}},
+                        {"name": "etcd-client-certs", "secret": {"secretName": "certs"}}]}), chart=make_parent(self, OLD_CHART, "etcd"))
+        pod = json.dumps(self.take_over("safe", "--set=etcd.auth.rbac.create=false", chart=make_parent(self, CHART, "holdfast")))
+        for expected in "--root-password-file", "ttl=3m", "ETCD_PEER_AUTO_TLS", "/etc/holdfast/client/ca", '"secretName": "certs"':
+            self.assertIn(expected, pod)
+        self.assertEqual({suffix: self.api.call("GET", f"secrets/safe-etcd{suffix}")["data"] for suffix in secrets}, secrets)
+
+    def test_unsafe_states_are_refused(self):
+        self.helm("install", "odd", OLD_CHART, "--set=size=,image=etcd:3.4.9,container.lifecycle.preStop.exec.command={leave},container.args={-x},"
+                  "env.ETCD_DISASTER_RECOVERY=yes,env.ETCD_WAL_DIR=/wal,env.ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:4001")
+        error = self.refusal("odd")
+        for reason in "persistent volume", "3.4", "preStop", "arguments", "snapshots", "ETCD_WAL_DIR", "ports", "ready":
+            self.assertIn(reason, error)
+        self.api.call("DELETE", f"{STATEFUL_SETS}/odd-etcd")
+        self.assertIn("has no StatefulSet", self.refusal("odd"))
+
+    def test_members_of_the_first_chart_keep_their_user_and_claims(self):
+        archive = subprocess.run(["git", "-C", ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz", "fc9137d8:contrib/helm/holdfast"])
+        harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
+        self.helm("install", "first", self.folder / "old.tgz", "--no-hooks", "--set=containerSecurityContext.enabled=false,global.storageClass=fast")
+        self.helm("upgrade", "first", CHART, "--reset-then-reuse-values", "--set=auth.peer.secureTransport=false,auth.peer.allowInsecure=true")
+        self.assertNotIn("runAsUser", json.dumps(self.api.call("GET", f"{STATEFUL_SETS}/first-holdfast")))
