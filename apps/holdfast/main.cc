@@ -242,6 +242,7 @@ int main(int argc, char** argv) {
   process_environment.read_file = [&files](const std::string& path) {
     return env::read_file(files, path, config::kConfigFileBytesMax);
   };
+  process_environment.exists = [&files](const std::string& path) { return files.exists(path); };
   process_environment.default_host = os::find_default_host();
   const auto read_configuration = [&, variables = app::environment()] {
     process_environment.environment = variables;

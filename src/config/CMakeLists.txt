@@ -21,8 +21,8 @@ file(CONFIGURE OUTPUT generated/holdfast_library_versions.h
 
 pkg_check_modules(YAML_CPP REQUIRED IMPORTED_TARGET yaml-cpp)
 holdfast_library(config PROFILE cold
-  SOURCES build_info.cc command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc go_values.cc help.cc
-          settings_report.cc unknown_settings.cc validate.cc
+  SOURCES build_info.cc command_line.cc config.cc config_file.cc feature_gates.cc flag_table.cc foreign_settings.cc
+          go_values.cc help.cc settings_report.cc unknown_settings.cc validate.cc
   DEPENDS base env limits membership
   PACKAGES PkgConfig::YAML_CPP)
 add_dependencies(holdfast_config holdfast_git_sha)

@@ -10,6 +10,7 @@
 #include "base/text.h"
 #include "config/config_file.h"
 #include "config/flag_table.h"
+#include "config/foreign_settings.h"
 #include "config/go_values.h"
 #include "config/unknown_settings.h"
 #include "config/validate.h"
@@ -125,12 +126,6 @@ const RemovedFlag* removed_flag_of(const std::string& variable) {
   return nullptr;
 }
 
-std::string environment_value(const ProcessEnvironment& process_environment, std::string_view name) {
-  for (const auto& [key, value] : process_environment.environment)
-    if (key == name) return value;
-  return "";
-}
-
 constexpr std::string_view kEtcdPrefix = "ETCD_", kOwnPrefix = "HOLDFAST_";
 
 std::string own_environment_name(std::string_view flag) {
@@ -180,8 +175,7 @@ absl::Status apply_environment(const ProcessEnvironment& process_environment, Se
     };
     const auto known = by_variable.find(variable);
     if (known != by_variable.end() && variable.starts_with(kOwnPrefix))
-      if (const std::string twin = environment_name(known->second->name);
-          !environment_value(process_environment, twin).empty())
+      if (const std::string twin = environment_name(known->second->name); !process_environment.value(twin).empty())
         return invalid_argument(fmt::format("both {} and {} are set; unset one of them", twin, variable));
     if (known != by_variable.end() && config.explicitly_set.count(std::string(known->second->name)) > 0)
       return absl::InvalidArgumentError(
@@ -220,7 +214,7 @@ bool is_supported(ProcessEnvironment& process_environment, std::vector<Notice>& 
   const std::string& arch = process_environment.architecture;
   for (std::string_view supported : {"amd64", "arm64", "ppc64le", "s390x"})
     if (arch == supported) return true;
-  const bool wanted = environment_value(process_environment, kVariable) == arch;
+  const bool wanted = process_environment.value(kVariable) == arch;
   std::erase_if(process_environment.environment, [](const auto& variable) { return variable.first == kVariable; });
   if (wanted)
     notices.push_back({LogLevel::info,
@@ -260,7 +254,7 @@ void note_ignored_settings(const ProcessEnvironment& process_environment, const 
 
     if (config.explicitly_set.contains(std::string(flag.name))) ignored.push_back(fmt::format("--{}", flag.name));
     for (const std::string& variable : {environment_name(flag.name), own_environment_name(flag.name)})
-      if (!environment_value(process_environment, variable).empty()) ignored.push_back(variable);
+      if (!process_environment.value(variable).empty()) ignored.push_back(variable);
   }
   if (!ignored.empty())
     notices.push_back({LogLevel::warn,
@@ -356,12 +350,13 @@ absl::Status with_location(const absl::Status& error, const ServerConfig& config
 absl::Status complete(ProcessEnvironment& process_environment, Outcome& outcome) {
   ServerConfig& config = outcome.config;
   for (const char* variable : {"ETCD_CONFIG_FILE", "HOLDFAST_CONFIG_FILE"})
-    if (config.config_file.empty()) config.config_file = environment_value(process_environment, variable);
+    if (config.config_file.empty()) config.config_file = process_environment.value(variable);
   const bool from_file = !config.config_file.empty();
   absl::Status status;
   if (from_file) {
     status = read_file_settings(process_environment, std::string(config.config_file), config, outcome.notices);
   } else {
+    drop_stray_variables(process_environment, config, outcome.notices);
     status = apply_environment(process_environment, config, outcome.notices);
     settle_command_line(config, outcome.notices);
   }
@@ -398,6 +393,12 @@ std::vector<std::string> command_without_passwords(const Arguments& arguments) {
 
 }  // namespace
 
+std::string ProcessEnvironment::value(std::string_view variable) const {
+  for (const auto& [name, text] : environment)
+    if (name == variable) return text;
+  return "";
+}
+
 Notice deprecation_notice(std::string_view setting, const std::string& hint) {
   return {LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", hint}}};
 }
@@ -428,12 +429,15 @@ Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& proce
     status = complete(process_environment, outcome);
   }
   outcome.notices.push_back({LogLevel::info, "Running: ", {{"args", command}}});
+  if (status.ok()) {
+    settle_defaults(outcome.config, process_environment, outcome.notices);
+    status = check_bitnami_settings(process_environment, outcome.config, outcome.notices);
+  }
   if (!status.ok()) {
     outcome.error = message(status);
     outcome.notices.push_back({LogLevel::warn, "failed to verify flags", {{"error", outcome.error}}});
     return leave(std::move(outcome), 1);
   }
-  settle_defaults(outcome.config, process_environment, outcome.notices);
   for (const Notice& notice : outcome.notices)
     if (!notice.ignored.empty()) outcome.config.ignored_settings.push_back(notice.ignored);
   return outcome;

@@ -1,6 +1,6 @@
 // Reads the configuration from the arguments, the ETCD_* or HOLDFAST_* variables and --config-file, as etcd does
 // (FLG-01..FLG-11). It neither prints nor exits; the outcome contains the texts to print and the exit code. The only
-// I/O is through ProcessEnvironment::read_file.
+// I/O is through ProcessEnvironment.
 //
 // Other functions generate the output of --version and -h, and the contents of docs/flags.md.
 #pragma once
@@ -23,9 +23,12 @@ struct ProcessEnvironment {
   std::vector<std::pair<std::string, std::string>> environment;  // name, value
   // Returns the whole file, or an error whose message contains the operation, the path and the reason.
   UniqueFunction<absl::StatusOr<std::string>(const std::string& path)> read_file;
+  UniqueFunction<absl::StatusOr<bool>(const std::string& path)> exists = [](const std::string&) { return false; };
   std::string architecture = "amd64";  // Go's name (GOARCH)
   // Address of this machine to advertise if it listens on 0.0.0.0, or an error if it has none.
   absl::StatusOr<std::string> default_host = absl::NotFoundError("could not find default host");
+
+  std::string value(std::string_view variable) const;  // "" if it isn't set
 };
 
 // A log message that is written once the server log is open.

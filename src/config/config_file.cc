@@ -1,6 +1,8 @@
 #include "config/config_file.h"
 
 #include <algorithm>
+#include <charconv>
+#include <cmath>
 #include <list>
 #include <map>
 #include <optional>
@@ -43,16 +45,28 @@ std::optional<bool> yaml_bool(const YAML::Node& node) {
   return std::nullopt;
 }
 
+// Converts a YAML number to Go's integer syntax if it is whole. Helm, for example, writes 8589934592 as 8.589934592e+09.
+std::string integer_text(std::string text) {
+  if (!text.starts_with('_')) std::erase(text, '_');
+  if (const auto integer = parse_go_int(text); integer.ok()) return std::to_string(*integer);
+  if (parse_go_uint(text, 64).ok()) return text;
+  double number = 0;
+  const char* end = text.data() + text.size();
+  const auto parsed = std::from_chars(text.data() + (text.starts_with('+') ? 1 : 0), end, number);
+  const bool is_whole = parsed.ec == std::errc() && parsed.ptr == end && number == std::trunc(number);
+  return is_whole ? fmt::format("{:.0f}", number) : text;
+}
+
 // Sets `to` from a plain integer scalar of at most `bits` bits.
 template <class Int>
 absl::Status set_integer(Int& to, const YAML::Node& node, std::string_view key, std::string_view expected) {
   if (!is_plain(node)) return type_error(key, expected);
   if constexpr (std::is_signed_v<Int>) {
-    const auto value = parse_go_int(node.Scalar());
+    const auto value = parse_go_int(integer_text(node.Scalar()));
     if (!value.ok()) return type_error(key, expected);
     to = *value;
   } else {
-    const auto value = parse_go_uint(node.Scalar(), sizeof(Int) * 8);
+    const auto value = parse_go_uint(integer_text(node.Scalar()), sizeof(Int) * 8);
     if (!value.ok()) return type_error(key, expected);
     to = static_cast<Int>(*value);
   }
@@ -145,6 +159,7 @@ absl::Status apply_removed_key(const RemovedFlag& flag, const YAML::Node& node, 
   if (node.IsNull()) return absl::OkStatus();
   std::string text = node.IsScalar() ? node.Scalar() : "";
   if (const auto on = yaml_bool(node); on && is_bool(flag)) text = *on ? "true" : "false";
+  if (flag.value == "off" && yaml_bool(node) == false) text = "off";  // YAML tools rewrite `off` as `false`
   notices.push_back(deprecation_notice(flag.name, replacement_hint(flag, Source::file, text)));
   // Durations and lists have other forms in a file.
   if (flag.effect == RemovedFlag::Effect::renamed && !config.explicitly_set.contains(std::string(flag.replacement)))
@@ -317,8 +332,12 @@ class FileReader {
       if (entry.value.IsMap()) return apply_map(entry.value, path + "/");
       return entry.value.IsNull() ? absl::OkStatus() : invalid_argument(fmt::format("invalid {}", path));
     }
-    if (const RemovedFlag* removed = find_removed_flag(path))
-      return apply_removed_key(*removed, entry.value, config_, notices_);
+    if (const RemovedFlag* removed = find_removed_flag(path)) {
+      const absl::Status status = apply_removed_key(*removed, entry.value, config_, notices_);
+      if (status.ok() || removed->effect == RemovedFlag::Effect::refused) return status;
+      warn("invalid value for a key that etcd 3.7 ignores", path, std::string(message(status)));
+      return absl::OkStatus();
+    }
     return judge_unknown(entry, prefix);
   }
 
@@ -329,7 +348,7 @@ class FileReader {
     // A misspelling in a TLS section doesn't belong in the other one.
     const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
-    if (is_misplaced) return misplaced(path, *meant);
+    if (is_misplaced && !meant->file_key.starts_with("socket-options/")) return misplaced(path, *meant);
     const ServerFlag* nearest = nearest_flag(entry.key);
     std::string hint = nearest != nullptr ? fmt::format("did you mean {}?", place_in_file(*nearest)) : "remove it";
     if (is_tls_section(prefix)) {

@@ -89,7 +89,8 @@ std::string flags_markdown() {
 `holdfast` has the flags of etcd 3.7. There are three ways to set them:
 - On the command line, as `--name value` or `--name=value`. One dash is enough.
 - As an environment variable: `ETCD_` and the name in upper case, with `_` for `-`. `--data-dir` becomes `ETCD_DATA_DIR`.
-  `HOLDFAST_DATA_DIR` works too.
+  `HOLDFAST_DATA_DIR` works too. Prefer that prefix for flags that etcd lacks: a script may use the same `ETCD_` name, so
+  an unusable value is ignored with a warning, unless it concerns security, membership, a limit, a backup or a restore.
 - In a YAML or JSON file named by `--config-file`. Flags and environment variables are then ignored. Durations in the file are
   numbers of nanoseconds; those of the backup may have a unit instead.
   The flags for certificates are keys in the sections `client-transport-security` and

@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <algorithm>
+#include <array>
 
 #include "config/flag_table.h"
 #include "config/settings_report.h"
@@ -64,6 +65,81 @@ TEST(CommandLine, Defaults) {
   EXPECT_EQ(c.resolved.log_level, LogLevel::info);
   EXPECT_EQ(c.resolved.cluster_state, ClusterState::fresh);
   EXPECT_TRUE(c.explicitly_set.empty());
+}
+
+// FLG-02
+TEST(CommandLine, IgnoresVariablesOfOtherPrograms) {
+  for (const auto& variable : Environment{{"ETCD_BACKUP_RETENTION", "5"},
+                                          {"ETCD_BACKUP_INTERVAL", "24h"},
+                                          {"ETCD_RESTORE_FROM_BACKUP", "false"},
+                                          {"ETCD_LEADER_PRIORITY", "high"},
+
+                                          {"ETCD_IO_THREADS", "3"},
+                                          {"ETCD_DEBUG", "yes"},
+                                          {"ETCD_PROXY", "http://proxy:3128"}}) {
+    const Outcome outcome = run({"--io-threads=2"}, {variable});
+    EXPECT_EQ(outcome.error, "");
+    ASSERT_EQ(outcome.config.ignored_settings.size(), 1u) << variable.first;
+    EXPECT_TRUE(outcome.config.ignored_settings[0].starts_with(variable.first));
+  }
+  for (const char* link : {"ETCD_PORT", "ETCD_BACKUP_PORT", "ETCD_CFG_PORT", "HOLDFAST_PORT_2379_TCP"})
+    EXPECT_EQ(run({}, {{link, "tcp://10.0.0.1:2379"}}).error, "");
+  EXPECT_EQ(run({}, {{"ETCD_IO_THREADS", "3"}}).config.io_threads, 3u);
+}
+
+TEST(CommandLine, KeepsVariablesThatProtectSomething) {
+  for (const auto& variable : Environment{{"HOLDFAST_BACKUP_RETENTION", "5"},
+                                          {"ETCD_BACKUP_URL", "s3://b/p"},
+                                          {"ETCD_RESTORE_FROM_BACKUP", "latest"},
+                                          {"ETCD_MEMBERS_FILE", "/m"},
+                                          {"ETCD_LIMIT_PROPOSED_BYTES", "1G"},
+                                          {"ETCD_ENABLE_CONSOLE", "no"},
+                                          {"ETCD_PROXY", "on"}})
+    EXPECT_NE(run({}, {variable}).error, "") << variable.first;
+  const std::vector<std::string> backup = {"--backup-url=/b", "--backup-unencrypted"};
+  EXPECT_NE(run(backup, {{"ETCD_BACKUP_RETENTION", "5"}}).error, "");
+  EXPECT_EQ(run(backup, {{"ETCD_BACKUP_RETENTION", "5h"}}).config.backup_retention, std::chrono::hours(5));
+}
+
+TEST(CommandLine, RefusesBitnamiVariablesWithTheirReplacements) {
+  const std::array<const char*, 3> cases[] = {{"ETCD_ROOT_PASSWORD", "no", "ETCD_ROOT_PASSWORD_FILE"},
+                                              {"ALLOW_NONE_AUTHENTICATION", "no", "ETCD_ROOT_PASSWORD_FILE"},
+                                              {"ETCD_START_FROM_SNAPSHOT", "yes", "snapshot restore"},
+                                              {"ETCD_DISASTER_RECOVERY", "TRUE", "--backup-url"},
+                                              {"ETCD_CFG_CLIENT_CERT_AUTH", "true", "use ETCD_CLIENT_CERT_AUTH"},
+                                              {"ETCD_CFG_CLIENT_KEY_FILE", "/key", "use ETCD_KEY_FILE"},
+                                              {"ETCD_CFG_PEER_ALLOWED_CN", "a", "use ETCD_PEER_CERT_ALLOWED_CN"},
+                                              {"ETCD_INITIAL_CLUSTER_FILE", "/f", "set ETCD_INITIAL_CLUSTER to"}};
+  for (const auto& [variable, value, advice] : cases) {
+    EXPECT_NE(refusal(run({}, {{variable, value}})).find(advice), std::string::npos) << variable;
+    EXPECT_NE(run({"--config-file=/conf"}, {{variable, value}}).error, "") << variable;
+    EXPECT_EQ(run({}, {{variable, ""}}).error, "");
+  }
+  const Environment with_file = {{"ETCD_ROOT_PASSWORD_FILE", "/p"}};
+  EXPECT_EQ(run({}, with_file).error, "");
+  EXPECT_NE(run({"--config-file=/conf"}, with_file).error, "");
+  const Outcome open =
+      run({}, {{"ALLOW_NONE_AUTHENTICATION", "yes"}, {"ETCD_DISASTER_RECOVERY", "no"}, {"ETCD_ON_K8S", "yes"}});
+  EXPECT_EQ(open.error, "");
+  EXPECT_TRUE(has_notice(open, "unlike Bitnami's image, Holdfast listens only on localhost by default"));
+}
+
+TEST(CommandLine, RefusesToIgnoreBitnamiMounts) {
+  const auto starts = [](const std::vector<std::string>& arguments, const std::vector<std::string>& files) {
+    ProcessEnvironment process;
+    process.exists = [&](const std::string& path) {
+      return std::ranges::any_of(files, [&](const std::string& file) { return file.starts_with(path); });
+    };
+    return read_configuration(arguments, process).next == Outcome::Next::run;
+  };
+  const std::string data = "/bitnami/etcd/data/member";
+  EXPECT_FALSE(starts({}, {data}));
+  EXPECT_FALSE(starts({}, {"/bitnami"}));
+  EXPECT_FALSE(starts({"--data-dir=/bitnami/etcd"}, {data}));
+  EXPECT_FALSE(starts({}, {"/opt/bitnami/etcd/conf/etcd.yaml"}));
+  EXPECT_TRUE(starts({"--data-dir=/bitnami/etcd/data"}, {data}));
+  EXPECT_TRUE(starts({"--data-dir=/bitnami/etcd/data"}, {"/bitnami/etcd"}));
+  EXPECT_TRUE(starts({"--data-dir=/other"}, {data, "/other/member"}));
 }
 
 // FLG-01

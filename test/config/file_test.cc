@@ -24,6 +24,20 @@ std::string file_error(std::string_view text) {
   return std::string(apply_config_file(text, config, notices).message());
 }
 
+// etcd 3.7.4 starts with each of the accepted forms.
+TEST(ConfigFile, AcceptsWhatEtcdAccepts) {
+  EXPECT_EQ(read("quota-backend-bytes: 8.589934592e+09").quota_backend_bytes, int64_t{8} << 30);
+  EXPECT_EQ(read("grpc-keepalive-interval: 3.6e+12").grpc_keepalive_interval, std::chrono::hours(1));
+  EXPECT_EQ(read("snapshot-count: 18446744073709551615").snapshot_count, UINT64_MAX);
+  for (const std::string number : {"+900", "900.", ".9e3", "0900", "01604", "9__00_", "9_00.0"})
+    EXPECT_EQ(read("snapshot-count: " + number).snapshot_count, 900u) << number;
+  for (const std::string number : {"1.5", "1e20", "-1e3", "inf", "nan", "'1e3'", "1e3x", "_1"})
+    EXPECT_NE(file_error("snapshot-count: " + number), "") << number;
+  for (const char* line :
+       {"proxy: false", "enable-v2: 'no'", "experimental-corrupt-check-time: 5s", "socket-reuse-port: true"})
+    EXPECT_EQ(file_error(line), "");
+}
+
 TEST(ConfigFile, YamlAndJsonMeanTheSame) {
   const ServerConfig yaml = read(R"(
 name: 'm1'
@@ -105,6 +119,7 @@ TEST(ConfigFile, NoFlagIsIgnoredInTheWrongPlace) {  // FLG-03
     const std::string name(flag.name);
     for (const std::string section : {"", "client-transport-security", "peer-transport-security", "socket-options"}) {
       const std::string path = section.empty() ? name : fmt::format("{}/{}", section, name);
+      if (name.starts_with("socket-")) continue;  // only a warning, because they protect nothing
       if (file_key(flag) == "-" || std::ranges::count(flag_table(), path, file_key) > 0) continue;
       EXPECT_NE(file_error(fmt::format("{}{}{}: 1", section, section.empty() ? "" : ":\n  ", name))
                     .find("would have no effect; write `"),
