@@ -19,6 +19,7 @@ nav:
       - helm.md
   - Coming from etcd:
       - from-etcd.md
+      - from-bitnami.md
       - kubeadm.md
       - differences.md
   - Operation:
