@@ -15,6 +15,7 @@ nav:
       - install.md
       - hosts.md
       - cluster.md
+      - systemd.md
       - tls.md
       - helm.md
   - Coming from etcd:

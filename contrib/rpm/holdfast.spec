@@ -17,6 +17,14 @@ Holdfast stores the configuration and the coordination data of a distributed
 system. It has etcd's API, peer protocol and flags. This package contains the
 server, the client, and the tool for the files of a stopped member.
 
+%package client
+Summary: Command line client for Holdfast and etcd
+Group: Applications/Databases
+AutoReqProv: no
+
+%description client
+This package contains only the client. It creates no service and no user.
+
 %package as-etcd
 Summary: The program names of etcd for Holdfast
 Group: System Environment/Daemons
@@ -59,6 +67,15 @@ if tonumber(arg[2]) == 0 and posix.access("/run/systemd/system") then
   os.execute("systemctl disable holdfast.service holdfast@.service; systemctl stop holdfast.service 'holdfast@*.service'")
 end
 
+%pre as-etcd -p <lua>
+-- rpm would overwrite binaries that belong to no package.
+for _, suffix in ipairs({"", "ctl", "utl"}) do
+  local path = "/usr/bin/etcd" .. suffix
+  if posix.access(path) and posix.stat(path, "ino") ~= posix.stat("/usr/bin/holdfast" .. suffix, "ino") then
+    error("holdfast-as-etcd won't replace " .. path .. ". Migrate first, and then remove etcd.")
+  end
+end
+
 %files
 %license /usr/share/licenses/holdfast
 %doc /usr/share/doc/holdfast
@@ -71,6 +88,15 @@ end
 /usr/share/fish/vendor_completions.d/*
 /usr/share/man/man1/*
 /usr/share/zsh/site-functions/*
+
+# rpm lets two packages own identical files.
+%files client
+%license /usr/share/licenses/holdfast
+/usr/bin/holdfastctl
+/usr/share/bash-completion/completions/holdfastctl
+/usr/share/fish/vendor_completions.d/holdfastctl.fish
+/usr/share/man/man1/holdfastctl.1.gz
+/usr/share/zsh/site-functions/_holdfastctl
 
 %files as-etcd
 /usr/bin/etcd*

@@ -138,14 +138,26 @@ def test_installers_find_etcd_in_the_archive(architecture, tmp_path):
 
 @each_architecture
 def test_rpm_passes_rpmlint_and_installs_into_an_empty_root(architecture, tmp_path):
-    packages = released(f"holdfast-*.{MACHINES[architecture]}.rpm"), released("holdfast-as-etcd-*.rpm")
-    assert " 0 errors, 0 warnings" in run("rpmlint", "--config", ROOT / "contrib/rpm/rpmlint.toml", *packages)
+    packages = released(f"holdfast-[0-9]*.{MACHINES[architecture]}.rpm"), released("holdfast-as-etcd-*.rpm")
+    client = released(f"holdfast-client-*.{MACHINES[architecture]}.rpm")
+    assert " 0 errors, 0 warnings" in run("rpmlint", "--config", ROOT / "contrib/rpm/rpmlint.toml", client, *packages)
     rpm = ["rpm", "--root", tmp_path, "--dbpath", "/rpm"]
-    run(*rpm, "--install", "--ignorearch", *packages)
+    run(*rpm, "--install", "--ignorearch", client)
+    assert os.listdir(tmp_path / "usr/bin") == ["holdfastctl"] and not list(tmp_path.rglob("*.service"))
+    etcd = tmp_path / "usr/bin/etcd"
+    etcd.write_text("from an archive")
+    with pytest.raises(AssertionError, match="won't replace /usr/bin/etcd"):
+        run(*rpm, "--install", "--ignorearch", *packages)
+    assert etcd.read_text() == "from an archive"
+    etcd.unlink()
+    run(*rpm, "--install", packages[1])
     with Machine(tmp_path, architecture) as machine:
         assert "etcd Version: 3." in machine.run("../usr/bin/etcd", "--version")
     assert (tmp_path / "usr/lib/systemd/system/holdfast@.service").exists()
+    (tmp_path / "etc/holdfast/backup.key").touch()
     run(*rpm, "--erase", "holdfast", "holdfast-as-etcd")
+    assert os.listdir(tmp_path / "usr/bin") == ["holdfastctl"] and os.listdir(tmp_path / "etc/holdfast") == ["backup.key"]
+    run(*rpm, "--erase", "holdfast-client")
     assert not list(tmp_path.glob("usr/bin/*"))
 
 

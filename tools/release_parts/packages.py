@@ -12,15 +12,15 @@ from .build import PROGRAMS, ROOT, date, epoch, ignored_files, run
 MAINTAINER = re.search(r"Maintainer: (.*)", (ROOT / "contrib/debian/control").read_text())[1]
 
 
-def debs_of(build):
-    """Returns the contents by file name."""
+def debs_of(build, contrib=ROOT / "contrib"):
+    """Returns the contents by file name. Tests pass the `contrib` directory of an earlier release."""
     with tempfile.TemporaryDirectory() as folder:
         debian = pathlib.Path(folder, "source/debian")
-        shutil.copytree(ROOT / "contrib/debian", debian)
-        shutil.copytree(ROOT / "contrib/systemd", debian, dirs_exist_ok=True)
+        shutil.copytree(contrib / "debian", debian)
+        shutil.copytree(contrib / "systemd", debian, dirs_exist_ok=True)
         shutil.copytree(ROOT / "examples", debian / "examples",
                         ignore=lambda folder, names: [name for name in names if pathlib.Path(folder, name) in ignored_files()])
-        for path in "CHANGELOG.md", "docs/install.md", "docs/client.md":
+        for path in "CHANGELOG.md", "docs/install.md", "docs/from-etcd.md", "docs/systemd.md", "docs/client.md":
             shutil.copy(ROOT / path, debian)
         for name in *PROGRAMS, "holdfast-bench":
             (debian / "bin").mkdir(exist_ok=True)
@@ -39,14 +39,14 @@ def debs_of(build):
         return {file.name: file.read_bytes() for file in pathlib.Path(folder).glob("*.deb")}
 
 
-def rpms_of(build, deb):
+def rpms_of(build, deb, contrib=ROOT / "contrib"):
     """Returns the contents by file name. The files come from `deb`, the contents of Debian's package holdfast."""
     with tempfile.TemporaryDirectory() as directory:
         pathlib.Path(directory, "holdfast.deb").write_bytes(deb)
         run("dpkg-deb", "--extract", "holdfast.deb", "files", cwd=directory)
         shutil.copy(ROOT / "LICENSE", directory)
         spec = pathlib.Path(directory, "holdfast.spec")
-        spec.write_text((ROOT / "contrib/rpm/holdfast.spec").read_text() +
+        spec.write_text((contrib / "rpm/holdfast.spec").read_text() +
                         f"* {date():%a %b %d %Y} {MAINTAINER} - {build.version}-1\n- See CHANGELOG.md.gz.\n")
         licenses = sorted({"Apache-2.0", *(f"({each.license})" if " " in each.license else each.license
                                            for each in libraries.libraries_of(build))})
