@@ -48,7 +48,7 @@ class ImageTest(unittest.TestCase):
         self.assertEqual(config["Cmd"], ["/usr/local/bin/etcd"])
         self.assertEqual(config["StopSignal"], "SIGTERM")
         self.assertEqual(set(config["ExposedPorts"]), {"2379/tcp", "2380/tcp"})
-        self.assertNotIn("Volumes", config)  # it would hide the data in a volume at /var/lib
+        self.assertEqual(set(config["Volumes"]), {"/var/lib/etcd"})
         self.assertIn("org.opencontainers.image.version", config["Labels"])
 
     def test_small_and_reproducible(self):

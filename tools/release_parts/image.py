@@ -53,6 +53,8 @@ def configuration(architecture, version, revision, created, layer_digest):
             "ExposedPorts": {"2379/tcp": {}, "2380/tcp": {}},
             "Labels": {f"org.opencontainers.image.{name}": value for name, value in labels.items() if value},
             "StopSignal": "SIGTERM",
+            # etcd's image declares none, but 0.1.0's did. Docker Compose keeps an anonymous volume only if the new image declares it too.
+            "Volumes": {"/var/lib/etcd": {}},
             "WorkingDir": "/var/lib/etcd/",
         },
         "rootfs": {"type": "layers", "diff_ids": [layer_digest]},
