@@ -74,12 +74,12 @@ struct LeaderCall {
     if (!leader) return again_after(std::min({call.election_timeout, kLeaderPollMax, call.deadline - now}));
     if (leader->peer_urls.empty()) return running->done(error(EtcdError::no_leader));
     if (leader->id == call.member.member_id()) {
-      if (!call.serve_here(running->done)) again_after(running->backoff.next(now));
+      if (!call.serve_here(running->done)) again_after(std::min(running->backoff.next(now), call.deadline - now));
       return;
     }
     if (running->next_url >= leader->peer_urls.size()) {
       running->next_url = 0;
-      return again_after(running->backoff.next(now));
+      return again_after(std::min(running->backoff.next(now), call.deadline - now));
     }
     if (call.check)
       if (absl::Status status = call.check(); !status.ok()) return running->done(std::move(status));
