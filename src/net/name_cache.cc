@@ -37,6 +37,7 @@ NameCache::Advice NameCache::poll(const std::string& name, const Caller& caller,
   }
   Entry& entry = entries_[name];
   entry.wanted_at = now;
+  entry.is_peer |= caller.accepts_stale;
   const bool has_new_result = entry.finished_at > caller.since;
   if (!has_new_result && entry.is_due(now)) {
     entry.is_in_flight = true;
@@ -93,10 +94,11 @@ NameCache::Plan NameCache::guess(const std::string& name, const std::vector<std:
   return {.names = {candidates[entries_.at(name).guesses++ % candidates.size()]}, .is_probe = true};
 }
 
-// Up to eight failing names share the rate of two.
-env::Duration NameCache::retry_interval(env::Instant now) const {
+// Up to eight failing names share the rate of two. Other names, such as those in certificates, don't slow down a peer's.
+env::Duration NameCache::retry_interval(const Entry& entry, env::Instant now) const {
   const int64_t failing = std::ranges::count_if(entries_, [&](const auto& each) {
-    return each.second.is_failing(now) && now - each.second.wanted_at <= kCancelDelay;
+    const Entry& other = each.second;
+    return other.is_failing(now) && now - other.wanted_at <= kCancelDelay && (other.is_peer || !entry.is_peer);
   });
   return env::jittered(kRetryInterval * std::clamp<int64_t>(failing, 2, 8) / 2, now);
 }
@@ -106,7 +108,7 @@ NameCache::Demand NameCache::demand(const std::string& name, env::Instant now) {
   const Entry& entry = entries_.at(name);
   return {.is_wanted = now - entry.wanted_at <= kCancelDelay,
           .is_failing = entry.is_failing(now),
-          .retry_interval = retry_interval(now)};
+          .retry_interval = retry_interval(entry, now)};
 }
 
 void NameCache::finish(const std::string& name, const Outcome& outcome, env::Instant now) {
@@ -115,7 +117,7 @@ void NameCache::finish(const std::string& name, const Outcome& outcome, env::Ins
   entry.is_in_flight = false;
   const bool is_dns_down = !outcome.records.ok() && outcome.absent.empty();
   if (!entry.plan.is_probe) {
-    entry.search_at = now + entry.searches.next(now);
+    entry.search_at = now + (is_dns_down ? env::jittered(kSearchInterval, now) : entry.searches.next(now));
     entry.was_dns_down = is_dns_down;
   } else if (entry.probe_name.empty() && (outcome.records.ok() || (entry.was_dns_down && !is_dns_down))) {
     entry.search_at = now;  // a guess only detects a change: an earlier name in the search list takes precedence
@@ -124,7 +126,7 @@ void NameCache::finish(const std::string& name, const Outcome& outcome, env::Ins
   entry.finished_at = now;
   // A probe that has asked several servers delays the next one accordingly.
   const int cost = entry.plan.is_probe ? outcome.queries : 1;
-  entry.retry_at = entry.began_at + retry_interval(now) * std::min(cost, 3);
+  entry.retry_at = entry.began_at + retry_interval(entry, now) * std::min(cost, 3);
   entry.refresh_at = entry.began_at + env::jittered(kRefreshInterval, now);
   if (!outcome.records.ok()) {
     entry.error = outcome.records.status();

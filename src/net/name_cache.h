@@ -86,13 +86,14 @@ class NameCache {
     Plan plan;  // of the latest look-up
     size_t guesses = 0;
     bool is_in_flight = false, is_distrusted = false;
+    bool is_peer = false;       // a caller has accepted stale records
     bool was_dns_down = false;  // in the last search
     env::Instant wanted_at, began_at, finished_at, answered_at, usable_until, retry_at, refresh_at, search_at;
     env::Backoff searches{std::chrono::seconds(10), kSearchInterval};
   };
 
   Plan guess(const std::string& name, const std::vector<std::string>& candidates) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  env::Duration retry_interval(env::Instant now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  env::Duration retry_interval(const Entry& entry, env::Instant now) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   Mutex mutex_;
   std::map<std::string, Entry> entries_ ABSL_GUARDED_BY(mutex_);

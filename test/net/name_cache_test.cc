@@ -100,6 +100,13 @@ TEST_F(NameCacheTest, SeesAReturnWithinTwoSeconds) {
   }
 }
 
+TEST_F(NameCacheTest, OtherNamesDoNotDelayAPeer) {
+  resolve("m1", /*accepts_stale=*/true);
+  dial_for(10s, {"m1", "a", "b", "c", "d"});
+  EXPECT_LE(cache.demand("m1", now).retry_interval, 1200ms);
+  EXPECT_GT(cache.demand("a", now).retry_interval, 2s);
+}
+
 TEST_F(NameCacheTest, KeepsTheOrderOfTheSearchList) {
   dial_for(2s, {"m1", "m2"});
   zone = {{"m2.a.", "first"}, {"m2.b.", "guessed"}, {"m1.c.", "wildcard"}};
