@@ -112,8 +112,8 @@ int report_failure(const absl::Status& error, int etcd_code = EXIT_FAILURE) {
 }
 
 // Logs the notices, which contain the reason for the exit, and returns the exit code. Always logs to stderr, because
-// the configured outputs may be the error.
-int leave(const config::Outcome& outcome) {
+// the configured outputs may be the error. An unreadable configuration file may just be late.
+int leave(const config::Outcome& outcome, bool is_file_unreadable) {
   if (!outcome.notices.empty()) {
     os::SystemClock clock;
     std::vector<std::unique_ptr<os::LogOutput>> outputs;
@@ -124,7 +124,8 @@ int leave(const config::Outcome& outcome) {
   }
   if (outcome.exit_code == EXIT_SUCCESS) return EXIT_SUCCESS;
   const auto blocked = os::StorageCheck::of_this_process().explain(outcome.error);
-  return report_failure(make_permanent(invalid_argument(blocked ? blocked->text() : outcome.error)), outcome.exit_code);
+  const absl::Status error = invalid_argument(blocked ? blocked->text() : outcome.error);
+  return report_failure(is_file_unreadable && !blocked ? error : make_permanent(error), outcome.exit_code);
 }
 
 // Adds the reason to a file error: systemd's sandbox, or a data directory that belongs to another user, as after a
@@ -239,8 +240,11 @@ int main(int argc, char** argv) {
   config::ProcessEnvironment process_environment;
 
   process_environment.architecture = config::built_for();
-  process_environment.read_file = [&files](const std::string& path) {
-    return env::read_file(files, path, config::kConfigFileBytesMax);
+  bool is_file_unreadable = false;
+  process_environment.read_file = [&](const std::string& path) {
+    auto text = env::read_file(files, path, config::kConfigFileBytesMax);
+    is_file_unreadable = !text.ok();
+    return text;
   };
   process_environment.exists = [&files](const std::string& path) { return files.exists(path); };
   process_environment.default_host = os::find_default_host();
@@ -252,6 +256,6 @@ int main(int argc, char** argv) {
   if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
   std::fputs(outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);
-  if (outcome.next == config::Outcome::Next::leave) return app::leave(outcome);
+  if (outcome.next == config::Outcome::Next::leave) return app::leave(outcome, is_file_unreadable);
   return app::serve(outcome, read_configuration, signals);
 }

@@ -369,6 +369,9 @@ void RunningServer::create_boot() {
   w.boot = std::make_unique<member::Boot>(std::move(parts), w.settings);
 }
 
+// By systemd's default timeout. What is left of the last extension is for the wait for peers.
+static void extend_start_timeout() { os::notify_systemd("EXTEND_TIMEOUT_USEC=90000000"); }
+
 absl::Status RunningServer::open_member(const std::function<bool()>& interrupted) {
   Parts& w = *parts_;
   std::promise<absl::Status> promise;
@@ -378,8 +381,7 @@ absl::Status RunningServer::open_member(const std::function<bool()>& interrupted
   while (opened.wait_for(kQueryInterval) != std::future_status::ready) {
     if (!interrupted()) {
       if (w.boot->is_processing_data() && clock_.now() >= next_extension) {
-        // systemd's default timeout. What is left of the last extension is for the election.
-        os::notify_systemd("EXTEND_TIMEOUT_USEC=90000000");
+        extend_start_timeout();
         next_extension = clock_.now() + std::chrono::seconds(10);
       }
       continue;
@@ -400,6 +402,7 @@ void RunningServer::on_transition(member::Boot::State from, member::Boot::State 
   if (from == finding_cluster) w.inspector.post([&w] { w.meeting.reset(); });  // not from its own callback
   // A member that got this far isn't in a tight restart loop.
   if (to == waiting_for_cluster || (from == repairing && to == opening)) note_repair();
+  if (to == repairing) extend_start_timeout();
   if (to == opening) w.probes.set_refuses_clients(false);
   if (to == waiting_for_cluster || to == repairing)
     w.peers->serve_while_waiting(w.boot->auto_finder(), w.boot->data_repair());

@@ -95,8 +95,8 @@ bool Boot::is_cancelled() const {
 bool Boot::is_processing_data() const {
   using enum State;
   const MutexLock lock(mutex_);
-  return state_ == restoring || state_ == checking_takeover || state_ == opening || state_ == repairing ||
-         state_ == verifying;
+  return state_ == restoring || state_ == checking_takeover || state_ == opening ||
+         (state_ == repairing && !repair_->is_waiting()) || state_ == verifying;
 }
 
 void Boot::fail(absl::Status status) {

@@ -93,7 +93,7 @@ std::optional<StorageProblem> StorageCheck::examine(const std::string& path) con
       return problem(discarded,
                      "which is private to the service and deleted when it stops (TemporaryFileSystem= or PrivateTmp=)",
                      kOverride);
-    return problem(ephemeral, fmt::format("a {}, whose files are lost at a reboot", mount->type),
+    return problem(ephemeral, fmt::format("a {}, whose files are lost at a reboot or earlier", mount->type),
                    "Use a path on a disk.");
   }
   if (absl::StrContains(mount->type, "overlay"))

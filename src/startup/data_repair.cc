@@ -101,6 +101,7 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
                            : log.corruption.ok()
                                ? "the last write to the WAL was interrupted; comparing it with the other members"
                                : "the WAL is corrupt; repairing it";
+  is_waiting_ = false;
   parts_.on_progress(task);
   parts_.environment.logger.audited(Audited::repair, LogLevel::warn, task,
                                     {{"error", message(error_)}, {"peer-urls", local_.peer_urls}});
@@ -136,6 +137,7 @@ void DataRepair::end_round(const std::string& obstacle) {
     return give_up(survey_.removed_by + " has removed this member");
   if (config_.is_auto() && is_for_log_ && plan_.targets.empty() && survey_.has_leader && is_overdue())
     return give_up(obstacle);
+  is_waiting_ = true;
   parts_.on_progress(fmt::format("waiting to repair the {}: {}", is_for_log_ ? "WAL" : "database", obstacle));
   if (const env::Instant now = parts_.executor.now(); now >= next_warning_) {
     next_warning_ = now + kRepairWarningInterval;
@@ -176,6 +178,7 @@ void DataRepair::fetch_database(Index needed, const std::string& obstacle,
     if (applied >= needed) urls.push_back(url);
   if (urls.empty() || parts_.executor.now() < next_download_) return end_round(obstacle);
   const std::string& url = urls[downloads_++ % urls.size()];
+  is_waiting_ = false;
   parts_.on_progress("fetching the database from " + url);
   fetcher_.fetch(url, needed,
                  [this, url, fetched = std::move(fetched)](absl::StatusOr<raft::Snapshot> snapshot) mutable {

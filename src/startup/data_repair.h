@@ -43,6 +43,8 @@ class DataRepair {
   void run(absl::Status error, UniqueFunction<void(absl::Status)> done);
   // False if all steps against this error were taken already.
   bool can_try(const absl::Status& error) const;
+  // True from a round that couldn't repair anything until a download begins or run() is called again. Any thread.
+  bool is_waiting() const { return is_waiting_; }
 
   // Handles an encoded RepairRequest while run() is in progress. Any thread; `done` runs on any thread.
   void respond(std::string_view request, UniqueFunction<void(absl::StatusOr<std::string>)> done);
@@ -71,6 +73,7 @@ class DataRepair {
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
+  std::atomic<bool> is_waiting_ = false;
   LocalData local_;
   RepairPeers peers_;
   DatabaseFetcher fetcher_;

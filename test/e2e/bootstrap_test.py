@@ -206,19 +206,17 @@ class Readiness(unittest.TestCase):
         self.addCleanup(manager.close)
         path = os.path.join(cluster.folder, "notify")
         manager.bind(path)
-        manager.setblocking(False)
         first.prefix = ["env", f"NOTIFY_SOCKET={path}"]
         first.start()
+        manager.settimeout(120)
+        self.assertNotIn(b"READY=1", iter(lambda: manager.recv(4096), b"STATUS=applying the log and waiting for a leader"))
+        manager.setblocking(False)
         harness_wait(lambda: first.has_said("became pre-candidate"), 20, first.log, first)
         # Connections wait in the backlog. The member doesn't respond and isn't reported as ready.
         self.assertNotEqual(first.etcdctl("get", "k", check=False, timeout="500ms").returncode, 0)
         socket.create_connection(("127.0.0.1", first.client_port), timeout=5).close()
-        received = []
         with self.assertRaises(BlockingIOError):
-            while True:
-                received.append(manager.recv(4096))
-        self.assertNotIn(b"READY=1", received)
-        self.assertEqual(received[-1], b"STATUS=applying the log and waiting for a leader")
+            manager.recv(4096)
         manager.settimeout(20)
         second.start()
         self.assertEqual(list(iter(lambda: manager.recv(4096), b"READY=1"))[-1], b"STATUS=started")

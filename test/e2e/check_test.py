@@ -54,10 +54,14 @@ class Check(unittest.TestCase):
         self.assertEqual(statuses(secure), [1, 78])
         self.assertEqual(statuses(secure, "--cert-file=/late.crt", "--key-file=/late.key"), [1, 1])
         self.assertEqual(statuses("--initial-cluster-state=existing"), [1, 1])
+        self.assertEqual(statuses("--config-file=/late.yml"), [1, 1])
         for port in self.member.peer_port, self.member.client_port:
             with socket.create_server(("127.0.0.1", port)):
                 self.assertEqual(statuses(), [1, 78])
-        os.makedirs(f"{self.member.data_dir}/member", exist_ok=True)
+        self.member.start().wait_ready().stop()
+        for file in pathlib.Path(self.member.data_dir).glob("member/wal/*.wal"):
+            file.write_bytes(b"corrupt" * 1000)
+        self.assertEqual(statuses(), [1, 78])
         pathlib.Path(self.member.data_dir, "member/format-999").touch()
         self.assertEqual(statuses(), [1, 78])
 
