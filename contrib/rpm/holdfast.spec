@@ -64,6 +64,10 @@ if posix.access("/run/systemd/system") then os.execute("systemctl daemon-reload"
 %preun -p <lua>
 -- An upgrade restarts nothing, so that the members of a cluster can be restarted one after the other.
 if tonumber(arg[2]) == 0 and posix.access("/run/systemd/system") then
+  -- 0.1.0 accepted a data directory in its private temporary directory.
+  if io.popen("find /tmp/systemd-private-*-holdfast* /var/tmp/systemd-private-*-holdfast* -name '*.wal' 2>/dev/null"):read() then
+    error("Stopping a member would delete its data (PrivateTmp). Save a snapshot, and stop it yourself.")
+  end
   os.execute("systemctl disable holdfast.service holdfast@.service; systemctl stop holdfast.service 'holdfast@*.service'")
 end
 
