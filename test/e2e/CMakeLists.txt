@@ -25,7 +25,11 @@ holdfast_e2e_tests(faults OPTIONS PARTS core SELECT "not five_members")
 holdfast_e2e_tests(addresses changes cluster_metrics diagnoses differential discovery doctor doctor_random
                    large_responses lease_scale load_generator names network profiles proxy proxy_watch recover rolling tcp_gateway top tracing watch_scale
                    OPTIONS PARTS e2e)
-holdfast_e2e_tests(findings findings_network standard_alerts OPTIONS PARTS e2e TIMEOUT 900)
+holdfast_e2e_tests(findings_network standard_alerts OPTIONS PARTS e2e TIMEOUT 900)
+# These mostly wait, for ten minutes in all, so they run in two halves.
+set(first_half "MachinesAndVolumes or DisksAndClocks or FalseAlarms")
+holdfast_python_test(e2e_findings_1 findings_test.py SELECT ${first_half} NEEDS programs PARTS e2e TIMEOUT 900)
+holdfast_python_test(e2e_findings_2 findings_test.py SELECT "not (${first_half})" NEEDS programs PARTS e2e TIMEOUT 900)
 holdfast_e2e_tests(space OPTIONS PARTS e2e SELECT "not reads_")
 holdfast_e2e_tests(docs OPTIONS PARTS e2e SELECT "not test_undo")
 holdfast_python_test(e2e_backup_expiry backup_test.py SELECT "retention or pruned" NEEDS programs PARTS e2e)

@@ -95,9 +95,7 @@ class FindingsCase(MonitorCase):
         member.prefix = ["env", f"LD_PRELOAD={library}", f"MACHINE={member.data_dir}", *variables]
 
 
-class Findings(FindingsCase):
-    # --- machines and volumes ---
-
+class MachinesAndVolumes(FindingsCase):
     @fault("peer-restarts")
     def test_crash_loop(self):
         self.start()
@@ -157,8 +155,8 @@ class Findings(FindingsCase):
         yield self.restart(f"--data-dir={self.folder}/other", f"--initial-cluster={self.victim.name}={self.victim.peer_url}")
         self.restart()
 
-    # --- disks and clocks ---
 
+class DisksAndClocks(FindingsCase):
     @fault("damaged-database")
     def test_corruption_on_all_members(self):
         self.start()
@@ -216,8 +214,8 @@ class Findings(FindingsCase):
         self.victim.prefix = []
         self.restart()
 
-    # --- configuration ---
 
+class Misconfiguration(FindingsCase):
     @fault("settings-differ", "backup-fails")
     def test_one_member_lacks_the_backup_key(self):
         (self.folder / "key").write_text(os.urandom(32).hex())
@@ -315,8 +313,8 @@ class Findings(FindingsCase):
         self.restart()
         self.victim.wait_ready()
 
-    # --- hosts, object stores and clients ---
 
+class HostsStoresAndClients(FindingsCase):
     @fault("volatile-storage")
     def test_audit_log_in_memory(self):
         self.observer = self.victim = self.single()
@@ -421,8 +419,8 @@ class Findings(FindingsCase):
         yield self.assertIn("live keys", result["message"])
         self.observer.etcdctl("del", "--prefix", "/registry/events/1")
 
-    # --- what must not appear ---
 
+class FalseAlarms(FindingsCase):
     def test_only_root_sees_the_evidence(self):
         (self.folder / "rules").write_text("/private/ limit=1kB warn")
         member = self.single(f"--prefix-quotas-file={self.folder}/rules")
