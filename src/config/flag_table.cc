@@ -89,7 +89,8 @@ const ServerFlag kFlags[] = {
     {"max-concurrent-streams", at<&C::max_concurrent_streams>, "4294967295", "streams", built, member, "",
      "Streams that a client may open at the same time on one connection."},
     {"io-threads", at<&C::io_threads>, "0", "threads", built, member, "",
-     "Threads that serve clients (0: half of the CPUs that the process may use, from 1 to 8). etcd has no such flag."},
+     "Threads that serve clients (0: half of the CPUs that the process may use, from 1 to 8, and at most one for each "
+     "128 MiB of memory). etcd has no such flag."},
     {"grpc-keepalive-min-time", at<&C::grpc_keepalive_min_time>, "5s", "", built, member, "",
      "Shortest time between two pings of a client. Connections that ping more often are closed."},
     {"grpc-keepalive-interval", at<&C::grpc_keepalive_interval>, "2h", "", built, member, "",

@@ -199,7 +199,7 @@ absl::Status check_log_intact(env::FileSystem& files, const cluster::MemberConfi
   const auto segments = wal::list_segments(files, quiet, config.wal_path());
   RETURN_IF_ERROR(segments.status());
   const auto log = wal::salvage(files, config.wal_path(), config.witness_path(),
-                                wal::newest_run(*segments).front().sequence, wal::Fragments::skipped);
+                                wal::newest_run(*segments).front().sequence, wal::kNoEntries);
   return log.ok() ? log->corruption : log.status();
 }
 

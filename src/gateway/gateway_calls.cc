@@ -205,6 +205,10 @@ class UnaryExchange : public grpc::LocalClient {
 
 constexpr std::string_view kResultPrefix = R"({"result":)";
 
+size_t memory_of(const grpc::OutMessage& message) {
+  return message.pieces != nullptr ? message.pieces->memory_bytes() : message.size();
+}
+
 class HttpOut : public GatewayOut {
  public:
   HttpOut(http::HttpExchangeRef exchange, http::HttpFields common)
@@ -329,12 +333,11 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     std::string message;
     message.reserve(size);
     message.append(head).append(tail);
-    queued_copies_bytes_ += size;
     convert_later({std::move(message)});
-    report_held();
   }
   bool takes_pieces() const override { return true; }
   void on_pieces(std::unique_ptr<Pieces> message) override {
+    largest_response_ = std::max(largest_response_, message->memory_bytes());
     std::unique_ptr<Pieces> duplicate = out_->needs_length() ? message->duplicate() : nullptr;
     convert_later({.pieces = std::move(message)}, std::move(duplicate));
   }
@@ -405,9 +408,11 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   }
   void convert_later(grpc::OutMessage message, std::unique_ptr<Pieces> duplicate = nullptr) {
     unconverted_bytes_ += message.size();
+    queued_memory_ += memory_of(message);
     unconverted_.push_back({std::move(message), std::move(duplicate)});
     report_outbox();
     if (!converting_) convert_next();
+    report_held();
   }
   // Converts a message in pieces or on a reader thread. One at a time, so that their order is kept.
   void convert_next() {
@@ -415,7 +420,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     if (auto& duplicate = unconverted_.front().duplicate)
       measured_.emplace(*route_.method->output_type(), std::move(duplicate));
     unconverted_.pop_front();
-    queued_copies_bytes_ -= message.head.size();
+    queued_memory_ -= memory_of(message);
     converting_ = true;
     converting_bytes_ = message.size();
     if (message.pieces != nullptr) {
@@ -495,7 +500,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   }
   void report_held() {
     const size_t json = scanner_.value().size() + unscanned_.size();
-    out_->report_held(json + queued_copies_bytes_ + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
+    out_->report_held(json + queued_memory_ + call_->memory_bytes() + (large_ ? large_->memory_bytes() : 0));
   }
   void report_outbox() { call_->report_outbox(out_->outbox_bytes() + unconverted_bytes_); }
   void start_response() {
@@ -530,7 +535,7 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   std::deque<Unconverted> unconverted_;
   size_t unconverted_bytes_ = 0;  // with the one that is being converted
   size_t converting_bytes_ = 0;
-  size_t queued_copies_bytes_ = 0;  // of those in unconverted_ that aren't in pieces
+  size_t queued_memory_ = 0;  // of those in unconverted_
   size_t largest_response_ = 0;
   bool converting_ = false;
   std::optional<JsonPieces> large_;     // the one that is being converted, if it is in pieces

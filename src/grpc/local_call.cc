@@ -6,6 +6,30 @@
 #include "fmt/format.h"
 
 namespace holdfast::grpc {
+namespace {
+
+// A message whose tail goes to many calls, each of which would otherwise copy it whole.
+class SharedPieces final : public Pieces {
+ public:
+  SharedPieces(std::string head, SharedBytes tail) : head_(std::move(head)), tail_(std::move(tail)) {}
+  size_t size() const override { return head_.size() + tail_.size() - offset_; }
+  size_t memory_bytes() const override { return tail_.size(); }
+  std::unique_ptr<Pieces> duplicate() const override { return std::make_unique<SharedPieces>(*this); }
+
+ private:
+  absl::Status produce(std::string& out) override {
+    const std::string_view piece = tail_.view().substr(offset_, kDefaultPieceBytes / 4);
+    out.append(std::exchange(head_, {})).append(piece);
+    offset_ += piece.size();
+    return absl::OkStatus();
+  }
+
+  std::string head_;
+  SharedBytes tail_;
+  size_t offset_ = 0;
+};
+
+}  // namespace
 
 namespace {
 // After more unaccepted bytes than this, the client should wait for on_accepting().
@@ -171,6 +195,8 @@ void LocalCall::write_message(OutMessage&& message) {
   lifecycle_.count_sent(message.size());
   take_headers(lifecycle_.call());
   if (client_ == nullptr) return;
+  if (message.tail.size() > kDefaultPieceBytes && client_->takes_pieces())
+    message.pieces = std::make_unique<SharedPieces>(message.head, message.tail);
   if (message.pieces != nullptr) return client_->on_pieces(std::move(message.pieces));
   client_->on_message(message.head, message.tail.view());
 }

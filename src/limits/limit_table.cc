@@ -23,12 +23,15 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   // No machine reaches this value, and sums and small multiples of it can't overflow.
   constexpr uint64_t kValueMax = uint64_t{1} << 44;
   uint64_t& connections = limits.client_connections.value;
-  if (connections == 0 || connections > resources.connections) connections = resources.connections;
-
-  Limits defaults;
   const uint64_t memory = std::max(resources.memory_bytes, kMemoryBytesMin);
   // Buffers that hold at least one request each, and the program itself, take most of a small container.
   constexpr uint64_t kFixedBytes = 80 << 20;
+  // An idle connection takes up to 40 KiB, with TLS, which no budget counts.
+  constexpr uint64_t kMemoryPerConnection = 64 << 10;
+  if (connections == 0) connections = (memory - kFixedBytes) / kMemoryPerConnection;
+  connections = std::min(connections, resources.connections);
+
+  Limits defaults;
   defaults.client_memory.value = std::min({memory / 4, (memory - kFixedBytes) / 3, defaults.client_memory.value});
   defaults.client_memory.value = std::max<uint64_t>(defaults.client_memory.value, 8 << 20);
   const uint64_t clients = defaults.client_memory.value;

@@ -99,7 +99,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "Size of the largest answer that is compressed with gzip (0: 32 MiB, or less in a small container).",
      "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",
-     "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum).",
+     "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum, or one for "
+     "each 64 KiB of memory above 80 MiB if that is less).",
      "A new connection replaces one of the host that has most. If its own host has most, it waits up to a second for "
      "another to end, and is closed then. After that, and after five seconds of waits, none waits for up to a minute."},
     {&Limits::peer_connections, "limit-peer-connections", "connections",
@@ -137,7 +138,7 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::txn_copied_bytes, "limit-txn-copied-bytes", "bytes",
      "Size of the values that a nested transaction compares or keeps with ignore_value, if they are more than "
      "--max-txn-ops "
-     "(0: 256 MiB, or less in a small container).",
+     "(0: 256 MiB, or less in a small container). A lower limit also applies to ignore_value in flat transactions.",
      "`too many operations in txn request`"},
     {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",
      "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",

@@ -98,9 +98,12 @@ std::optional<uint64_t> cgroup_memory_limit(const std::string& root) {
   if (!cgroup) return std::nullopt;
   std::optional<uint64_t> lowest;
   for (const std::string& directory : cgroup_directories(root, *cgroup)) {
-    uint64_t bytes = 0;  // stays 0 for "max"
-    std::ifstream(directory + (cgroup->version_1 ? "/memory.limit_in_bytes" : "/memory.max")) >> bytes;
-    if (bytes != 0) lowest = std::min(bytes, lowest.value_or(bytes));
+    // Above memory.high, the kernel stalls the process.
+    for (const char* name : {cgroup->version_1 ? "/memory.limit_in_bytes" : "/memory.max", "/memory.high"}) {
+      uint64_t bytes = 0;  // stays 0 for "max"
+      std::ifstream(directory + name) >> bytes;
+      if (bytes != 0) lowest = std::min(bytes, lowest.value_or(bytes));
+    }
   }
   return lowest;
 }

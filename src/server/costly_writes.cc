@@ -59,6 +59,13 @@ bool keeps_a_lease(const pb::TxnRequest& txn) {
   return false;
 }
 
+// The default limit admits any flat transaction. A lower one, as in a small container, applies to those too.
+uint64_t unweighed_copies(const limits::Limit& copied_bytes, uint64_t flat_copies) {
+  constexpr uint64_t kValueBytesMax = 2 << 20;
+  if (copied_bytes.value >= limits::Limits().txn_copied_bytes.value) return flat_copies;
+  return std::min(flat_copies, std::max<uint64_t>(copied_bytes.value / kValueBytesMax, 1));
+}
+
 }  // namespace
 
 struct CostlyWrites::Write {
@@ -143,8 +150,8 @@ absl::Status CostlyWrites::check_alarm_and_permission(const Write& write) const 
 
 void CostlyWrites::check_cost(const WritePtr& write) {
   write->overlaps = api::find_overlaps(*write->txn, flat_reads_);
-  if (write->copies <= flat_copies_ && write->overlaps.empty() && count_value_compares(*write->txn) <= flat_copies_ &&
-      has_valid_values_in_memory(*write->txn))
+  if (write->copies <= unweighed_copies(copied_bytes_, flat_copies_) && write->overlaps.empty() &&
+      count_value_compares(*write->txn) <= flat_copies_ && has_valid_values_in_memory(*write->txn))
     return wait_for_turn(write);
   parts_.readers.run(
       write->client, [this, write] { return measure(*write); }, *write->context.reply_on,
@@ -172,7 +179,7 @@ uint64_t CostlyWrites::weigh_values(const Write& write, mvcc::Store& store) cons
   if (count_value_compares(*write.txn) > flat_copies_)
     visit_value_compares(*write.txn,
                          [&](const pb::Compare& compare) { total += weigh(compare.key(), compare.range_end()); });
-  if (write.copies <= flat_copies_) return total;
+  if (write.copies <= unweighed_copies(copied_bytes_, flat_copies_)) return total;
   const uint64_t compared = total;
   absl::flat_hash_map<std::string_view, uint64_t> sizes;  // both branches may put a key
   const uint64_t copied = api::weigh_value_copies(*write.txn, [&](std::string_view key) {

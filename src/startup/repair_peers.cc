@@ -129,7 +129,13 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   env::FileSystem& files = environment.files;
   RETURN_IF_ERROR(wal::settle_tail(files, environment.logger, config.wal_path()));
-  auto salvaged = wal::salvage(files, config.wal_path(), config.witness_path());
+  const auto salvage = [&](wal::Collected collected) {
+    return wal::salvage(files, config.wal_path(), config.witness_path(), 0, collected);
+  };
+  // About the most that this member writes after a snapshot. A WAL from etcd or a larger container can have far more.
+  const uint64_t bytes_max =
+      std::max<uint64_t>(config.thresholds.snapshot_log_bytes + config.thresholds.backlog_bytes(), 16 << 20);
+  auto salvaged = salvage({.bytes_max = bytes_max});
   RETURN_IF_ERROR(salvaged.status());
   const auto self = wal::decode_metadata(salvaged->metadata);
   if (!self.ok() || !self->node_id)
@@ -142,6 +148,16 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   const auto applied = describe_database(files, config.backend_path(), self->cluster_id);
   if (absl::IsUnknown(applied.status()) || absl::IsPermissionDenied(applied.status())) return applied.status();
   local.applied = applied.value_or(raft::Snapshot());
+  // If the entries don't fit, the repair does without those in the snapshot, and then without those in the database.
+  for (const wal::Collected fewer :
+       {wal::Collected{.first = log.snapshot.index, .bytes_max = bytes_max},
+        wal::Collected{.first = std::max(log.snapshot.index, local.applied.metadata.index)}}) {
+    if (!log.exceeds_bytes_max) break;
+    log.fragments = {};
+    auto again = salvage(fewer);
+    RETURN_IF_ERROR(again.status());
+    log = *std::move(again);
+  }
   if (!log.snapshot.index && !log.corruption.ok()) {
     const auto restored = restored_snapshot(files, config.snap_dir());
     log.snapshot = restored.value_or(log.snapshot);

@@ -95,9 +95,7 @@ class Salvager {
   SalvagedLog log;
   Position witnessed;  // everything before it was durable, if the salt is `witness_salt`
   uint64_t witness_salt = 0;
-  // Only these entries are collected, and none once `bytes_seen` exceeds `bytes_max`.
-  Index first, last{UINT64_MAX};
-  uint64_t bytes_seen = 0, bytes_max = UINT64_MAX;
+  Collected collected;
 
  private:
   std::optional<FramedRecord> record_at(uint64_t offset) const;
@@ -122,6 +120,7 @@ class Salvager {
   TermHistory terms_;  // since the last hole
   BatchDetector since_sync_point_;
   bool knows_state_ = true;
+  uint64_t collected_bytes_ = 0;
   std::vector<SnapshotRecord> snapshots_;  // not yet committed
 };
 
@@ -220,8 +219,11 @@ absl::Status Salvager::take(const Record& record, uint64_t offset) {
     absl::StatusOr<raft::Entry> entry = decode_entry(record.data);
     RETURN_IF_ERROR(entry.status());
     terms_.on_entry({entry->term, entry->index});
-    bytes_seen += entry->data.size();
-    if (entry->index >= first && entry->index <= last && bytes_seen <= bytes_max) log.fragments.add(*std::move(entry));
+    if (entry->index >= collected.first && entry->index <= collected.last) {
+      collected_bytes_ += entry->data.size();
+      log.exceeds_bytes_max = collected_bytes_ > collected.bytes_max;
+      if (!log.exceeds_bytes_max) log.fragments.add(*std::move(entry));
+    }
   } else if (record.type == RecordType::state) {
     const absl::StatusOr<raft::HardState> state = decode_state(record.data);
     RETURN_IF_ERROR(state.status());
@@ -317,34 +319,25 @@ SalvagedLog Salvager::finish() {
 }  // namespace
 
 absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& directory,
-                                    const std::string& witness_path, uint64_t first_sequence, Fragments fragments) {
+                                    const std::string& witness_path, uint64_t first_sequence, Collected collected) {
   NullLogger quiet;
   const auto names = list_segments(files, quiet, directory);
   RETURN_IF_ERROR(names.status());
   const auto stored = read_witness(files, witness_path);
   RETURN_IF_ERROR(stored.status());
   const std::optional<Witness>& witness = *stored;
-  // A large WAL is read twice, because only its end tells which entries the newest snapshot has made obsolete.
-  constexpr uint64_t kFirstPassBytes = 8 << 20;
-  std::optional<Index> first_needed;
-  if (fragments == Fragments::skipped) first_needed = Index(UINT64_MAX);
-  for (;;) {
-    Salvager salvager(files, directory);
-    salvager.first = first_needed.value_or(Index(0));
-    if (!first_needed) salvager.bytes_max = kFirstPassBytes;
-    if (witness)
-      std::tie(salvager.witnessed, salvager.witness_salt) = std::pair(witness->point.position, witness->point.salt);
-    for (const SegmentName& name : *names) {
-      if (name.sequence < first_sequence) continue;
-      RETURN_IF_ERROR(salvager.read(name, name == names->back()));
-      auto& entries = salvager.log.fragments.entries;
-      entries.erase(entries.begin(), entries.lower_bound({salvager.log.snapshot.index, Term()}));
-    }
-    first_needed = salvager.log.snapshot.index;
-    if (salvager.bytes_seen > salvager.bytes_max) continue;
-    if (witness) salvager.apply_witness(*witness);
-    return salvager.finish();
+  Salvager salvager(files, directory);
+  salvager.collected = collected;
+  if (witness)
+    std::tie(salvager.witnessed, salvager.witness_salt) = std::pair(witness->point.position, witness->point.salt);
+  for (const SegmentName& name : *names) {
+    if (name.sequence < first_sequence) continue;
+    RETURN_IF_ERROR(salvager.read(name, name == names->back()));
+    auto& entries = salvager.log.fragments.entries;
+    entries.erase(entries.begin(), entries.lower_bound({salvager.log.snapshot.index, Term()}));
   }
+  if (witness) salvager.apply_witness(*witness);
+  return salvager.finish();
 }
 
 absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::string& directory, Index first,
@@ -362,7 +355,7 @@ absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::s
   while (name != names->begin() && name->first_index >= last) --name;
   Salvager salvager(files, directory);
   auto& entries = salvager.log.fragments.entries;
-  std::tie(salvager.first, salvager.last) = std::pair(first, last);
+  salvager.collected = {first, last};
   // A later segment may overwrite entries until they are committed.
   for (; name != names->end() && salvager.log.state.commit <= last; ++name)
     RETURN_IF_ERROR(salvager.read(*name, /*is_last=*/false, suffix));

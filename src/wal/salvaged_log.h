@@ -50,19 +50,26 @@ struct SalvagedLog {
   raft::HardState state;
   EntryId last;
   LogEnd end = LogEnd::intact;
-  SnapshotRecord snapshot;  // the newest committed one that is readable
-  LogFragments fragments;   // may lack the entries up to `snapshot`
+  SnapshotRecord snapshot;         // the newest committed one that is readable
+  LogFragments fragments;          // may lack the entries up to `snapshot`
+  bool exceeds_bytes_max = false;  // see Collected
 
   absl::Status corruption;     // the first one, with Fault::corrupt; a torn tail doesn't count
   uint64_t last_sequence = 0;  // of the last segment, even if it is missing
 };
 
-enum class Fragments : uint8_t { kept, skipped };
+// Selects the entries that are collected in SalvagedLog::fragments.
+struct Collected {
+  Index first, last{UINT64_MAX};
+  uint64_t bytes_max = UINT64_MAX;  // of their payloads; later entries are left out
+};
+inline constexpr Collected kNoEntries{.last = Index(0)};
+
 // Reads the segments from `first_sequence` on. No process may be writing them. `witness_path` may be empty. Errors:
 // Fault::file_not_found, Fault::metadata_conflict, and I/O errors other than unreadable sectors.
 absl::StatusOr<SalvagedLog> salvage(env::FileSystem& files, const std::string& directory,
                                     const std::string& witness_path, uint64_t first_sequence = 0,
-                                    Fragments fragments = Fragments::kept);
+                                    Collected collected = {});
 
 // Returns readable entries with an index in [first, last], for another member. It prefers the highest indexes, and may
 // omit lower ones, so that the payloads exceed `bytes_max` by at most one index. The WAL may be in use.

@@ -258,8 +258,7 @@ absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
     return fault_status(Fault::corrupt, "wal: durable records are missing after the one " + decoder.position());
   const absl::StatusOr<bool> is_clean = decoder.only_zeros_follow();
   if (!is_clean.ok() || (*is_clean && !replay.ends_in_torn_sync_point())) return is_clean.status();
-  const absl::StatusOr<SalvagedLog> tail =
-      salvage(environment_.files, directory_, {}, end.sequence, Fragments::skipped);
+  const absl::StatusOr<SalvagedLog> tail = salvage(environment_.files, directory_, {}, end.sequence, kNoEntries);
   RETURN_IF_ERROR(tail.ok() ? tail->corruption : tail.status());
   if (!options_.keeps_torn_tail) return absl::OkStatus();
   return fault_status(Fault::torn_tail, "wal: a write was interrupted after the record " + decoder.position());

@@ -53,12 +53,13 @@ class Sandboxes(Case):
             member.prefix, member.scheme, member.flags = prefix, "https", [f"--audit-log={member.data_dir}.audit"]
         self.cluster.start()
         leader, absent = self.cluster.leader(), self.cluster.followers()[0]
+        ctl(leader, "backup", "snapshot")
         absent.kill()
         self.fill(leader, 200)
         absent.start().wait_ready()
         self.assertGreater(absent.metric("etcd_network_snapshot_receive_success"), 0)
         for command in (("compaction", "--physical", "100"), ("defrag",), ("scrub",), ("lease", "grant", "1"), ("user", "add", "a:b"),
-                        ("snapshot", "save", absent.data_dir + ".db"), ("backup", "snapshot")):
+                        ("snapshot", "save", absent.data_dir + ".db")):
             ctl(absent, *command)
         subprocess.run([harness.CTL, f"--endpoints={leader.url}", "doctor"], capture_output=True)  # its findings depend on the machine
         self.assertEqual(absent.get("k1"), "v" * 9000)

@@ -130,9 +130,9 @@ class Limits(unittest.TestCase):
         put_all(200, value=b"v" * 500)
         put_all(200, ignore_value=True)
         put_all(200, value=b"v" * 1000)
-        put_all(128, ignore_value=True)
+        put_all(100, ignore_value=True)
         with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
-            put_all(129, ignore_value=True)
+            put_all(101, ignore_value=True)
         self.assertEqual(self.actions("txn-copied-bytes"), 1)
 
     def test_compares_of_stored_values(self):

@@ -12,6 +12,7 @@ import unittest
 import harness
 import rpc
 from cluster_harness import Cluster, harness_wait
+from gateway_test import Gateway, Stream, b64
 
 LIMIT = int(os.environ.get("HOLDFAST_MEMORY_MIB", "128")) << 20
 KERNEL_BYTES = 16 << 20  # for socket buffers, page tables and the program's code
@@ -94,6 +95,44 @@ class MemoryLimit(unittest.TestCase):
         member.start().wait_ready()
         self.check("restore")
         self.assertGreaterEqual(member.hash_kv()[1], expected[1])
+
+    def test_small_requests_that_multiply_large_values(self):
+        member, = self.create(1)
+        self.limit(member)
+        self.cluster.start()
+        client = rpc.Client(f"127.0.0.1:{member.client_port}")
+        self.addCleanup(client.close)
+        streams = [Stream(Gateway(member), "/v3/watch") for _ in range(100)]
+        for stream in streams:
+            self.addCleanup(stream.close)
+            stream.send({"create_request": {"key": b64("0")}})
+            stream.line()
+        with concurrent.futures.ThreadPoolExecutor(len(streams)) as threads:
+            sizes = threads.map(lambda stream: len(stream.line()["result"]["events"][0]["kv"]["value"]), streams)
+            client.Put(key=b"0", value=b"v" * 900_000)
+            self.assertEqual(set(sizes), {1_200_000})
+        self.check("JSON watchers")
+        for n in range(1, 100):
+            client.Put(key=b"%d" % n, value=b"v" * 900_000)
+        copies = [{"request_put": {"key": b"%d" % n, "ignore_value": True}} for n in range(1, 100)]
+        client.Txn(success=copies[:9])
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "too many operations"):
+            client.Txn(success=copies)
+        self.check("ignore_value")
+
+    def test_repair_of_a_wal_from_before_the_limit(self):
+        members = self.create(3)
+        self.cluster.start()
+        self.write(members[0], megabytes=120)
+        self.cluster.assert_equal_hashes(self)
+        members[0].stop()
+        with open(max(pathlib.Path(members[0].data_dir).glob("member/wal/*.wal")), "r+b") as segment:
+            os.pwrite(segment.fileno(), b"corrupt", 500_000)
+        self.limit(members[0])
+        members[0].start().wait_ready()
+        self.assertTrue(members[0].has_said("repaired the WAL"))
+        self.cluster.assert_equal_hashes(self)
+        self.check("repair")
 
     def test_cluster(self):
         for flags in [], ["--snapshot-catchup-entries=10"]:  # a follower catches up from the WAL, or gets a snapshot

@@ -34,6 +34,7 @@ TEST(Limits, DefaultsFollowTheResources) {
   EXPECT_EQ(small.open_snapshots.value, 64u);
   EXPECT_EQ(with_defaults(unset, {uint64_t{1} << 40, 1}).client_memory.value, 1024 * kMebibyte);
   EXPECT_EQ(with_defaults(unset, {128 * kMebibyte, 1}).client_memory.value, 16 * kMebibyte);
+  EXPECT_EQ(with_defaults(unset, {128 * kMebibyte, 20'000}).client_connections.value, 768u);
 
   const Limits set =
       with_defaults({.client_memory = {4096 * kMebibyte}, .client_connections = {5000}}, {kMebibyte, 874});

@@ -55,6 +55,8 @@ TEST_F(MemoryLimit, IsTheLowestOfTheAncestorsInBothVersions) {
   EXPECT_EQ(cgroup_memory_limit(root_.path()), std::nullopt);
   write("/sys/fs/cgroup/pods/memory.max", "8589934592\n");
   EXPECT_EQ(cgroup_memory_limit(root_.path()), uint64_t{8} << 30);
+  write("/sys/fs/cgroup/pods/etcd/memory.high", "1073741824\n");
+  EXPECT_EQ(cgroup_memory_limit(root_.path()), uint64_t{1} << 30);
 
   write("/proc/self/cgroup", "3:cpu:/\n4:memory:/etcd\n");
   write("/proc/self/mountinfo", "36 24 0:31 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n");
