@@ -23,6 +23,9 @@ CHART = ROOT / "contrib/helm/holdfast"
 OLD_CHART = ROOT / "test/e2e/charts/etcd"
 TABLE = yaml.safe_load((CHART / "bitnami.yaml").read_text())
 STATEFUL_SETS = "/apis/apps/v1/namespaces/default/statefulsets"
+CLIENT_CA = "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.client.caFilename=ca"
+OPENSHIFT = "--api-versions=security.openshift.io/v1"
+ADAPT = "global.compatibility.openshift.adaptSecurityContext"
 
 
 def setUpModule():
@@ -69,7 +72,9 @@ class Values(unittest.TestCase):
         for value, advice in {"disasterRecovery.enabled=true": "backup.url", "auth.rbac.enabled=false": "auth.rbac.create=false",
                               "image.repository=bitnamilegacy/etcd": "Holdfast's image", "image.tag=3.5.25-r1": "Holdfast's image",
                               "extraEnvVars[0].name=ETCD_ROOT_PASSWORD": "auth.rbac", "auth.token.ttl=1h": "auth.token.type",
-                              "auth.client.secureTransport=true,auth.client.existingSecret=s,auth.client.caFilename=ca": "enableAuthentication",
+                              f"{CLIENT_CA},auth.rbac.create=false": "enableAuthentication", f"{CLIENT_CA},componentLabel=etcd": "enableAuthentication",
+                              "global.defaultStorageClass=fast": "persistence.storageClass=fast", "extraEnvVars[0].name=ETCD_NAME": "in use",
+                              "extraVolumes[0].name=members": "in use", "extraVolumeMounts[0].mountPath=/var/lib/etcd": "in use",
                               "podLabels.a=x{{ .Release.Name }}": "its result", "persistence.existingClaim=c": "data-db-holdfast-0"}.items():
             self.assertIn(advice, template(value).stderr, value)
 
@@ -84,7 +89,7 @@ class Values(unittest.TestCase):
             runtimeClassName updateStrategy.type extraDeploy[0].kind serviceAccount.labels.a persistence.annotations.a persistence.labels.a
             persistence.selector.matchLabels.a service.headless.annotations.b service.clusterIP service.externalIPs[0] service.extraPorts[0].name
             service.nodePorts.client service.loadBalancerSourceRanges[0] service.externalTrafficPolicy auth.token.ttl
-            auth.token.privateKey.existingSecret global.imageRegistry global.imagePullSecrets[0] global.defaultStorageClass""".split()
+            auth.token.privateKey.existingSecret global.imageRegistry global.imagePullSecrets[0] persistence.storageClass""".split()
         result = template("service.type=LoadBalancer,auth.token.type=jwt," + ",".join(f"{path}=mark-{n}-" for n, path in enumerate(paths)))
         self.assertEqual([path for n, path in enumerate(paths) if f"mark-{n}-" not in result.stdout], [], result.stderr)
 
@@ -98,9 +103,25 @@ class Values(unittest.TestCase):
         self.assertEqual((pod["serviceAccountName"], objects.get("ServiceAccount")), ("mine", None))
 
     def test_openshift_chooses_the_ids(self):
-        pod = json.dumps(render("", "--api-versions=security.openshift.io/v1")[1])
+        pod = json.dumps(render(f"{ADAPT}=auto", OPENSHIFT)[1])
         self.assertNotRegex(pod, '"(runAsUser|runAsGroup|fsGroup)"')
         self.assertIn('"runAsNonRoot": true', pod)
+
+    def test_values_of_the_first_chart_keep_their_meaning_without_lookup(self):
+        objects, pod = render(f"{CLIENT_CA},global.storageClass=fast,persistence.ignoreGlobalStorageClass=true", OPENSHIFT)
+        self.assertEqual((pod["securityContext"]["fsGroup"], pod["containers"][0]["securityContext"]["runAsUser"]), (65532, 65532))
+        self.assertNotRegex(json.dumps(objects["StatefulSet"]), "storageClassName|ETCD_TRUSTED_CA_FILE")
+        self.assertNotIn("runAsUser", json.dumps(render("containerSecurityContext.enabled=false")[1]))
+
+    def test_secrets_are_readable_without_an_fs_group(self):
+        for value, mode in {"enabled=true": 0o440, "enabled=false": 0o444, "fsGroup=null": 0o444}.items():
+            _, pod = render(f"podSecurityContext.{value},backup.caSecret=ca,auth.peer.issuerRef.name=i")
+            self.assertEqual([volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume], [mode] * 3)
+
+    def test_extra_variables_override_the_charts(self):
+        for name in "ETCD_DATA_DIR", "ETCD_LOG_LEVEL":
+            _, pod = render(f"extraEnvVars[0].name={name},extraEnvVars[0].value=mine")
+            self.assertEqual([each["value"] for each in pod["containers"][0]["env"] if each["name"] == name], ["mine"])
 
     def test_alerts_are_the_shipped_ones_limited_to_the_release(self):
         selector = 'namespace="default",pod=~"db-holdfast-[0-9]+"'
@@ -206,6 +227,41 @@ class Upgrades(unittest.TestCase):
             self.assertIn(expected, pod)
         self.assertEqual({suffix: self.api.call("GET", f"secrets/safe-etcd{suffix}")["data"] for suffix in secrets}, secrets)
 
+    def test_takeover_keeps_a_load_balancer_private(self):
+        service = {"type": "LoadBalancer", "loadBalancerSourceRanges": ["10.0.0.0/8"], "loadBalancerClass": "a.b/c", "loadBalancerIP": "10.0.0.1",
+                   "externalTrafficPolicy": "Local", "externalIPs": ["10.0.0.2"], "sessionAffinity": "ClientIP"}
+        annotations = {"a.b/internal": "true", "note": "it's a, b"}
+        self.install("lb", f"--set-json=replicaCount=1,service={json.dumps(service)},serviceAnnotations={json.dumps(annotations)}")
+        pod = self.take_over("lb", f"--set=containerSecurityContext.enabled=false,{ADAPT}=force")
+        self.assertEqual(pod["containers"][0]["securityContext"]["runAsUser"], 1001)
+        live = self.api.call("GET", "services/lb-etcd")
+        self.assertEqual({field: live["spec"].get(field) for field in service}, service)
+        self.assertLessEqual(annotations.items(), live["metadata"]["annotations"].items())
+
+    def test_variables_from_other_objects_are_checked(self):
+        self.api.call("POST", "configmaps", {"metadata": {"name": "env"}, "data": {"ETCD_AUTO_COMPACTION_RETENTION": "2h"}})
+        self.api.call("POST", "secrets", {"metadata": {"name": "env"}, "stringData": {"ETCD_WAL_DIR": "/bitnami/etcd/wal"}})
+        self.install("env", "--set=replicaCount=1,container.envFrom[0].configMapRef.name=env,container.envFrom[1].secretRef.name=env")
+        self.assertIn("ETCD_WAL_DIR is missing", self.refusal("env"))
+        sources = "--set=extraEnvVarsCM=env,extraEnvVarsSecret=env"
+        flags = shlex.split(re.search("(?m)^  --set .*", self.refusal("env", sources))[0])
+        self.assertIn("/var/lib/etcd for /bitnami/etcd", self.refusal("env", sources, *flags))
+        pod = self.take_over("env", sources, "--set=extraEnvVars[0].name=ETCD_WAL_DIR,extraEnvVars[0].value=/var/lib/etcd/wal")
+        self.assertIn({"name": "ETCD_AUTO_COMPACTION_RETENTION", "value": "2h"}, pod["containers"][0]["env"])
+        self.assertIn("overrides ETCD_AUTO_COMPACTION", self.helm("install", "new", CHART, "--set=extraEnvVarsCM=env", succeeds=False))
+
+    def test_upgrade_keeps_the_data_location(self):
+        values = "--set=replicaCount=1,persistence.existingClaim=mine,persistence.dataDirectory=."
+        self.helm("install", "own", CHART, values)
+        for change in "dataDirectory=data", "existingClaim=other":
+            self.assertIn("is in /var/lib/etcd on mine", self.refusal("own", f"{values},persistence.{change}"))
+        self.api.call("DELETE", f"{STATEFUL_SETS}/own-holdfast")
+        self.helm("upgrade", "own", CHART, f"{values},persistence.existingClaim=other")
+
+    def test_names_that_look_like_booleans(self):
+        self.helm("install", "n", CHART, "--set=nameOverride=y,fullnameOverride=no,componentLabel=on,serviceAccount.create=true,"
+                  "auth.peer.existingSecret=off,auth.peer.caFilename=ca")
+
     def test_unsafe_states_are_refused(self):
         self.helm("install", "odd", OLD_CHART, "--set=size=,image=etcd:3.4.9,container.lifecycle.preStop.exec.command={leave},container.args={-x},"
                   "env.ETCD_DISASTER_RECOVERY=yes,env.ETCD_WAL_DIR=/wal,env.ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:4001")
@@ -219,5 +275,10 @@ class Upgrades(unittest.TestCase):
         archive = subprocess.run(["git", "-C", ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz", "fc9137d8:contrib/helm/holdfast"])
         harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
         self.helm("install", "first", self.folder / "old.tgz", "--no-hooks", "--set=containerSecurityContext.enabled=false,global.storageClass=fast")
-        self.helm("upgrade", "first", CHART, "--reset-then-reuse-values", "--set=auth.peer.secureTransport=false,auth.peer.allowInsecure=true")
+        self.helm("upgrade", "first", CHART, "--reset-then-reuse-values", "--set=auth.peer.secureTransport=false,auth.peer.allowInsecure=true",
+                  "--set=persistence.ignoreGlobalStorageClass=true")
         self.assertNotIn("runAsUser", json.dumps(self.api.call("GET", f"{STATEFUL_SETS}/first-holdfast")))
+
+        parent = make_parent(self, CHART, "holdfast")
+        self.assertIn("etcd.containerSecurityContext.runAsUser=0", self.refusal(
+            "first", "--set=etcd.nameOverride=holdfast,etcd.prefix=/apisix,etcd.containerSecurityContext.enabled=false", chart=parent))

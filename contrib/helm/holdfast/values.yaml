@@ -1,7 +1,7 @@
 # The names are those of Bitnami's etcd chart where they mean the same. docs/helm.md explains how to use them.
 # bitnami.yaml lists Bitnami's other values and their replacements. values.schema.json rejects all other names.
-# Of `global`, the chart reads imageRegistry, imagePullSecrets, storageClass, defaultStorageClass and
-# compatibility.openshift.adaptSecurityContext (auto, force or disabled).
+# Of `global`, the chart reads imageRegistry, imagePullSecrets and
+# compatibility.openshift.adaptSecurityContext (auto, force, or the default: disabled).
 
 # Number of pods. 0 stops the cluster and keeps its members.
 replicaCount: 3
@@ -82,7 +82,7 @@ autoCompactionRetention: 1h
 initialClusterToken: ""  # namespace and name of the release
 logLevel: info
 maxClusterVersion: ""  # such as "3.6": allows a rollback to that etcd release
-# Any other flag, such as [{name: ETCD_QUOTA_BACKEND_BYTES, value: "4000000000"}].
+# Any other flag, such as [{name: ETCD_QUOTA_BACKEND_BYTES, value: "4000000000"}]. extraEnvVars overrides the chart's variables.
 extraEnvVars: []
 extraEnvVarsCM: ""
 extraEnvVarsSecret: ""
@@ -111,6 +111,7 @@ backup:
 persistence:
   enabled: true
   storageClass: ""  # "-" means none
+  ignoreGlobalStorageClass: false  # allows an empty storageClass although `global` names a class
   accessModes: [ReadWriteOnce]
   size: 8Gi
   annotations: {}

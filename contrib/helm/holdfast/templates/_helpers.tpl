@@ -14,11 +14,12 @@
 {{ include "holdfast.fullname" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
+{{/* toYaml quotes names such as "n", which YAML wouldn't read as strings. */}}
 {{- define "holdfast.selector" -}}
-app.kubernetes.io/name: {{ include "holdfast.name" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/name: {{ include "holdfast.name" . | toYaml }}
+app.kubernetes.io/instance: {{ toYaml .Release.Name }}
 {{- with .Values.componentLabel }}
-app.kubernetes.io/component: {{ . }}
+app.kubernetes.io/component: {{ toYaml . }}
 {{- end }}
 {{- end }}
 
@@ -74,7 +75,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- fail (printf "auth.%s.enableAuthentication needs issuerRef or existingSecret" $kind) -}}
 {{- end -}}
 {{- if or $issued $tls.existingSecret }}
-secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) }}
+secret: {{ $tls.existingSecret | default (printf "%s-%s-tls" (include "holdfast.fullname" $root) $kind) | quote }}
 cert: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certFilename "tls.crt" }}
 key: /etc/holdfast/{{ $kind }}/{{ empty $issued | ternary $tls.certKeyFilename "tls.key" }}
 {{- with empty $issued | ternary (or $tls.caFilename (and $tls.enableAuthentication "ca.crt")) "ca.crt" }}
@@ -110,9 +111,9 @@ ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{- with .Values.serviceAccount }}{{ if dig "create" (or .name .annotations .labels) . }}true{{ end }}{{ end }}
 {{- end }}
 
-{{/* Returns "true" if the platform assigns the user and group IDs, and rejects pods that choose their own. */}}
+{{/* Returns "true" if the values leave the user and group IDs to OpenShift. */}}
 {{- define "holdfast.isOpenShift" -}}
-{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "auto" (.Values.global | default dict) }}
+{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "disabled" (.Values.global | default dict) }}
 {{- if or (eq $mode "force") (and (eq $mode "auto") (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}true{{ end }}
 {{- end }}
 
@@ -123,4 +124,31 @@ ca: /etc/holdfast/{{ $kind }}/{{ . }}
 {{ $key }}: {{ toJson $value }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Takes (list $ CONTAINER). Returns its environment as JSON, including the ConfigMaps and Secrets in envFrom that Helm can read. */}}
+{{- define "holdfast.environment" -}}
+{{- $namespace := (first .).Release.Namespace }}
+{{- $env := dict }}
+{{- range (last .).envFrom }}
+  {{- with (.configMapRef).name }}
+    {{- range $name, $value := (lookup "v1" "ConfigMap" $namespace .).data }}{{ $_ := set $env $name $value }}{{ end }}
+  {{- end }}
+  {{- with (.secretRef).name }}
+    {{- range $name, $value := (lookup "v1" "Secret" $namespace .).data }}{{ $_ := set $env $name (b64dec $value) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- range (last .).env }}{{ $_ := set $env .name (.value | default "") }}{{ end }}
+{{- toJson $env }}
+{{- end }}
+
+{{/* Returns the variables of extraEnvVars, extraEnvVarsCM and extraEnvVarsSecret as JSON. */}}
+{{- define "holdfast.extraEnvironment" -}}
+{{- $sources := list (dict "configMapRef" (dict "name" .Values.extraEnvVarsCM)) (dict "secretRef" (dict "name" .Values.extraEnvVarsSecret)) }}
+{{- include "holdfast.environment" (list . (dict "envFrom" $sources "env" .Values.extraEnvVars)) }}
+{{- end }}
+
+{{/* Returns the StatefulSet that the values produce, as YAML. */}}
+{{- define "holdfast.statefulSet" -}}
+{{ include (print .Template.BasePath "/statefulset.yaml") . }}
 {{- end }}

@@ -36,14 +36,28 @@ Helm has changed nothing at this point. Under `helm template`, lookup finds noth
   {{- $container := first $live.spec.template.spec.containers }}
   {{- range $live.spec.template.spec.containers }}{{ if has .name (list "etcd" "holdfast") }}{{ $container = . }}{{ end }}{{ end }}
   {{- if ne $container.name "holdfast" }}
-    {{- $old := dict "root" . "live" $live "container" $container "env" dict "volumes" dict }}
-    {{- range $container.env }}{{ $_ := set $old.env .name (.value | default "") }}{{ end }}
+    {{- $old := dict "root" . "live" $live "container" $container "env" (include "holdfast.environment" (list . $container) | fromJson) "volumes" dict }}
     {{- range $live.spec.template.spec.volumes }}{{ $_ := set $old.volumes .name . }}{{ end }}
     {{- $problems = include "holdfast.takeoverObstacles" $old | splitList "\n" | compact }}
     {{- if not $problems }}{{ $needed = merge $needed (include "holdfast.takeoverValues" $old | fromYaml) }}{{ end }}
   {{- else if ne $needed.componentLabel .Values.componentLabel }}
     {{- /* The other values of the takeover are probably missing, too. */}}
     {{- $problems = list "The values have a different componentLabel. Pass all values that `helm get values` shows." }}
+  {{- else }}
+    {{- $new := include "holdfast.statefulSet" . | fromYaml }}
+    {{- $before := include "holdfast.dataLocation" (list . $live) }}
+    {{- $after := include "holdfast.dataLocation" (list . $new) }}
+    {{- if ne $before $after }}
+      {{- $problems = list (printf "Its data is in %s, but the values select %s." $before $after)
+            "Pass the previous persistence values and environment variables. To switch on purpose, first delete the StatefulSet." }}
+    {{- end }}
+    {{- /* The members own their files. Chart 0.1.0 didn't adapt the user ID to OpenShift or APISIX. */}}
+    {{- $hadUser := contains "\"runAsUser\"" (toJson (list $live.spec.template.spec.securityContext $container.securityContext)) }}
+    {{- if include "holdfast.isOpenShift" . }}
+      {{- if and $hadUser $live.status.replicas }}{{ $_ := set $needed "global.compatibility.openshift.adaptSecurityContext" "disabled" }}{{ end }}
+    {{- else if and .Values.prefix (not .Values.containerSecurityContext.enabled) (not $hadUser) }}
+      {{- $_ := set $needed "containerSecurityContext.runAsUser" 0 }}
+    {{- end }}
   {{- end }}
 
   {{- $pairs := list }}
@@ -54,9 +68,9 @@ Helm has changed nothing at this point. Under `helm template`, lookup finds noth
     {{- $given := include "holdfast.valueAt" (list $ $path) }}
     {{- if not (or (eq $text $given) (and (has $text $unset) (has $given $unset))) }}
       {{- if has (kindOf $value) (list "map" "slice") }}
-        {{- $flags = append $flags (printf "--set-json '%s%s=%s'" $prefix $path $text) }}
+        {{- $flags = append $flags (printf "--set-json '%s%s=%s'" $prefix $path (replace "'" `\u0027` $text)) }}
       {{- else }}
-        {{- $pairs = append $pairs (printf "%s%s=%s" $prefix $path $text) }}
+        {{- $pairs = append $pairs (printf "%s%s=%s" (hasPrefix "global." $path | ternary "" $prefix) $path $text) }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -76,6 +90,19 @@ Helm has changed nothing at this point. Under `helm template`, lookup finds noth
 {{- end }}
 {{- end }}
 
+{{/* Takes (list $ STATEFULSET), which is from this chart. Returns a description of where its members keep their data. */}}
+{{- define "holdfast.dataLocation" -}}
+{{- $pod := (last .).spec.template.spec }}
+{{- $volume := "a claim per pod" }}
+{{- range $pod.volumes }}{{ if eq .name "data" }}{{ $volume = dig "persistentVolumeClaim" "claimName" "an emptyDir" . }}{{ end }}{{ end }}
+{{- range $pod.containers }}
+  {{- if eq .name "holdfast" }}
+    {{- $env := include "holdfast.environment" (list (first $) .) | fromJson }}
+    {{- or $env.HOLDFAST_DATA_DIR $env.ETCD_DATA_DIR }} on {{ $volume }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Takes (list $ OBJECT). Returns "true" or nothing. Objects from `helm template` have only the label. */}}
 {{- define "holdfast.isInRelease" -}}
 {{- $label := dig "metadata" "labels" "app.kubernetes.io/instance" "" (last .) }}
@@ -91,7 +118,6 @@ Helm has changed nothing at this point. Under `helm template`, lookup finds noth
 
 {{/* Returns a line for each reason why a rolling update of Bitnami's StatefulSet would be unsafe. */}}
 {{- define "holdfast.takeoverObstacles" -}}
-{{- $values := .root.Values }}
 {{- $spec := .live.spec }}
 {{- $status := .live.status }}
 {{- $claims := list }}
@@ -128,9 +154,12 @@ Not all of its pods are ready and up to date, so a rolling update could lose the
 It has no pods, so the number of members is unknown. Scale it up first.
 {{- end }}
 {{- $fromChart := "^ETCD_(NAME|DATA_DIR|LOG_LEVEL|ON_K8S|CLUSTER_DOMAIN|START_FROM_SNAPSHOT|DISASTER_RECOVERY|INIT_SNAPSHOT.*|INITIAL_CLUSTER.*|ROOT_PASSWORD.*|AUTH_TOKEN|AUTO_COMPACTION_.*|.*_(CLIENT|PEER|METRICS)_URLS|(PEER_)?(AUTO_TLS|CERT_FILE|KEY_FILE|TRUSTED_CA_FILE|CLIENT_CERT_AUTH))$" }}
+{{- $extra := include "holdfast.extraEnvironment" .root | fromJson }}
+{{- $indirect := list }}
+{{- range .container.env }}{{ if and .valueFrom (ne .name "ETCD_ROOT_PASSWORD") }}{{ $indirect = append $indirect .name }}{{ end }}{{ end }}
 {{- range $variable, $_ := .env }}
-{{- if and (hasPrefix "ETCD_" $variable) (not (regexMatch $fromChart $variable)) (not (contains (replace "_CFG_" "_" $variable | quote) (toJson $values.extraEnvVars))) }}
-Its variable {{ $variable }} is missing from extraEnvVars. Pass the release's previous values.
+{{- if and (hasPrefix "ETCD_" $variable) (or (has $variable $indirect) (not (regexMatch $fromChart $variable))) (not (hasKey $extra (replace "_CFG_" "_" $variable))) }}
+Its variable {{ $variable }} is missing from extraEnvVars, extraEnvVarsCM and extraEnvVarsSecret. Pass the release's previous values.
 {{- end }}
 {{- end }}
 {{- end }}
@@ -151,7 +180,21 @@ autoCompactionMode: {{ .env.ETCD_AUTO_COMPACTION_MODE | default "periodic" }}
 {{- /* The limit never lowers the version, so 3.5 is safe for a tag such as "latest". */}}
 maxClusterVersion: {{ regexFind `:v?3\.\d+` .container.image | trimAll ":v" | default "3.5" | quote }}
 {{- end }}
-{{- with (lookup "v1" "Service" .root.Release.Namespace $name).spec }}
+{{- /* Annotations can make a load balancer private. */}}
+{{- $service := lookup "v1" "Service" .root.Release.Namespace $name }}
+{{- $annotations := merge dict ($values.service.annotations | default dict) }}
+{{- range $key, $value := ($service.metadata).annotations }}
+{{- if not (or (regexMatch `^(meta\.helm\.sh|kubectl\.kubernetes\.io|argocd\.argoproj\.io)/` $key) (deepEqual $value (dig $key (dig $key nil ($values.commonAnnotations | default dict)) $annotations))) }}
+{{- $_ := set $annotations $key $value }}
+{{- end }}
+{{- end }}
+service.annotations: {{ toJson $annotations }}
+{{- with $service.spec }}
+{{- range $field, $value := pick . "loadBalancerSourceRanges" "loadBalancerClass" "loadBalancerIP" "externalIPs" "externalTrafficPolicy" "sessionAffinity" "sessionAffinityConfig" }}
+{{- if not (has $value (list "Cluster" "None")) }}
+service.{{ $field }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
 service.type: {{ .type }}
 service.ports.client: {{ (first .ports).port }}
 {{- if eq .clusterIP "None" }}
@@ -162,9 +205,6 @@ service.clusterIP: None
 {{- if (first .).from }}
 networkPolicy.allowExternal: false
 {{- end }}
-{{- end }}
-{{- range .container.envFrom }}
-{{ hasKey . "secretRef" | ternary "extraEnvVarsSecret" "extraEnvVarsCM" }}: {{ (.secretRef | default .configMapRef).name | quote }}
 {{- end }}
 
 {{- with first .live.spec.volumeClaimTemplates }}
@@ -179,13 +219,23 @@ persistence.storageClass: {{ hasKey .spec "storageClassName" | ternary (.spec.st
 {{- end }}
 
 {{- /* The files are private to their owner, and not all volumes support fsGroup. Bitnami's image runs as user 1001. */}}
-{{- if or (not (include "holdfast.isOpenShift" .root)) (contains "\"runAsUser\"" (toJson $pod)) }}
+{{- $adapts := include "holdfast.isOpenShift" .root }}
+{{- if and (or $adapts (.root.Capabilities.APIVersions.Has "security.openshift.io/v1")) (not (contains "\"runAsUser\"" (toJson $pod))) }}
+{{- if not $adapts }}
+global.compatibility.openshift.adaptSecurityContext: force
+{{- end }}
+{{- else }}
+{{- if $adapts }}
+global.compatibility.openshift.adaptSecurityContext: disabled
+{{- end }}
+containerSecurityContext.enabled: true
 {{- $user := dig "securityContext" "runAsUser" (dig "securityContext" "runAsUser" 1001 $pod) .container }}
 containerSecurityContext.runAsUser: {{ $user }}
 {{- if not $user }}
 containerSecurityContext.runAsNonRoot: false
 {{- end }}
 {{- with dig "securityContext" "fsGroup" "" $pod }}
+podSecurityContext.enabled: true
 podSecurityContext.fsGroup: {{ . }}
 {{- end }}
 {{- end }}

@@ -17,7 +17,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- with .namespace }}
   namespace: {{ quote . }}
   {{- end }}

@@ -15,7 +15,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- /* Kept like the volumes, which need this password. */}}
   {{- include "holdfast.metadata" (list . (dict "annotations" (dict "helm.sh/resource-policy" "keep"))) }}
 {{- /* Each run of `helm template` generates a new password. An older Secret stays mutable, or a rollback would fail. */}}
@@ -23,7 +23,7 @@ metadata:
 immutable: true  # if an update is rejected, set auth.rbac.existingSecret; it would have replaced the root password
 {{- end }}
 data:
-  {{ include "holdfast.passwordKey" . }}: {{ b64enc $password }}
+  {{ include "holdfast.passwordKey" . | toYaml }}: {{ b64enc $password }}
 {{- end }}
 {{- $token := .Values.auth.token }}
 {{- if and (include "holdfast.tokenSecret" .) (not $token.privateKey.existingSecret) }}
@@ -41,14 +41,14 @@ metadata:
 immutable: true  # if an update is rejected, set auth.token.privateKey.existingSecret; the members must share one key
 {{- end }}
 data:
-  {{ $token.privateKey.filename }}: {{ or (dig "data" $token.privateKey.filename "" $secret) (genPrivateKey "rsa" | b64enc) }}
+  {{ toYaml $token.privateKey.filename }}: {{ or (dig "data" $token.privateKey.filename "" $secret) (genPrivateKey "rsa" | b64enc) }}
 {{- end }}
 {{- if include "holdfast.createsServiceAccount" . }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Values.serviceAccount.name | default $name }}
+  name: {{ .Values.serviceAccount.name | default $name | toYaml }}
   {{- include "holdfast.metadata" (list . .Values.serviceAccount) }}
 automountServiceAccountToken: {{ .Values.serviceAccount.automountServiceAccountToken }}
 {{- end }}

@@ -17,7 +17,7 @@ spec:
     - "*.{{ include "holdfast.domain" $ }}"
     {{- if eq $kind "client" }}
     - localhost
-    - {{ $name }}
+    - {{ toYaml $name }}
     - {{ $name }}.{{ $.Release.Namespace }}
     - {{ $name }}.{{ $.Release.Namespace }}.svc
     - {{ $name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}

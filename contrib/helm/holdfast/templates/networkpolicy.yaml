@@ -4,7 +4,7 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- include "holdfast.metadata" (list . dict) }}
 spec:
   podSelector: {{ $members }}

@@ -4,7 +4,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- include "holdfast.metadata" (list . $service) }}
 spec:
   {{- include "holdfast.fields" (pick $service "type" "ipFamilyPolicy" "ipFamilies" "clusterIP" "externalIPs" "sessionAffinity" "sessionAffinityConfig") | indent 2 }}
@@ -45,7 +45,7 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- include "holdfast.metadata" (list $ dict) }}
 spec:
   {{- if .minAvailable }}
@@ -63,7 +63,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- include "holdfast.metadata" (list $ .) }}
 spec:
   selector:

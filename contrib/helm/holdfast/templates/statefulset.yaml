@@ -1,28 +1,23 @@
 {{- $name := include "holdfast.fullname" . }}
-{{- $domain := include "holdfast.domain" . }}
-{{- $clientScheme := include "holdfast.scheme" .Values.auth.client }}
-{{- $peerScheme := include "holdfast.scheme" .Values.auth.peer }}
 {{- $files := dict "client" (include "holdfast.tls" (list . "client") | fromYaml) "peer" (include "holdfast.tls" (list . "peer") | fromYaml) }}
 {{- $secrets := dict "backup-key" .Values.backup.keySecret "restore-key" .Values.backup.restoreKeySecret "backup-ca" .Values.backup.caSecret "token" (include "holdfast.tokenSecret" .) }}
 {{- $global := .Values.global | default dict }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $podContext := omit .Values.podSecurityContext "enabled" }}
 {{- $containerContext := omit .Values.containerSecurityContext "enabled" }}
-{{- $runningPod := dig "spec" "template" "spec" dict $running | toJson }}
-{{- $isOurs := contains "ETCD_MEMBERS_FILE" $runningPod }}
-{{- $hasUser := contains "\"runAsUser\"" $runningPod }}
-{{- /* The members of an existing release keep their user ID, because they own the files. */}}
-{{- if and (include "holdfast.isOpenShift" .) (not $hasUser) }}
+{{- /* 0440 or 0444. Without an fsGroup, the files of a Secret belong to root:root. */}}
+{{- $secretMode := and .Values.podSecurityContext.enabled (hasKey $podContext "fsGroup") | empty | ternary 292 288 }}
+{{- if include "holdfast.isOpenShift" . }}
 {{- $podContext = omit $podContext "runAsUser" "runAsGroup" "fsGroup" }}
 {{- $containerContext = omit $containerContext "runAsUser" "runAsGroup" "seLinuxOptions" }}
-{{- else if and (not .Values.containerSecurityContext.enabled) (or $hasUser (not $isOurs)) }}
-{{- /* APISIX disables the container's context and relies on the image's user, which is root in this image. */}}
+{{- else if and (not .Values.containerSecurityContext.enabled) .Values.prefix }}
+{{- /* APISIX, which sets `prefix`, disables the container's context and relies on the image's user, which is root in this image. */}}
 {{- $podContext = mergeOverwrite (pick $containerContext "runAsUser") $podContext }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ toYaml $name }}
   {{- include "holdfast.metadata" (list . dict) }}
 spec:
   replicas: {{ int .Values.replicaCount }}
@@ -98,74 +93,12 @@ spec:
             - name: ETCD_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            - {name: ETCD_DATA_DIR, value: {{ print "/var/lib/etcd/" .Values.persistence.dataDirectory | clean }}}
-            - {name: ETCD_INITIAL_CLUSTER_STATE, value: auto}
-            - {name: ETCD_MEMBERS_FILE, value: /etc/holdfast/members/members}
-            - {name: ETCD_PREFIX_QUOTAS_FILE, value: /etc/holdfast/members/prefix-quotas}
-            - {name: ETCD_INITIAL_CLUSTER_TOKEN, value: {{ .Values.initialClusterToken | default (print .Release.Namespace "/" $name) | quote }}}
-            - {name: ETCD_INITIAL_ADVERTISE_PEER_URLS, value: "{{ $peerScheme }}://$(ETCD_NAME).{{ $domain }}:2380"}
-            - {name: ETCD_ADVERTISE_CLIENT_URLS, value: "{{ $clientScheme }}://$(ETCD_NAME).{{ $domain }}:2379"}
-            # As in etcd, 0.0.0.0 includes IPv6.
-            - {name: ETCD_LISTEN_PEER_URLS, value: "{{ $peerScheme }}://0.0.0.0:2380"}
-            - {name: ETCD_LISTEN_CLIENT_URLS, value: "{{ $clientScheme }}://0.0.0.0:2379"}
-            - {name: ETCD_LISTEN_METRICS_URLS, value: "http://0.0.0.0:2381"}
-            - {name: ETCD_AUTO_COMPACTION_MODE, value: {{ .Values.autoCompactionMode | default "periodic" | quote }}}
-            - {name: ETCD_AUTO_COMPACTION_RETENTION, value: {{ .Values.autoCompactionRetention | default 0 | toJson | trimAll "\"" | quote }}}
-            - {name: ETCD_LOG_LEVEL, value: {{ quote .Values.logLevel }}}
-            {{- with .Values.maxClusterVersion }}
-            - {name: ETCD_MAX_CLUSTER_VERSION, value: {{ quote . }}}
+            {{- /* extraEnvVars overrides the chart's variables. Server-side apply rejects a name that appears twice. */}}
+            {{- $variables := include "holdfast.variables" . }}
+            {{- range .Values.extraEnvVars }}
+            {{- $variables = regexReplaceAll (printf `\n- \{name: %s,.*` (regexQuoteMeta .name)) $variables "" }}
             {{- end }}
-            {{- with and $secrets.token .Values.auth.token }}
-            - {name: ETCD_AUTH_TOKEN, value: "jwt,priv-key=/etc/holdfast/token/{{ .privateKey.filename }},sign-method={{ .signMethod }},ttl={{ .ttl }}"}
-            {{- end }}
-            {{- range $kind, $prefix := dict "client" "ETCD_" "peer" "ETCD_PEER_" }}
-            {{- $tls := get $.Values.auth $kind }}
-            {{- if $tls.useAutoTLS }}
-            - {name: {{ $prefix }}AUTO_TLS, value: "true"}
-            {{- end }}
-            {{- with get $files $kind }}
-            - {name: {{ $prefix }}CERT_FILE, value: {{ quote .cert }}}
-            - {name: {{ $prefix }}KEY_FILE, value: {{ quote .key }}}
-            {{- /* A trusted CA makes the port demand certificates. Peers need it to verify each other. */}}
-            {{- if and .ca (or $tls.enableAuthentication (eq $kind "peer")) }}
-            - {name: {{ $prefix }}TRUSTED_CA_FILE, value: {{ quote .ca }}}
-            - {name: {{ $prefix }}CLIENT_CERT_AUTH, value: "true"}
-            {{- end }}
-            {{- end }}
-            {{- end }}
-            {{- /* The CA may also sign for others. The members share one certificate, so it is valid for the first pod. */}}
-            {{- if and $files.peer.ca (not (regexMatch "_PEER_(CERT_ALLOWED_|CLIENT_CERT_FILE)" (toJson .Values.extraEnvVars))) }}
-            - {name: ETCD_PEER_CERT_ALLOWED_HOSTNAME, value: "{{ $name }}-0.{{ $domain }}"}
-            {{- end }}
-            {{- if and $files.peer (not .Values.auth.peer.verifyAddress) }}
-            - {name: ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION, value: "true"}
-            {{- end }}
-            {{- with .Values.backup }}
-            {{- if .restoreSource }}
-            - {name: ETCD_RESTORE_SOURCE, value: {{ quote .restoreSource }}}
-            {{- end }}
-            {{- if .restoreKeySecret }}
-            - {name: ETCD_RESTORE_KEY_FILE, value: /etc/holdfast/restore-key/key}
-            {{- end }}
-            {{- if and .url (not .keySecret) }}
-            {{- if ne (toString .unencrypted) "true" }}{{ fail "backup.url needs backup.keySecret, or backup.unencrypted=true" }}{{ end }}
-            - {name: ETCD_BACKUP_UNENCRYPTED, value: "true"}
-            {{- end }}
-            {{- if or .url (and (or .restore .keySecret) (not .restoreSource)) }}
-            - {name: ETCD_BACKUP_URL, value: {{ required "backup.url is missing" .url | quote }}}
-            - {name: ETCD_BACKUP_INTERVAL, value: {{ quote .interval }}}
-            - {name: ETCD_BACKUP_RETENTION, value: {{ quote .retention }}}
-            {{- end }}
-            {{- if .restore }}
-            - {name: ETCD_RESTORE_FROM_BACKUP, value: {{ quote .restore }}}
-            {{- end }}
-            {{- if .keySecret }}
-            - {name: ETCD_BACKUP_KEY_FILE, value: /etc/holdfast/backup-key/key}
-            {{- end }}
-            {{- if .caSecret }}
-            - {name: AWS_CA_BUNDLE, value: /etc/holdfast/backup-ca/ca.crt}
-            {{- end }}
-            {{- end }}
+            {{- trim $variables | nindent 12 }}
             {{- with .Values.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: client, containerPort: 2379}
@@ -208,18 +141,18 @@ spec:
           secret:
             secretName: {{ include "holdfast.passwordSecret" . | quote }}
             items: [{key: {{ include "holdfast.passwordKey" . | quote }}, path: password}]
-            defaultMode: 288
+            defaultMode: {{ $secretMode }}
         {{- end }}
         {{- range $kind, $tls := $files }}
         {{- if $tls }}
         - name: {{ $kind }}-tls
-          secret: {secretName: {{ $tls.secret }}, defaultMode: 288}  # 0440
+          secret: {secretName: {{ toYaml $tls.secret }}, defaultMode: {{ $secretMode }}}
         {{- end }}
         {{- end }}
         {{- range $volume, $secret := $secrets }}
         {{- if $secret }}
         - name: {{ $volume }}
-          secret: {secretName: {{ quote $secret }}, defaultMode: 288}
+          secret: {secretName: {{ quote $secret }}, defaultMode: {{ $secretMode }}}
         {{- end }}
         {{- end }}
         {{- if not .Values.persistence.enabled }}
@@ -243,9 +176,7 @@ spec:
         {{- include "holdfast.fields" (dict "annotations" $annotations "labels" .labels) | indent 8 }}
       spec:
         {{- include "holdfast.fields" (pick . "accessModes" "selector") | indent 8 }}
-        {{- /* Chart 0.1.0 ignored the global classes, and an existing claim template can't get one. */}}
-        {{- $hasClass := or (not $running) (contains "storageClassName" (toJson $running.spec.volumeClaimTemplates)) }}
-        {{- with or .storageClass (and $hasClass (or $global.storageClass $global.defaultStorageClass)) }}
+        {{- with .storageClass }}
         storageClassName: {{ trimPrefix "-" . | quote }}
         {{- end }}
         resources:

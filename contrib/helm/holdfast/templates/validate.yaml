@@ -16,6 +16,11 @@
 {{- else if and (not .existingClaim) (ne .dataDirectory "data") }}
 {{- fail "persistence.dataDirectory needs persistence.existingClaim" }}
 {{- end }}
+{{- /* Chart 0.1.0 ignored the global classes, and a claim template is immutable. */}}
+{{- $class := or ($.Values.global).storageClass ($.Values.global).defaultStorageClass }}
+{{- if and $class .enabled (not (or .storageClass .existingClaim .ignoreGlobalStorageClass)) }}
+{{- fail (printf "The chart doesn't apply a global storage class. For a new release, set %[1]spersistence.storageClass=%[2]s. For an existing one, set %[1]spersistence.ignoreGlobalStorageClass=true" (include "holdfast.valuePrefix" $) $class) }}
+{{- end }}
 {{- end }}
 {{- with .Values.auth.token }}
 {{- if and .enabled (not .type) (or .privateKey.existingSecret (ne .privateKey.filename "jwt-token.pem") (ne .signMethod "RS256") (ne .ttl "10m")) }}
@@ -26,13 +31,33 @@
 {{- fail "A pod has only one ServiceAccount. Use either serviceAccount or backup.serviceAccountName" }}
 {{- end }}
 
-{{- range .Values.extraEnvVars }}
-{{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" .name }}
-{{- fail (printf "%s can lose data at every restart of a pod. Remove it from extraEnvVars" .name) }}
-{{- else if and $.Values.auth.rbac.create (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|ROOT_PASSWORD_FILE)$" .name) }}
-{{- fail (printf "%s conflicts with auth.rbac.create. Remove it from extraEnvVars" .name) }}
-{{- else if and (not $peer.allowInsecure) (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|LISTEN_PEER_URLS|PEER_(AUTO_TLS|CLIENT_CERT_AUTH|TRUSTED_CA_FILE))$" .name) }}
-{{- fail (printf "%s overrides the protection of the peer port. Remove it from extraEnvVars. To accept the risk, set auth.peer.allowInsecure=true" .name) }}
+{{- /* Kubernetes would reject a duplicate only after Helm has changed other objects. */}}
+{{- $newPod := (include "holdfast.statefulSet" . | fromYaml).spec.template.spec }}
+{{- $container := first $newPod.containers }}
+{{- range $source, $entries := dict "extraEnvVars" $container.env "extraVolumes" $newPod.volumes "extraVolumeMounts" $container.volumeMounts
+      "sidecars or initContainers" (concat $newPod.containers ($newPod.initContainers | default list))
+      "service.extraPorts" (append (.Values.service.extraPorts | default list) (dict "name" "client")) }}
+{{- $seen := list }}
+{{- range $entries }}
+{{- $key := .mountPath | default .name }}
+{{- if has $key $seen }}{{ fail (printf "%s is already in use. Remove it from %s" $key $source) }}{{ end }}
+{{- $seen = append $seen $key }}
+{{- end }}
+{{- end }}
+
+{{- $effective := include "holdfast.environment" (list . $container) | fromJson }}
+{{- $bitnami := (.Files.Get "bitnami.yaml" | fromYaml).extraEnvVars }}
+{{- range $variable, $value := include "holdfast.extraEnvironment" . | fromJson }}
+{{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" $variable }}
+{{- fail (printf "%s can lose data at every restart of a pod. Remove it from extraEnvVars*" $variable) }}
+{{- else if and $.Values.auth.rbac.create (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|ROOT_PASSWORD_FILE)$" $variable) }}
+{{- fail (printf "%s conflicts with auth.rbac.create. Remove it from extraEnvVars*" $variable) }}
+{{- else if and (not $peer.allowInsecure) (regexMatch "^(ETCD|HOLDFAST)_(CONFIG_FILE|LISTEN_PEER_URLS|PEER_(AUTO_TLS|CLIENT_CERT_AUTH|TRUSTED_CA_FILE))$" $variable) }}
+{{- fail (printf "%s overrides the protection of the peer port. Remove it from extraEnvVars*. To accept the risk, set auth.peer.allowInsecure=true" $variable) }}
+{{- else if regexMatch $bitnami.deny (toJson (list $variable $value)) }}
+{{- fail (printf "%s in extraEnvVarsCM or extraEnvVarsSecret is specific to Bitnami's image. In a copy of that object, %s" $variable $bitnami.use) }}
+{{- else if ne $value (get $effective $variable) }}
+{{- fail (printf "The chart overrides %s in extraEnvVarsCM or extraEnvVarsSecret. Set it in extraEnvVars" $variable) }}
 {{- end }}
 {{- end }}
 
@@ -55,7 +80,8 @@
 {{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
 {{- $guide := "To change it, see \"Turn on peer TLS in an existing cluster\" in docs/helm.md" }}
 {{- $members := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
-{{- if and $client.existingSecret $client.caFilename (not $client.enableAuthentication) (not $members) }}
+{{- /* Chart 0.1.0 needed caFilename to enable authentication, so that combination remains valid, except in a takeover. */}}
+{{- if and $client.existingSecret $client.caFilename (not $client.enableAuthentication) (or (not .Values.auth.rbac.create) (ne .Values.componentLabel "member")) }}
 {{- fail "In Bitnami's chart, auth.client.caFilename alone makes the client port require certificates. Set auth.client.enableAuthentication=true, or remove caFilename" }}
 {{- end }}
 {{- if $members }}

@@ -6,3 +6,5 @@ env: {}  # adds or replaces variables
 container: {}  # adds fields
 volumes: []
 secrets: {}  # by the suffix of their names
+service: {}  # adds fields
+serviceAnnotations: {}

@@ -9,11 +9,13 @@
 ---
 apiVersion: v1
 kind: Service
-metadata: {name: {{ $name }}{{ $suffix }}}
+metadata: {name: {{ $name }}{{ $suffix }}, annotations: {{ toJson $.Values.serviceAnnotations }}}
 spec:
   {{- if $suffix }}
   clusterIP: None
   publishNotReadyAddresses: true
+  {{- else if $.Values.service }}
+  {{- toYaml $.Values.service | nindent 2 }}
   {{- end }}
   selector: {{ $labels }}
   ports: [{name: client, port: 2379, targetPort: client}, {name: peer, port: 2380, targetPort: peer}]
