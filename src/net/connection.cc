@@ -318,8 +318,8 @@ void Connection::check_address() {
   boost::system::error_code ignored;  // the address of a Unix socket matches no host
   const boost::asio::ip::address client =
       unmapped(boost::asio::ip::make_address(remote_address_.substr(0, remote_address_.find('%')), ignored));
-  match_address(thread_.context(), client, std::move(names->hosts), [weak = weak_from_this()](bool fits) {
-    if (auto self = weak.lock(); self && !self->closed_) self->address_checked(fits);
+  match_address(thread_.context(), client, std::move(names->hosts), weak_from_this(), [this](bool fits) {
+    if (!closed_) address_checked(fits);
   });
 }
 

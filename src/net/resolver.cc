@@ -15,6 +15,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <utility>
 
 #include "base/text.h"
@@ -28,11 +29,13 @@ namespace {
 
 namespace asio = boost::asio;
 using boost::system::error_code;
+using Purpose = NameCache::Purpose;
 
 // Shorter than the timeouts for connecting, so that the second name server is queried in time.
 constexpr env::Duration kNextServerDelay = std::chrono::milliseconds(700);
 // Some networks drop the queries for one family of addresses. After this time, the other family's response is enough.
 constexpr env::Duration kBothFamiliesWait = std::chrono::milliseconds(400);
+constexpr env::Duration kPollInterval = std::chrono::milliseconds(50);
 
 env::Instant now() { return {env::Duration(asio::steady_timer::clock_type::now().time_since_epoch()).count()}; }
 
@@ -221,6 +224,8 @@ Addresses local_addresses(const std::string& host) {
   return addresses;
 }
 
+ResolverSettings read_settings() { return parse_resolv_conf(std::ifstream("/etc/resolv.conf")); }
+
 // Returns the absolute names that the search list makes of `host`, in Go's order. c-ares would give up at the first
 // domain whose server is broken.
 std::vector<std::string> names_to_try(const std::string& host, const ResolverSettings& settings) {
@@ -253,152 +258,161 @@ Question question_like(const DnsRecords& example) {
   return std::ranges::all_of(example, is_v6) ? Question::ipv6 : Question::both_families;
 }
 
-// Carries out the cache's plan for `host`, one question at a time, and reports the outcome to the cache. SRV records
-// bypass the cache. Its timer keeps it alive.
+// Looks up one absolute name, one question at a time, and reports the outcome to the cache. SRV records bypass the cache.
+// Its timer keeps it alive.
 class Lookup : public std::enable_shared_from_this<Lookup> {
  public:
   // `kind` is both_families, services or names.
-  Lookup(asio::io_context& io, std::string host, Question kind)
-      : io_(io), timer_(io), host_(std::move(host)), kind_(kind), plan_{.names = names_to_try(host_, settings_)} {
-    if (is_cached()) plan_ = name_cache().plan(host_, std::move(plan_.names), now());
-  }
+  Lookup(asio::io_context& io, NameCache::Task task, Question kind)
+      : io_(io), timer_(io), task_(std::move(task)), kind_(kind) {}
   Lookup(const Lookup&) = delete;
   ~Lookup() {
-    if (is_cached() && !is_finished_) name_cache().abandon(host_);
+    if (is_cached() && !is_finished_) name_cache().abandon(task_);
   }
 
-  void ask_next_name() {
-    is_follow_up_ = false;
-    ask(kind_ == Question::both_families ? question_like(plan_.example) : kind_, timeout());
+  void start() {
+    ask(kind_ == Question::both_families ? question_like(task_.example) : kind_, timeout());
+    tick_later();
   }
-  const absl::Status& status() const { return outcome_.records.status(); }
+  const NameCache::Outcome& outcome() const { return outcome_; }
   const std::vector<env::NameResolver::Service>& services() const { return services_; }
 
  private:
-  bool is_cached() const { return kind_ != Question::services; }
-  size_t server_count() const { return std::max<size_t>(1, settings_.servers.size()); }
-  env::Duration timeout() const {
-    return std::chrono::seconds(settings_.timeout_seconds) * settings_.attempts * static_cast<int>(server_count());
-  }
-  // A search first asks for IPv4 only, because NXDOMAIN holds for both families (RFC 8020).
-  bool may_follow_up() const { return kind_ == Question::both_families && !plan_.is_probe && !is_follow_up_; }
+  using Step = NameCache::Step;
 
-  void ask(Question question, env::Duration limit) {
+  bool is_cached() const { return kind_ != Question::services; }
+  int server_count() const { return std::max(1, static_cast<int>(settings_.servers.size())); }
+  int question_cost() const { return question_ == Question::both_families ? 2 : 1; }
+  env::Duration timeout() const { return std::chrono::seconds(settings_.timeout_seconds) * settings_.attempts; }
+  // The first question is usually for one family, because NXDOMAIN holds for both (RFC 8020).
+  bool may_follow_up() const { return kind_ == Question::both_families && question_ != kind_ && !is_follow_up_; }
+
+  void ask(Question question, env::Duration limit_per_server) {
     question_ = question;
     asked_at_ = now();
-    deadline_ = asked_at_ + limit;
-    servers_.clear();
-    for (size_t server = 0; server < server_count(); ++server) servers_.push_back(server);
-    transmit();
+    limit_per_server_ = limit_per_server;
+    failed_servers_.clear();
+    transmit(0);
   }
 
-  // Sends the question to the next server. A late response to an earlier transmission still counts.
-  void transmit() {
-    if (now() >= deadline_) return conclude(ARES_ETIMEOUT);
-    const NameCache::Demand demand = is_cached() ? name_cache().demand(host_, now()) : NameCache::Demand();
-    if (!demand.is_wanted) return outcome_.records.ok() ? conclude(ARES_ETIMEOUT) : cancel_question();
-    if (demand.is_failing || queries_.size() < server_count()) {
-      const size_t server = servers_.front();
-      std::ranges::rotate(servers_, servers_.begin() + 1);
-      ++outcome_.queries;
-      queries_.push_back(std::make_shared<Query>(io_, settings_, server));
-      queries_.back()->start(plan_.names[name_], question_, [weak = weak_from_this(), server](const Query& query) {
-        if (const auto self = weak.lock()) self->on_response(server, query);
-      });
-    }
-    const env::Duration delay = queries_.size() < server_count() ? kNextServerDelay : demand.retry_interval;
-    timer_.expires_after(std::min(delay, deadline_ - now()));
-    timer_.async_wait([self = shared_from_this(), wait = ++waits_](const error_code&) {
-      if (wait == self->waits_) self->transmit();
+  // A late response to an earlier transmission still counts.
+  void transmit(int server) {
+    server_ = server;
+    sent_at_ = now();
+    if (std::ssize(queries_) < server_count()) outcome_.cost += question_cost();
+    queries_.push_back(std::make_shared<Query>(io_, settings_, static_cast<size_t>(server)));
+    queries_.back()->start(task_.candidate, question_, [weak = weak_from_this(), server](const Query& query) {
+      if (const auto self = weak.lock()) self->on_response(server, query);
     });
   }
 
-  void on_response(size_t server, const Query& query) {
+  void tick_later() {
+    timer_.expires_after(kPollInterval);
+    timer_.async_wait([self = shared_from_this()](const error_code&) {
+      if (!self->queries_.empty()) self->tick();
+      if (!self->queries_.empty()) self->tick_later();
+    });
+  }
+  void tick() {
+    if (now() - asked_at_ >= limit_per_server_ * (server_count() - std::ssize(failed_servers_)))
+      return conclude(ARES_ETIMEOUT);
+    if (server_ + 1 < server_count()) {
+      if (now() - sent_at_ >= kNextServerDelay) transmit(server_ + 1);
+      return;
+    }
+    Step step = now() - sent_at_ >= NameCache::kRetryInterval ? Step::retransmit : Step::wait;
+    if (is_cached()) step = name_cache().next_step(task_, server_count() * question_cost(), now());
+    if (step == Step::retransmit) transmit(0);  // even if it has failed: it may be the only live server
+    if (step == Step::cancel) outcome_.records.ok() ? conclude(ARES_ETIMEOUT) : cancel_question();
+  }
+
+  void on_response(int server, const Query& query) {
     const int status = query.status();
     if (!query.records().empty() || !query.services().empty()) {
       outcome_.records = query.records();
-      outcome_.source = plan_.names[name_];
       services_ = query.services();
       return conclude(status);
     }
     if (status == ARES_ETIMEOUT) return;
     // An empty response isn't final, because c-ares doesn't say whether it comes from a server that doesn't recurse.
-    std::erase(servers_, server);
-    if (servers_.empty() || status == ARES_ENOTFOUND || (is_unknown(status) && may_follow_up()))
+    failed_servers_.insert(server);
+    if (std::ssize(failed_servers_) == server_count() || status == ARES_ENOTFOUND ||
+        (is_unknown(status) && may_follow_up()))
       return conclude(status);
-    if (queries_.size() < server_count()) transmit();
+    if (server == server_ && server + 1 < server_count()) transmit(server + 1);
   }
 
   void cancel_question() {
-    ++waits_;
-    timer_.cancel();
     for (const auto& query : std::exchange(queries_, {})) query->cancel();
   }
 
   void conclude(int status) {
     cancel_question();
     if (is_unknown(status_)) status_ = status;
-    if (may_follow_up() && status != ARES_ENOTFOUND) {
+    const bool is_empty = !outcome_.records.ok() && is_unknown(status);
+    if (may_follow_up() && status != ARES_ENOTFOUND && (is_empty || task_.example.empty())) {
       is_follow_up_ = true;
+      if (is_empty) return ask(Question::both_families, timeout());
+      const env::Duration limit = status == ARES_ETIMEOUT ? kNextServerDelay : now() - asked_at_ + kBothFamiliesWait;
       // Asking for both makes c-ares sort them by RFC 6724.
-      if (outcome_.records.ok()) return ask(Question::both_families, now() - asked_at_ + kBothFamiliesWait);
-      if (is_unknown(status)) return ask(Question::both_families, timeout());
-      return ask(Question::ipv6, status == ARES_ETIMEOUT ? kNextServerDelay : timeout());
+      return outcome_.records.ok() ? ask(Question::both_families, limit / server_count()) : ask(Question::ipv6, limit);
     }
     if (!outcome_.records.ok()) {
-      const bool has_ipv4_failed = is_follow_up_ && question_ == Question::ipv6;
-      if (is_unknown(status) && !has_ipv4_failed) outcome_.absent.push_back(plan_.names[name_]);
-      if (++name_ < plan_.names.size()) return ask_next_name();
-      outcome_.records = absl::NotFoundError(fmt::format("lookup {}: {}", host_, reason(status_)));
+      outcome_.is_absent = is_unknown(status_);
+      outcome_.records = absl::NotFoundError(fmt::format("lookup {}: {}", task_.name, reason(status_)));
     }
     is_finished_ = true;
-    if (is_cached()) name_cache().finish(host_, outcome_, now());
+    timer_.cancel();
+    if (is_cached()) name_cache().finish(task_, outcome_, now());
   }
 
   asio::io_context& io_;
   asio::steady_timer timer_;
-  uint64_t waits_ = 0;  // identifies the current wait, because an expired timer can't be cancelled
-  const std::string host_;
+  const NameCache::Task task_;
   const Question kind_;
-  const ResolverSettings settings_ = parse_resolv_conf(std::ifstream("/etc/resolv.conf"));
-  NameCache::Plan plan_;
-  NameCache::Outcome outcome_{.records = absl::NotFoundError(""), .queries = 0};
+  const ResolverSettings settings_ = read_settings();
+  NameCache::Outcome outcome_{.records = absl::NotFoundError(""), .cost = 0};
   std::vector<env::NameResolver::Service> services_;
   int status_ = ARES_SUCCESS;  // the most informative error so far
   bool is_finished_ = false;
 
   // The current question:
-  size_t name_ = 0;  // index in the plan
   Question question_ = Question::ipv4;
   bool is_follow_up_ = false;
-  env::Instant asked_at_, deadline_;
-  std::vector<size_t> servers_;                  // those that haven't responded, the next one first
-  std::vector<std::shared_ptr<Query>> queries_;  // shared with their own waits
+  env::Instant asked_at_, sent_at_;
+  env::Duration limit_per_server_{};
+  int server_ = 0;  // of the last transmission
+  std::set<int> failed_servers_;
+  std::vector<std::shared_ptr<Query>> queries_;  // shared with their own waits; empty once the look-up has ended
 };
 
-// Waits until the cache has a result, and starts a look-up when the cache asks for one. It polls, so that no thread has
-// to post to an io_context that another thread may be destroying.
-struct Waiter {
-  asio::io_context& io;
-  std::string name;
-  Question kind;
-  NameCache::Caller caller;
-  std::weak_ptr<void> owner;
-  std::function<void(const absl::StatusOr<DnsRecords>&)> done;
-  env::Backoff polls{std::chrono::milliseconds(1), std::chrono::milliseconds(50)};
-};
+// Polls the cache, and starts the look-ups that it asks for.
+NameCache::Advice poll_cache(asio::io_context& io, const NameCache::Request& request) {
+  NameCache::Advice advice = name_cache().poll(request, now());
+  const Question kind = request.purpose == Purpose::certificate_address ? Question::names : Question::both_families;
+  for (const NameCache::Task& task : advice.tasks) std::make_shared<Lookup>(io, task, kind)->start();
+  return advice;
+}
 
-void wait_for_cache(Waiter waiter, env::Duration delay = {}) {
-  const auto timer = std::make_shared<asio::steady_timer>(waiter.io, delay);
-  timer->async_wait([timer, waiter = std::move(waiter)](const error_code&) mutable {
-    const auto owner = waiter.owner.lock();
-    if (!owner) return;
-    const NameCache::Advice advice = name_cache().poll(waiter.name, waiter.caller, now());
-    if (advice.result) return waiter.done(*advice.result);
-    if (advice.must_look_up) std::make_shared<Lookup>(waiter.io, waiter.name, waiter.kind)->ask_next_name();
-    const env::Duration next = waiter.polls.next(now());
-    wait_for_cache(std::move(waiter), next);
+// Calls `attempt` until it returns true or `owner` is destroyed. Callers poll, so that no thread has to post to an
+// io_context that another thread may be destroying.
+void repeat(asio::io_context& io, std::weak_ptr<void> owner, std::function<bool()> attempt, env::Duration delay = {}) {
+  const auto timer = std::make_shared<asio::steady_timer>(io, delay);
+  timer->async_wait([&io, timer, delay, owner = std::move(owner),
+                     attempt = std::move(attempt)](const error_code&) mutable {
+    if (const auto alive = owner.lock(); alive && !attempt())
+      repeat(io, std::move(owner), std::move(attempt), std::min(delay + std::chrono::milliseconds(1), kPollInterval));
   });
+}
+
+absl::StatusOr<Addresses> to_addresses(const absl::StatusOr<DnsRecords>& records) {
+  if (!records.ok()) return records.status();
+  Addresses addresses;
+  error_code is_name;  // if the host is the name of a PTR record
+  for (const std::string& record : *records)
+    if (const auto address = asio::ip::make_address(record, is_name); !is_name) addresses.push_back(address);
+  if (addresses.empty()) return absl::NotFoundError("lookup: no such host");
+  return addresses;
 }
 
 // Returns the absolute name that has the PTR records of `address`.
@@ -411,27 +425,28 @@ std::string reverse_name(const asio::ip::address& address) {
   return name;
 }
 
-// Collects the results of match_address()'s concurrent look-ups. The first match wins, and cancels the others.
+// One call of match_address(). It watches all names until one matches, or all have failed to match in new look-ups.
 struct AddressMatch {
-  bool fits(Question kind, const DnsRecords& records) const {
+  bool fits(Purpose purpose, const DnsRecords& records) const {
     return std::ranges::any_of(records, [&](const std::string& record) {
-      return kind == Question::names ? tls::fits_name(record, hosts) : record == address;
+      return purpose == Purpose::certificate_address ? tls::fits_name(record, hosts) : record == address;
     });
   }
-  void add(bool is_match) {
-    if (!is_match && ++mismatches < questions.size()) return;
-    if (!is_match)  // the client may have moved
-      for (const auto& [name, kind] : questions) name_cache().distrust(name);
-    owner.reset();
-    done(is_match);
+  std::optional<bool> poll(asio::io_context& io) const {
+    for (const NameCache::Request& request : requests)
+      if (fits(request.purpose, name_cache().peek(request.name, now()))) return true;
+    bool is_final = true;
+    for (const NameCache::Request& request : requests) {
+      const NameCache::Advice advice = poll_cache(io, request);
+      if (advice.result && advice.result->ok() && fits(request.purpose, **advice.result)) return true;
+      is_final &= advice.result && advice.is_fresh;
+    }
+    return is_final ? std::optional(false) : std::nullopt;
   }
 
   std::string address;
   std::vector<std::string> hosts;
-  std::function<void(bool)> done;
-  std::map<std::string, Question> questions = {};
-  size_t mismatches = 0;
-  std::shared_ptr<void> owner = std::make_shared<bool>();  // the owner of the waiters
+  std::vector<NameCache::Request> requests = {};
 };
 
 }  // namespace
@@ -442,32 +457,28 @@ void look_up_addresses(asio::io_context& io, const std::string& host, bool accep
     return asio::post(io, [addresses = std::move(addresses), owner = std::move(owner), done = std::move(done)] {
       if (const auto alive = owner.lock()) done(addresses);
     });
-  wait_for_cache({.io = io,
-                  .name = host,
-                  .kind = Question::both_families,
-                  .caller = {.since = now(), .accepts_stale = accepts_stale},
-                  .owner = std::move(owner),
-                  .done = [done = std::move(done)](const absl::StatusOr<DnsRecords>& records) {
-                    if (!records.ok()) return done(records.status());
-                    Addresses addresses;
-                    error_code is_name;  // if `host` is the name of a PTR record
-                    for (const std::string& record : *records)
-                      if (const auto address = asio::ip::make_address(record, is_name); !is_name)
-                        addresses.push_back(address);
-                    if (addresses.empty()) return done(absl::NotFoundError("lookup: no such host"));
-                    done(addresses);
-                  }});
+  NameCache::Request request{host, names_to_try(host, read_settings()), now(),
+                             accepts_stale ? Purpose::peer : Purpose::client, accepts_stale};
+  repeat(io, std::move(owner), [&io, request = std::move(request), done = std::move(done)] {
+    const auto result = poll_cache(io, request).result;
+    if (result) done(to_addresses(*result));
+    return result.has_value();
+  });
 }
 
 absl::StatusOr<std::vector<env::NameResolver::Service>> wait_for_services(const std::string& name) {
-  asio::io_context io;
-  const auto lookup = std::make_shared<Lookup>(io, name, Question::services);
-  lookup->ask_next_name();
-  io.run();
-  if (!lookup->status().ok()) return lookup->status();
-  std::vector<env::NameResolver::Service> services = lookup->services();
-  std::ranges::stable_sort(services, {}, [](const auto& each) { return std::pair(each.priority, -each.weight); });
-  return services;
+  NameCache::Outcome failure{.records = absl::NotFoundError(""), .is_absent = true};
+  for (const std::string& candidate : names_to_try(name, read_settings())) {
+    asio::io_context io;
+    const auto lookup = std::make_shared<Lookup>(io, NameCache::Task{name, candidate}, Question::services);
+    lookup->start();
+    io.run();
+    std::vector<env::NameResolver::Service> services = lookup->services();
+    std::ranges::stable_sort(services, {}, [](const auto& each) { return std::pair(each.priority, -each.weight); });
+    if (!services.empty()) return services;
+    if (failure.is_absent) failure = lookup->outcome();
+  }
+  return failure.records.status();
 }
 
 absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
@@ -476,40 +487,39 @@ absl::StatusOr<Addresses> wait_for_addresses(const std::string& host) {
   asio::io_context io;
   absl::StatusOr<Addresses> result;
   const auto owner = std::make_shared<bool>();
-  look_up_addresses(io, host, /*accepts_stale=*/false, owner,
-                    [&](const absl::StatusOr<Addresses>& found) { result = found; });
+  look_up_addresses(io, host, /*accepts_stale=*/false, owner, [&](const absl::StatusOr<Addresses>& found) {
+    result = found;
+    io.stop();  // other candidates' look-ups may still be in flight
+  });
   io.run();
   return result;
 }
 
 void match_address(asio::io_context& io, const asio::ip::address& address, std::vector<std::string> hosts,
-                   std::function<void(bool)> done) {
-  const auto match = std::make_shared<AddressMatch>(
-      AddressMatch{.address = address.to_string(), .hosts = std::move(hosts), .done = std::move(done)});
+                   std::weak_ptr<void> owner, std::function<void(bool)> done) {
+  AddressMatch match{.address = address.to_string(), .hosts = std::move(hosts)};
+  const auto add = [&match, settings = read_settings()](const std::string& name, Purpose purpose) {
+    match.requests.push_back({name, names_to_try(name, settings), now(), purpose});
+  };
   DnsRecords local_names;
   for (auto& [listed, name] : parse_hosts(std::ifstream("/etc/hosts")))
     if (listed == address) local_names.push_back(std::move(name));
-  if (local_names.empty()) match->questions[reverse_name(address)] = Question::names;
-  bool is_match = match->fits(Question::names, local_names);
-  for (const std::string& host : match->hosts) {
+  if (local_names.empty()) add(reverse_name(address), Purpose::certificate_address);
+  bool is_local_match = match.fits(Purpose::certificate_address, local_names);
+  for (const std::string& host : match.hosts) {
     if (host.starts_with("*.")) continue;
     const Addresses local = local_addresses(host);
-    if (local.empty()) match->questions.emplace(host, Question::both_families);
-    is_match = is_match || std::ranges::count(local, address) != 0;
+    if (local.empty()) add(host, Purpose::certificate_name);
+    is_local_match = is_local_match || std::ranges::count(local, address) != 0;
   }
-  for (const auto& [name, kind] : match->questions)
-    is_match = is_match || match->fits(kind, name_cache().peek(name, now()));
-  if (is_match || match->questions.empty()) return asio::post(io, [match, is_match] { match->done(is_match); });
-  for (const auto& [name, kind] : match->questions)
-    wait_for_cache({.io = io,
-                    .name = name,
-                    .kind = kind,
-                    .caller = {.since = now()},
-                    .owner = match->owner,
-                    .done = [match, kind = kind](const absl::StatusOr<DnsRecords>& records) {
-                      match->add(records.ok() && match->fits(kind, *records));
-                    }});
+  repeat(io, std::move(owner), [&io, is_local_match, match = std::move(match), done = std::move(done)] {
+    const std::optional<bool> result = is_local_match ? true : match.poll(io);
+    if (result) done(*result);
+    return result.has_value();
+  });
 }
+
+void mark_peer_name(const std::string& host) { name_cache().mark_peer(host, now()); }
 
 void distrust_addresses(const std::string& host) { name_cache().distrust(host); }
 

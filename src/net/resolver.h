@@ -35,10 +35,12 @@ absl::StatusOr<Addresses> wait_for_addresses(const std::string& host);
 absl::StatusOr<std::vector<env::NameResolver::Service>> wait_for_services(const std::string& name);
 
 // Tells `done` whether one of `hosts` resolves to `address`, or `address` resolves to a name that one of `hosts`
-// matches. `hosts` are the names in a certificate, and may have wildcards.
+// matches. `hosts` are the names in a certificate, and may have wildcards. A mismatch is only reported after new look-ups, which may have to wait for the rate limit.
 void match_address(boost::asio::io_context& io, const boost::asio::ip::address& address, std::vector<std::string> hosts,
-                   std::function<void(bool)> done);
+                   std::weak_ptr<void> owner, std::function<void(bool)> done);
 
+// Declares that `host` is a peer's name, whose addresses are remembered (NameCache::Purpose). Any thread.
+void mark_peer_name(const std::string& host);
 // Reports that the addresses of `host` didn't lead to the expected server, so that it is looked up sooner. Any thread.
 void distrust_addresses(const std::string& host);
 // Reports that the expected server has identified itself at an address of `host`. Any thread.

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/url.h"
+#include "net/resolver.h"
 
 namespace holdfast::peer {
 
@@ -20,6 +21,7 @@ std::optional<DialAddress> socket_address(DialAddress address, std::string_view 
 
 http::HttpClientOptions client_options(const TransportSettings& settings, const DialAddress& address,
                                        size_t response_bytes_max) {
+  net::mark_peer_name(address.name);
   http::HttpClientOptions options;
   options.address = address.name;
   options.port = address.port;

@@ -25,8 +25,8 @@ constexpr env::Duration kTimeoutMin = std::chrono::seconds(2);
 constexpr env::Duration kReminderInterval = std::chrono::seconds(30);
 // A running member dials each of its peers several times in this time, even those that no list names.
 constexpr env::Duration kListening = std::chrono::seconds(1);
-// If this member's URL has a host name, a running member may need two more seconds to resolve it (net::NameCache).
-constexpr env::Duration kListeningByName = std::chrono::seconds(3);
+// If this member's URL has a host name, a running member must resolve it first. That usually takes up to two seconds, but longer with several peers away or a long search list (docs/decisions/0127).
+constexpr env::Duration kListeningByName = std::chrono::seconds(10);
 constexpr env::Duration kCallRemembered = std::chrono::seconds(10);
 constexpr env::Duration kRetryInterval = std::chrono::seconds(30);
 constexpr size_t kCallersMax = 16, kUrlBytesMax = 300, kReasonBytesMax = 4000;

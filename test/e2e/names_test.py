@@ -1,5 +1,6 @@
 """Tests host names and IPv6 in a network namespace with a name server of its own. The same tests run on etcd.
 NET-01 NET-02 NET-03 NET-05 TLS-05"""
+import concurrent.futures
 import ipaddress
 import pathlib
 import socketserver
@@ -154,6 +155,15 @@ class Names:
 
 class OnHoldfast(Names, unittest.TestCase):
     server, client = harness.HOLDFAST, harness.CTL
+
+    def test_a_name_server_that_has_failed_is_asked_again_while_the_other_is_dead(self):
+        port = self.start_everywhere()
+        set_resolver(f"nameserver {GOOD}", f"nameserver {DEAD}", "options timeout:30 attempts:5")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            reached = pool.submit(self.assert_reaches, f"late.broken.test.:{port}")
+            harness_wait(lambda: QUERIES.count("late.broken.test") >= 2, 60, lambda: str(QUERIES))
+            RECORDS["late.broken.test"] = ["fd00::1"]
+            reached.result()
 
     def test_a_member_that_is_away_costs_few_queries_and_returns_at_another_address(self):
         set_resolver(f"nameserver {GOOD}", "search ns.svc.test svc.test test", "options ndots:5")

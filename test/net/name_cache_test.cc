@@ -26,27 +26,39 @@ TEST(Backoff, DoublesUpToTheMaximumWithJitter) {
 
 class NameCacheTest : public testing::Test {
  protected:
-  void look_up(const std::string& name) {
-    NameCache::Outcome outcome{.records = absl::NotFoundError(is_down ? "down" : "absent")};
-    for (const std::string& each :
-         cache.plan(name, {name + ".a.", name + ".b.", name + ".c.", name + "."}, now).names) {
-      ++queries;
-      if (is_down) continue;
-      if (zone.contains(each)) {
-        outcome.records = DnsRecords{zone[each]};
-        outcome.source = each;
-        break;
-      }
-      outcome.absent.push_back(each);
-    }
-    now = now + 1ms;
-    cache.finish(name, outcome, now);
+  using Purpose = NameCache::Purpose;
+  using Step = NameCache::Step;
+
+  NameCache::Request request(const std::string& name, bool accepts_stale = false) const {
+    return {name, {name + ".a.", name + ".b.", name + ".c.", name + "."}, now, purpose, accepts_stale};
   }
-  // Returns the address or the error.
+  // Returns whether the look-up has finished.
+  bool send(const NameCache::Task& task) {
+    ++queries;
+    const std::string response = zone.contains(task.candidate) ? zone[task.candidate] : otherwise;
+    if (response == "silent") return false;
+    NameCache::Outcome outcome{.records = DnsRecords{response}, .is_absent = response == "absent"};
+    if (outcome.is_absent || response == "down") outcome.records = absl::NotFoundError(response);
+    cache.finish(task, outcome, now);
+    return true;
+  }
+  // Polls until no more look-ups begin, and returns the address, the error or "waiting".
+  std::string poll(const NameCache::Request& asked) {
+    for (;;) {
+      const NameCache::Advice advice = cache.poll(asked, now);
+      now = now + 1us;
+      std::erase_if(unanswered,
+                    [&](const auto& task) { return cache.next_step(task, 1, now) == Step::retransmit && send(task); });
+      for (const NameCache::Task& task : advice.tasks)
+        if (!send(task)) unanswered.push_back(task);
+      is_fresh = advice.is_fresh;
+      if (advice.result)
+        return advice.result->ok() ? advice.result->value().front() : std::string(advice.result->status().message());
+      if (advice.tasks.empty()) return "waiting";
+    }
+  }
   std::string resolve(const std::string& name, bool accepts_stale = false) {
-    for (const NameCache::Caller caller{now, accepts_stale};; look_up(name))
-      if (const auto result = cache.poll(name, caller, now).result)
-        return result->ok() ? result->value().front() : std::string(result->status().message());
+    return poll(request(name, accepts_stale));
   }
   // Dials each name ten times a second, and returns the number of queries.
   int dial_for(env::Duration time, const std::vector<std::string>& names, bool connects = false) {
@@ -61,50 +73,78 @@ class NameCacheTest : public testing::Test {
 
   NameCache cache;
   env::Instant now{1};
+  Purpose purpose = Purpose::peer;
   std::map<std::string, std::string> zone{{"m1.b.", "1"}};
-  bool is_down = false;
+  std::string otherwise = "absent";
+  std::vector<NameCache::Task> unanswered;
+  bool is_fresh = false;
   int queries = 0;
 };
 
 TEST_F(NameCacheTest, HasOneLookUpInFlightUntilAllCallersHaveLeft) {
-  int look_ups = 0;
-  for (int i = 0; i < 1000; ++i, now = now + 100ms) look_ups += cache.poll("m1", {now}, now).must_look_up ? 1 : 0;
-  EXPECT_EQ(look_ups, 1);
-  EXPECT_TRUE(cache.poll("m2", {now}, now).must_look_up);
-  EXPECT_TRUE(cache.demand("m1", now + 2s).is_wanted);
-  EXPECT_FALSE(cache.demand("m1", now + 4s).is_wanted);
-  cache.abandon("m1");
-  EXPECT_TRUE(cache.poll("m1", {now}, now).must_look_up);
+  otherwise = "silent";
+  EXPECT_LE(dial_for(100s, {"m1"}), 120);
+  ASSERT_EQ(unanswered.size(), 1U);
+  EXPECT_EQ(cache.next_step(unanswered[0], 1, now + 2s), Step::wait);
+  EXPECT_EQ(cache.next_step(unanswered[0], 1, now + 4s), Step::cancel);
+  cache.abandon(unanswered[0]);
+  EXPECT_EQ(cache.poll(request("m1"), now + 4s).tasks.size(), 1U);
 }
 
 TEST_F(NameCacheTest, LimitsTheQueries) {
-  EXPECT_LE(dial_for(100s, {"m1"}, /*connects=*/true), 15);
-  EXPECT_LE(dial_for(100s, {"m1"}), 110);
+  EXPECT_LE(dial_for(100s, {"m1"}, /*connects=*/true), 16);
+  EXPECT_LE(dial_for(100s, {"m1"}), 120);
   zone.clear();
-  EXPECT_LE(dial_for(100s, {"m1"}), 110);
-  is_down = true;
-  EXPECT_LE(dial_for(100s, {"m1"}), 110);
-  EXPECT_LE(dial_for(100s, {"m1", "m2", "m3", "m4"}), 250);
+  EXPECT_LE(dial_for(100s, {"m1"}), 120);
+  otherwise = "down";
+  EXPECT_LE(dial_for(100s, {"m1"}), 120);
+  EXPECT_LE(dial_for(100s, {"m1", "m2", "m3", "m4"}), 310);
+  purpose = Purpose::client;
+  EXPECT_LE(dial_for(100s, {"c1", "c2", "c3", "c4"}), 600);
 }
 
 TEST_F(NameCacheTest, SeesAReturnWithinTwoSeconds) {
   resolve("m1");
-  // A known name, a similar one, and one that ends in a search domain.
-  for (const auto& [name, absolute] : {std::pair("m1", "m1.b."), {"m2", "m2.b."}, {"m3.c", "m3.c."}}) {
+  // A known name, a similar one, one that ends in a search domain, and one without any hint.
+  for (const auto& [name, absolute] :
+       {std::pair("m1", "m1.b."), {"m2", "m2.b."}, {"m3.c", "m3.c."}, {"m4.x.y", "m4.x.y.c."}}) {
     zone.clear();
     dial_for(200s, {name});
     EXPECT_EQ(resolve(name, /*accepts_stale=*/true), "absent");
     zone[absolute] = "new";
-    now = now + 1200ms;
+    now = now + 1600ms;
     EXPECT_EQ(resolve(name), "new") << name;
   }
 }
 
-TEST_F(NameCacheTest, OtherNamesDoNotDelayAPeer) {
-  resolve("m1", /*accepts_stale=*/true);
-  dial_for(10s, {"m1", "a", "b", "c", "d"});
-  EXPECT_LE(cache.demand("m1", now).retry_interval, 1200ms);
-  EXPECT_GT(cache.demand("a", now).retry_interval, 2s);
+TEST_F(NameCacheTest, ASilentCandidateDoesNotHideAnEarlierOne) {
+  zone = {{"m1.b.", "silent"}};
+  dial_for(3s, {"m1"});
+  zone["m1.a."] = "new";
+  now = now + 1s;
+  EXPECT_EQ(resolve("m1"), "new");
+}
+
+TEST_F(NameCacheTest, CertificatesHaveTheirOwnBudget) {
+  dial_for(1s, {"m1"});
+  purpose = Purpose::certificate_name;
+  std::vector<std::string> names;
+  for (char name = 'a'; name < 'u'; ++name) names.emplace_back(1, name);
+  dial_for(1s, names);
+  EXPECT_LE(dial_for(100s, names), 170);
+  purpose = Purpose::peer;
+  EXPECT_GE(dial_for(2500ms, {"m1"}), 3);
+}
+
+TEST_F(NameCacheTest, AResultIsFreshOnlyIfItsLookUpsBeganAfterTheCaller) {
+  resolve("m2");
+  purpose = Purpose::certificate_name;
+  const NameCache::Request check = request("m2");
+  EXPECT_EQ(poll(check), "absent");
+  EXPECT_FALSE(is_fresh);
+  now = now + 3s;
+  EXPECT_EQ(poll(check), "absent");
+  EXPECT_TRUE(is_fresh);
 }
 
 TEST_F(NameCacheTest, KeepsTheOrderOfTheSearchList) {
@@ -119,9 +159,32 @@ TEST_F(NameCacheTest, KeepsTheOrderOfTheSearchList) {
   EXPECT_EQ(resolve("m1"), "back");
 }
 
+TEST_F(NameCacheTest, AFailureDoesNotPinALaterCandidate) {
+  zone["m1.a."] = "down";
+  dial_for(1s, {"m1"}, /*connects=*/true);
+  EXPECT_EQ(resolve("m1"), "1");
+  zone["m1.a."] = "first";
+  now = now + 10s;
+  EXPECT_EQ(resolve("m1"), "first");
+}
+
+TEST_F(NameCacheTest, AClientGetsNothingOlderThanASecond) {
+  purpose = Purpose::client;
+  EXPECT_EQ(dial_for(900ms, {"m1"}), 2);
+  zone["m1.a."] = "first";
+  now = now + 200ms;
+  EXPECT_EQ(resolve("m1"), "first");
+  zone.clear();
+  otherwise = "down";
+  now = now + 1100ms;
+  EXPECT_EQ(resolve("m1"), "down");
+  cache.mark_peer("m1", now);
+  EXPECT_EQ(resolve("m1"), "first");
+}
+
 TEST_F(NameCacheTest, WithholdsAnAddressThatMayHaveChangedOwners) {
   resolve("m1");
-  is_down = true;
+  zone = {{"m1.b.", "down"}, {"m1.c.", "wildcard"}};
   EXPECT_LE(dial_for(100s, {"m1"}, /*connects=*/true), 15);
   EXPECT_EQ(resolve("m1"), "1");
   cache.distrust("m1");
@@ -136,10 +199,10 @@ TEST_F(NameCacheTest, WithholdsAnAddressThatMayHaveChangedOwners) {
 
 TEST_F(NameCacheTest, EvictsTheLeastRecentlyUsedName) {
   resolve("m1");
-  is_down = true;
-  for (size_t i = 0; i < NameCache::kNamesMax; ++i) cache.poll(std::to_string(i), {now}, now);
-  EXPECT_FALSE(cache.poll("m1", {now}, now).must_look_up);
-  cache.abandon("0");
+  zone["m1.b."] = "down";
+  for (size_t i = 0; i < NameCache::kNamesMax; ++i) cache.poll(request(std::to_string(i)), now);
+  EXPECT_EQ(resolve("m1"), "waiting");
+  cache.abandon({"0", "0.a."});
   EXPECT_EQ(resolve("m1", /*accepts_stale=*/true), "down");
 }
 

@@ -35,7 +35,7 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
     finder->find([this](absl::StatusOr<cluster::ClusterOrigin> found) { origin = *std::move(found); });
     executor.run();
   }
-  void run_rounds(int rounds = 20) {
+  void run_rounds(int rounds = 44) {
     for (; rounds > 0; --rounds) {
       clock.advance(std::chrono::milliseconds(250));
       executor.run();
@@ -116,9 +116,9 @@ TEST_F(AutoFinderTest, BootstrapsOnlyIfAllAreEmptyAndAgree) {
 TEST_F(AutoFinderTest, AMemberThatNoListNamesPreventsTheBootstrap) {
   config.initial_cluster = {{"a", {"http://a:1"}}};
   start();
-  run_rounds(8);  // b has yet to resolve the name
+  run_rounds(36);  // b has yet to resolve the name
   finder->on_call_from({"http://b:1"});
-  run_rounds();
+  run_rounds(20);
   EXPECT_FALSE(origin);
   make_running(finder->status().id);
   run_rounds(1);
