@@ -1,1 +1,2 @@
 # Each of these tests boots a guest of its own, which keeps a core busy. See guest.py.
+holdfast_python_test(guest_systemd systemd_test.py NEEDS programs holdfast-client PARTS systemd BUSY TIMEOUT 3600)
