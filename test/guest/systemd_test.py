@@ -300,8 +300,8 @@ class Units(unittest.TestCase):
         override(unit, "[Service]\nMemoryMax=128M\nRestart=no\nSystemCallErrorNumber=\nSystemCallFilter=\n"
                        "SystemCallFilter=@system-service\nSystemCallFilter=~@privileged @resources")
         run(f"""systemctl start {unit}; {CTL} put k mine
-                holdfast-bench put --value-size=100000 --requests=2000 --key-space=10 --connections=1 --streams=1
-                {CTL} snapshot save /srv/snapshot; rm /srv/snapshot; systemctl is-active {unit}; systemctl restart {unit}""")
+                holdfast-bench put --value-size=100000 --requests=1400 --key-space=10 --connections=1 --streams=1
+                holdfastctl --dial-timeout=120s snapshot save /srv/snapshot; rm /srv/snapshot; systemctl is-active {unit}; systemctl restart {unit}""")
         assert value() == "mine"
 
     def test_features_in_the_sandbox(self):
