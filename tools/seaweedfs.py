@@ -1,4 +1,4 @@
-"""SeaweedFS runs an S3 server on loopback, with the bucket "bucket", for tests and benchmarks."""
+"""SeaweedFS runs an S3 server with the bucket "bucket", for tests and benchmarks."""
 import json
 import pathlib
 import socket
@@ -14,8 +14,8 @@ CREDENTIALS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret/+"}
 
 
 class SeaweedFS:
-    def __init__(self, folder):
-        folder = pathlib.Path(folder)
+    def __init__(self, folder, s3_address="127.0.0.1"):
+        folder, self.s3_address = pathlib.Path(folder), s3_address
         key = dict(zip(("accessKey", "secretKey"), CREDENTIALS.values()))
         (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "a", "actions": ["Admin"], "credentials": [key]}]}))
         names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
@@ -24,13 +24,13 @@ class SeaweedFS:
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(
                 [WEED, "server", "-s3", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.config=s3.json", "-s3.port.iceberg=0",
-                 "-s3.domainName=localhost", "-volume.max=50", "-master.telemetry=false",
+                 "-s3.domainName=localhost", "-volume.max=50", "-master.telemetry=false", f"-s3.ip.bind={s3_address}",
                  *(f"-{name}={port}" for name, port in ports.items())], cwd=folder, stdout=log, stderr=log)
 
     def __enter__(self):
         for _ in range(600):
             try:
-                socket.create_connection(("127.0.0.1", self.port)).close()
+                socket.create_connection((self.s3_address, self.port)).close()
                 self.plant("other")
                 return self
             except OSError:

@@ -15,7 +15,7 @@ import harness
 import network
 from cluster_harness import harness_wait
 from reference_etcd import ROOT
-from small_kubernetes import ControlPlane
+from control_plane import ControlPlane
 
 KUBERNETES = ROOT / "build/kubernetes-1.34/bin"
 HELM = ROOT / "build/helm/bin/helm"

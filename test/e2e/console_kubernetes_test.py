@@ -6,8 +6,8 @@ import harness
 import network
 import reference_etcd
 from browser_case import BrowserCase
+from control_plane import ControlPlane
 from monitor_case import ctl
-from small_kubernetes import ControlPlane
 
 KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
 POD = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "nginx:1", "args": ["-g"]}]}}

@@ -1,31 +1,26 @@
-"""Installs contrib/helm/holdfast with the real Helm and control plane. `make test-long helm` installs them."""
+"""Checks the chart and contrib/kubernetes with Helm and a real API server, without a node. `make test-long helm` installs them.
+
+test/guest/kubelet_test.py runs the pods."""
 import base64
-import contextlib
-import functools
-import http.client
-import itertools
 import json
 import os
 import pathlib
 import shutil
-import ssl
 import subprocess
 import tempfile
-import threading
 import unittest
 
-import container
 import harness
-import image_test
 import network
 import reference_etcd
 from authority import Authority
 from cluster_harness import harness_wait
-from small_kubernetes import DOMAIN, ControlPlane, Node
+from control_plane import DOMAIN, ControlPlane
 
 KUBERNETES = reference_etcd.ROOT / "build" / "kubernetes-1.34" / "bin"
 HELM = reference_etcd.ROOT / "build" / "helm" / "bin" / "helm"
 CHART = reference_etcd.ROOT / "contrib" / "helm" / "holdfast"
+MANIFESTS = reference_etcd.ROOT / "contrib" / "kubernetes"
 RELEASE_0_1_0 = "fc9137d8"
 PLAIN_PEERS = "auth.peer.secureTransport=false,auth.peer.allowInsecure=true"
 TIMEOUT = 240  # seconds; only a limit
@@ -33,7 +28,6 @@ TIMEOUT = 240  # seconds; only a limit
 
 def setUpModule():
     harness.require(HELM.exists() and (KUBERNETES / "kube-apiserver").exists(), "no helm: micromamba is not installed")
-    harness.require(container.why_not() is None, container.why_not())
     network.enter()
 
 
@@ -108,167 +102,96 @@ class Templates(unittest.TestCase):
             self.assertIn("schema", self.render(values, "holdfast.replicas=1", chart=parent).stderr)
 
 
-class Cluster(unittest.TestCase):
-    def setUp(self):
-        directory = tempfile.TemporaryDirectory(prefix="holdfast-helm-")
-        self.addCleanup(directory.cleanup)
-        self.folder = pathlib.Path(directory.name)
-        image_test.make_image(self.folder / "image.tar")
-        image = container.Image(self.folder / "image.tar")
-        self.addCleanup(image.close)
-        self.api = ControlPlane(KUBERNETES, self.folder)
-        self.addCleanup(self.api.close)
-        self.api.start()
-        self.node = Node(self.api, image, self.folder)
-        self.node.start()
-        self.addCleanup(self.node.close)
-        self.flags = []
+class ChartCase(unittest.TestCase):
+    """Manages the release "holdfast". Subclasses set `api` to a running ControlPlane."""
 
     def helm(self, *arguments, check=True):
         result = subprocess.run([HELM, f"--kubeconfig={self.api.kubeconfig}", *arguments], capture_output=True, text=True,
-                                env={**os.environ, "HOME": str(self.folder)})
-        if (result.returncode == 0) != check:
-            self.fail(result.stderr + self.node.logs() + self.api.logs())
+                                env={**os.environ, "HOME": str(self.api.folder)})
+        self.assertEqual(result.returncode == 0, check, result.stderr)
         return result
+
+    def install(self, *values, chart=CHART, check=True):
+        return self.helm("install", "holdfast", chart, *settings(*values), check=check)
 
     def upgrade(self, *values, check=True):
         return self.helm("upgrade", "holdfast", CHART, "--reuse-values", *settings(*values), check=check)
 
-    def ctl(self, *arguments):
-        return subprocess.run([harness.CTL, *self.flags, *arguments], capture_output=True, text=True)
+    def kubectl(self, *arguments):
+        result = self.api.kubectl(*arguments)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        return result.stdout
 
-    def members(self):
-        """Returns the IDs of the voters by name."""
-        members = json.loads(self.ctl("member", "list", "-w", "json").stdout or "{}").get("members", [])
-        return {} if any(member.get("isLearner") for member in members) else {member.get("name"): member["ID"] for member in members}
-
-    def ready_pods(self):
-        return {uid for uid, pod in list(self.node.pods.items()) if pod.is_ready()}
-
-    def wait(self, condition):
-        harness_wait(lambda: self.node.failure or condition(), TIMEOUT, lambda: self.node.logs() + self.ctl("doctor").stdout)
-        self.assertIsNone(self.node.failure)
-
-    def wait_for_members(self, count):
-        self.wait(lambda: len(self.ready_pods()) == count and set(self.members()) == {f"holdfast-{n}" for n in range(count)})
-
-    def add_tls_secret(self, kind, authority=None):
-        authority = authority or Authority(kind)
-        self.addCleanup(authority.folder.cleanup)
-        paths = (*authority.issue(kind, f"DNS:*.holdfast-headless.{DOMAIN},DNS:holdfast.{DOMAIN}"), authority.certificate)
-        data = {name: base64.b64encode(pathlib.Path(path).read_bytes()).decode()
-                for name, path in zip(("cert.pem", "key.pem", "ca.pem"), paths)}
-        self.api.call("POST", "secrets", {"metadata": {"name": kind}, "data": data})
-        return paths, [f"auth.{kind}.{value}" for value in ("secureTransport=true", f"existingSecret={kind}", "caFilename=ca.pem",
-                                                            "enableAuthentication=true")]
-
-    def start_load(self):
-        """Returns a function that stops the load and returns the acknowledged keys."""
-        stopping, acknowledged = threading.Event(), set()
-
-        def write():
-            for number in itertools.takewhile(lambda _: not stopping.wait(0.02), itertools.count()):
-                if self.ctl("put", f"key{number}", "value", "--command-timeout=3s").returncode == 0:
-                    acknowledged.add(f"key{number}")
-        thread = threading.Thread(target=write)
-        thread.start()
-
-        def stop():
-            stopping.set()
-            thread.join()
-            return acknowledged
-        self.addCleanup(stop)
-        return stop
+    def first_chart(self):
+        path = self.api.folder / "old.tgz"
+        archive = subprocess.run(["git", "-C", reference_etcd.ROOT, "archive", "--prefix=holdfast/", f"--output={path}",
+                                  f"{RELEASE_0_1_0}:contrib/helm/holdfast"])
+        harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
+        return path
 
     def secret(self, name):
         return {key: base64.b64decode(text).decode() for key, text in self.api.call("GET", f"secrets/{name}")["data"].items()}
 
-    def log_in(self):
-        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379", f"--user=root:{self.secret('holdfast')['etcd-root-password']}"]
+    def add_secret(self, name, entries):
+        self.assertTrue(self.api.call("POST", "secrets", {"metadata": {"name": name}, "stringData": entries}))
 
-    def uninstall(self):
-        self.helm("uninstall", "holdfast")
-        self.wait(lambda: not self.api.call("GET", "pods")["items"])
+    def authority(self, name):
+        authority = Authority(name)
+        self.addCleanup(authority.folder.cleanup)
+        return authority
 
-    def peer_status(self, ca, *identity, tls=True):
-        context = ssl.create_default_context(cadata=ca)
-        if identity:
-            context.load_cert_chain(*identity)
-        address = f"holdfast-0.holdfast-headless.{DOMAIN}:2380"
-        connection = http.client.HTTPSConnection(address, context=context) if tls else http.client.HTTPConnection(address)
-        with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(connection):
-            connection.request("GET", "/members")
-            return connection.getresponse().status
+    def add_tls_secret(self, kind, authority=None):
+        """Returns the paths of the certificate, its key and the CA, and the values that use them."""
+        authority = authority or self.authority(kind)
+        paths = (*authority.issue(kind, f"DNS:*.holdfast-headless.{DOMAIN},DNS:holdfast.{DOMAIN}"), authority.certificate)
+        self.add_secret(kind, {name: pathlib.Path(path).read_text() for name, path in zip(("cert.pem", "key.pem", "ca.pem"), paths)})
+        return paths, [f"auth.{kind}.{value}" for value in ("secureTransport=true", f"existingSecret={kind}", "caFilename=ca.pem",
+                                                            "enableAuthentication=true")]
 
-    def assert_only_peers_get_in(self):
-        secret, stranger = self.secret("holdfast-peer-tls"), Authority("holdfast-peer-ca")
-        self.addCleanup(stranger.folder.cleanup)
-        status = functools.partial(self.peer_status, secret["ca.crt"])
-        (self.folder / "peer.pem").write_text(secret["tls.crt"] + secret["tls.key"])
-        self.wait(lambda: status(self.folder / "peer.pem") == 200)
-        self.assertIsNone(status())
-        self.assertIsNone(status(*stranger.issue("holdfast-peer", f"DNS:*.holdfast-headless.{DOMAIN}")))
-        self.assertIn(status(tls=False), (None, 400))
+
+class WithoutNode(ChartCase):
+    def setUp(self):
+        self.api = ControlPlane(KUBERNETES, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory(prefix="holdfast-helm-"))))
+        self.addCleanup(self.api.close)
+        self.api.start()
+
+    def sync(self, *flags, values=()):
+        """Applies the output of `helm template`, as Argo CD does."""
+        return self.api.kubectl("apply", *flags, "-f-", stdin=self.helm("template", "holdfast", CHART, *settings(*values)).stdout)
+
+    def spec(self, name):
+        return json.loads(self.kubectl("get", name, "--output=json"))["spec"]
+
+    def first_pod(self):
+        """Waits for the pod, which Kubernetes creates after its claim."""
+        harness_wait(lambda: self.api.call("GET", "pods/holdfast-0"), TIMEOUT, self.api.logs)
+        return self.api.call("GET", "pods/holdfast-0")
 
     def allowed_labels(self, port):
         """Returns the labels of the pods that the NetworkPolicy admits, or None if it admits everyone."""
-        policy = self.api.call("GET", "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/holdfast")["spec"]
-        self.assertLessEqual(policy["podSelector"]["matchLabels"].items(), self.api.call("GET", "pods/holdfast-0")["metadata"]["labels"].items())
+        policy = self.spec("networkpolicy/holdfast")
+        self.assertLessEqual(policy["podSelector"]["matchLabels"].items(), self.first_pod()["metadata"]["labels"].items())
         rule, = (rule for rule in policy["ingress"] if {"port": port, "protocol": "TCP"} in rule["ports"])
         return rule.get("from") and [source["podSelector"]["matchLabels"] for source in rule["from"]]
 
     def test_defaults_close_the_peer_port(self):
-        self.helm("install", "holdfast", CHART)
-        self.log_in()
-        self.wait_for_members(3)
-        self.assertEqual(self.ctl("put", "key", "saved").returncode, 0)
-        self.assert_only_peers_get_in()
-        self.assertEqual(self.allowed_labels(2380), [self.api.call("GET", "services/holdfast")["spec"]["selector"]])
+        self.install()
+        self.assertEqual(self.allowed_labels(2380), [self.spec("service/holdfast")["selector"]])
         self.assertIsNone(self.allowed_labels(2379))
 
-        secret, pods = self.secret("holdfast-peer-tls"), self.ready_pods()
+        secret, template = self.secret("holdfast-peer-tls"), self.spec("statefulset/holdfast")["template"]
         self.upgrade("replicaCount=4,networkPolicy.allowExternal=false")
-        self.wait_for_members(4)
         self.assertEqual(self.secret("holdfast-peer-tls"), secret)
-        self.assertLess(pods, self.ready_pods())
+        self.assertEqual(self.spec("statefulset/holdfast")["template"], template)
         self.assertIn({"holdfast-client": "true"}, self.allowed_labels(2379))
         parents_pod = {"app.kubernetes.io/name": "shop", "app.kubernetes.io/instance": "holdfast", "app.kubernetes.io/component": "auth"}
         self.assertFalse([labels for labels in self.allowed_labels(2379) if labels.items() <= parents_pod.items()])
         self.assertIn("use https peer URLs", self.upgrade(PLAIN_PEERS, check=False).stderr)
+        self.assertIn("no majority", self.upgrade("replicaCount=2", check=False).stderr)
 
-        # A new CA during a rolling update, as with `helm template`.
-        members, pods = self.members(), self.ready_pods()
-        self.api.call("DELETE", "secrets/holdfast-peer-tls")
-        self.upgrade("logLevel=warn")
-        self.assertNotEqual(self.secret("holdfast-peer-tls"), secret)
-        self.wait(lambda: len(self.ready_pods() - pods) == 4)
-        self.assert_only_peers_get_in()
-
-        self.uninstall()
-        self.assertIn("stores https", self.helm("install", "holdfast", CHART, *settings(PLAIN_PEERS), check=False).stderr)
-        self.helm("install", "holdfast", CHART, *settings("replicaCount=4"))
-        self.wait(lambda: self.members() == members and "saved" in self.ctl("get", "key").stdout)
-
-    def test_auth_survives_the_loss_of_all_volumes(self):
-        self.helm("install", "holdfast", CHART, "--set=replicaCount=1")
-        self.log_in()
-        self.wait_for_members(1)
-        self.assertEqual(self.ctl("put", "key", "lost").returncode, 0)
-        self.api.call("DELETE", "persistentvolumeclaims/data-holdfast-0")
-        self.api.call("DELETE", "pods/holdfast-0")
-        self.wait(lambda: (result := self.ctl("get", "key")).returncode == 0 and not result.stdout)
-        self.flags.pop()
-        self.assertIn("user name is empty", self.ctl("get", "key").stderr)
-
-        # "Change the root password" in docs/helm.md
-        self.api.call("DELETE", "secrets/holdfast")
-        self.upgrade("auth.rbac.rootPassword=new")
-        self.assertEqual(self.secret("holdfast"), {"etcd-root-password": "new"})
-
-    def sync(self, *flags, values=()):
-        """Applies the output of `helm template`, as Argo CD does."""
-        return subprocess.run([KUBERNETES / "kubectl", f"--kubeconfig={self.api.kubeconfig}", f"--cache-dir={self.folder}/cache", "apply", *flags,
-                               "-f-"], input=self.helm("template", "holdfast", CHART, *settings(*values)).stdout, capture_output=True, text=True)
+        self.helm("uninstall", "holdfast")
+        self.assertIn("stores https", self.install(PLAIN_PEERS, check=False).stderr)
+        self.install("replicaCount=4")
 
     def test_a_sync_keeps_the_generated_password(self):
         for install in lambda: self.helm("install", "holdfast", CHART, "--set=replicaCount=0"), lambda: self.sync(values=["replicaCount=0"]):
@@ -279,128 +202,48 @@ class Cluster(unittest.TestCase):
             self.assertIn("user passwd", self.upgrade("auth.rbac.rootPassword=other", check=False).stderr)
             self.assertEqual(self.secret("holdfast"), password)
 
+    def test_changing_the_root_password(self):
+        self.install()
+        self.api.call("DELETE", "secrets/holdfast")
+        self.upgrade("auth.rbac.rootPassword=new")
+        self.assertEqual(self.secret("holdfast"), {"etcd-root-password": "new"})
+
     def test_replacing_the_peer_ca(self):
-        self.api.call("POST", "secrets", {"metadata": {"name": "holdfast-peer-tls"}})
-        self.assertIn("didn't generate", self.helm("install", "holdfast", CHART, check=False).stderr)
+        self.add_secret("holdfast-peer-tls", {})
+        self.assertIn("didn't generate", self.install(check=False).stderr)
         self.api.call("DELETE", "secrets/holdfast-peer-tls")
         self.helm("install", "holdfast", CHART, "--namespace=missing", "--dry-run=server")
-        self.helm("install", "holdfast", CHART, *settings("auth.rbac.create=false"))
-        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379"]
-        self.wait_for_members(3)
-        members, stolen = self.members(), self.secret("holdfast-peer-tls")
+        self.install()
+        stolen = self.secret("holdfast-peer-tls")
         self.api.call("DELETE", "secrets/holdfast-peer-tls")
         self.upgrade()
         self.helm("rollback", "holdfast", "1")
         self.assertNotEqual(self.secret("holdfast-peer-tls"), stolen)
 
-        company = Authority("company")
-        (certificate, key, _), values = self.add_tls_secret("peer", company)
+        company = self.authority("company")
+        _, values = self.add_tls_secret("peer", company)
         self.assertIn("would not trust", self.upgrade(*values, check=False).stderr)
         self.upgrade("replicaCount=0")
-        self.wait(lambda: not self.node.pods)
         self.upgrade("replicaCount=3", *values)
-        self.wait_for_members(3)
-        self.assertEqual(self.members(), members)
-        ca = self.secret("peer")["ca.pem"]
-        self.assertEqual(self.peer_status(ca, certificate, key), 200)
-        self.assertIsNone(self.peer_status(ca, *company.issue("app", "DNS:app")))
+        self.assertIn("would not trust", self.upgrade("auth.peer.existingSecret=", check=False).stderr)
         self.assertIn("share a CA", self.upgrade(*self.add_tls_secret("client", company)[1], check=False).stderr)
         self.upgrade("auth.peer.existingSecret=client")  # another Secret with the same CA
 
     def test_release_of_the_first_chart(self):
-        archive = subprocess.run(["git", "-C", reference_etcd.ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz",
-                                  f"{RELEASE_0_1_0}:contrib/helm/holdfast"])
-        harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
-        self.helm("install", "holdfast", self.folder / "old.tgz")
-        self.log_in()
-        self.wait_for_members(3)
-        self.assertEqual(self.ctl("put", "key", "saved").returncode, 0)
-        self.uninstall()
-        self.assertIn(PLAIN_PEERS, self.helm("install", "holdfast", CHART, check=False).stderr)
-        self.helm("install", "holdfast", self.folder / "old.tgz")
-        self.wait_for_members(3)
-
-        members, pods = self.members(), self.ready_pods()
+        self.helm("install", "holdfast", self.first_chart(), "--no-hooks")  # its hook needs a node
+        self.first_pod()
         self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
         self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
         self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
         self.assertIn("updates to statefulset spec", self.sync("--dry-run=server").stderr)
-        self.helm("upgrade", "holdfast", CHART, "--reset-then-reuse-values", *settings(PLAIN_PEERS))
-        self.wait(lambda: len(self.ready_pods() - pods) == 3 and self.members() == members)
+        self.helm("uninstall", "holdfast")
+        self.assertIn(PLAIN_PEERS, self.install(check=False).stderr)
 
-        # "Turn on peer TLS in an existing cluster" in docs/helm.md
-        self.upgrade("memberCount=1")
-        self.wait_for_members(1)
-        self.upgrade("replicaCount=1,memberCount=0")
-        self.upgrade("auth.peer.secureTransport=true,auth.peer.allowInsecure=false")
-        self.wait(lambda: "https://" in self.ctl("member", "list").stdout)
-        self.upgrade("replicaCount=3")
-        self.wait_for_members(3)
-        self.assertIn("saved", self.ctl("get", "key").stdout)
-        self.assert_only_peers_get_in()
-
-    def test_life_of_a_cluster(self):
-        (certificate, key, ca), client_values = self.add_tls_secret("client")
-        _, peer_values = self.add_tls_secret("peer")
-        self.helm("install", "holdfast", CHART, *settings("replicaCount=1", *client_values, *peer_values))
-        password = self.secret("holdfast")["etcd-root-password"]
-        self.flags = [f"--endpoints=https://holdfast.{DOMAIN}:2379", f"--cacert={ca}", f"--cert={certificate}", f"--key={key}"]
-        self.wait(self.ready_pods)
-        self.wait(lambda: self.ctl("member", "list").returncode == 0)
-        self.assertIn("permission denied", self.ctl("put", "key", "value").stderr)
-        self.flags.append(f"--user=root:{password}")
-        stop_load = self.start_load()
-
-        first = self.ready_pods()
-        for count in (3, 5, 3):
-            self.upgrade(f"replicaCount={count}")
-            self.wait_for_members(count)
-        self.assertLess(first, self.ready_pods(), "scaling restarts no pod")
-        self.assertIn("no majority", self.upgrade("replicaCount=1", check=False).stderr)
-        self.assertIn("would not trust", self.upgrade("auth.peer.existingSecret=", check=False).stderr)
-
-        for name in ("holdfast-0", "holdfast-1"):
-            before = self.members()
-            self.api.call("DELETE", f"persistentvolumeclaims/data-{name}")
-            self.api.call("DELETE", f"pods/{name}")
-            self.wait(lambda: self.members().get(name, before[name]) != before[name] and len(self.ready_pods()) == 3)
-
-        before, old_pods = self.members(), self.ready_pods()
-        self.upgrade("logLevel=warn")
-        self.wait(lambda: len(self.ready_pods() - old_pods) == 3)
-        self.assertEqual(self.members(), before)
-
-        self.upgrade("replicaCount=4")  # with the volume of a removed member
-        self.wait_for_members(4)
-        self.upgrade("memberCount=1")
-        self.wait_for_members(1)
-        self.upgrade("replicaCount=1", "memberCount=0")
-        self.wait(lambda: self.api.call("GET", "pods/holdfast-1") is None)
-        self.upgrade("replicaCount=2")
-        self.wait_for_members(2)
-
-        acknowledged = stop_load()
-        self.assertGreater(len(acknowledged), 50)
-        self.assertLessEqual(acknowledged, set(self.ctl("get", "key", "--prefix", "--keys-only").stdout.split()))
-
-    def test_backup_and_quotas(self):
-        (self.folder / "backup").mkdir()
-        self.api.call("POST", "secrets", {"metadata": {"name": "key"}, "stringData": {"key": "k" * 32}})
-        self.helm("install", "holdfast", CHART, *settings(
-            "auth.rbac.create=false", "backup.url=/backup,backup.interval=1s,backup.keySecret=key,backup.restore=if-any", "prefixQuotas=full/ limit=0B",
-            f"extraVolumes[0].name=b,extraVolumes[0].hostPath.path={self.folder}/backup", "extraVolumeMounts[0].name=b,extraVolumeMounts[0].mountPath=/backup"))
-        self.flags = [f"--endpoints=http://holdfast.{DOMAIN}:2379"]
-        self.wait_for_members(3)
-        self.assertIn("space exceeded", self.ctl("put", "full/k", "saved").stderr)
-        pods = self.ready_pods()
-        self.upgrade("prefixQuotas=full/ limit=1MB")
-        self.wait(lambda: self.ctl("put", "full/k", "saved").returncode == 0)
-        self.assertEqual(self.ready_pods(), pods)
-        self.upgrade("replicaCount=0")
-        self.wait(lambda: not self.node.pods)
-        for number in range(3):
-            self.api.call("DELETE", f"persistentvolumeclaims/data-holdfast-{number}")
-        self.wait(lambda: not self.api.call("GET", "persistentvolumeclaims")["items"])
-        self.upgrade("replicaCount=3")
-        self.wait_for_members(3)
-        self.assertIn("saved", self.ctl("get", "full/k").stdout)
+    def test_manifests(self):
+        self.kubectl("apply", "--validate=strict", "--dry-run=server", "-k", MANIFESTS / "cluster-peer-tls")
+        self.kubectl("apply", "--validate=strict", "-k", MANIFESTS / "cluster")
+        selector = self.spec("statefulset/holdfast")["selector"]["matchLabels"]
+        self.assertEqual(self.spec("poddisruptionbudget/holdfast")["selector"]["matchLabels"], selector)
+        self.assertEqual(self.allowed_labels(2380), [selector])
+        harness_wait(lambda: self.api.kubectl("get", "priorityclass/system-node-critical").returncode == 0, TIMEOUT)
+        self.kubectl("apply", "--validate=strict", "--dry-run=server", "-f", MANIFESTS / "static-pod.yaml")

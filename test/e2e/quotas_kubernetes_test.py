@@ -6,8 +6,8 @@ import tempfile
 import harness
 import network
 import reference_etcd
+from control_plane import ControlPlane
 from monitor_case import MonitorCase
-from small_kubernetes import ControlPlane
 
 KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
 TENANT = "/api/v1/namespaces/tenant"

@@ -7,8 +7,8 @@ import harness
 import network
 import reference_etcd
 from cluster_harness import harness_wait
+from control_plane import ControlPlane
 from monitor_case import MonitorCase, ctl
-from small_kubernetes import ControlPlane
 
 KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
 SHOP, APPS, CAKES = "/api/v1/namespaces/shop", "/apis/apps/v1/namespaces/shop", "/apis/example.com/v1/namespaces/shop/cakes"

@@ -27,6 +27,8 @@ from cluster_harness import harness_wait  # noqa: E402
 
 ADDRESS, HOST_ADDRESS, SHELL_PORT = "10.0.2.15", "10.0.2.2", 23  # as in make-disk
 TIMEOUT = 900  # seconds; only aborts a step that hangs
+# While the guest is busy, its clock advances by 1 ns per instruction. Probes and requests then don't time out on a loaded machine.
+VIRTUAL_TIME = "-icount", "shift=0"
 # With norandmaps, qemu can reuse the code that it has translated for an earlier process.
 KERNEL_OPTIONS = ("root=/dev/nvme0n1 rootwait rw quiet console=ttyS0 panic=-1 norandmaps mitigations=off selinux=0 apparmor=0 audit=0 "
                   "nowatchdog no_timer_check tsc=reliable init_on_alloc=0 cryptomgr.notests")
@@ -55,9 +57,10 @@ class Guest:
     Create it before there are other threads: it moves this process into a new network namespace, in which the guest has ADDRESS and
     this process has HOST_ADDRESS. Debian's etcd packages are in the guest's /opt/debs. Call close() at the end."""
 
-    def __init__(self, megabytes=1536):
+    def __init__(self, megabytes=1536, qemu_options=()):
         self.qemu, self.console = None, tempfile.NamedTemporaryFile("r", errors="replace")
         if pid := os.environ.get("HOLDFAST_GUEST_PID"):
+            network.enter()
             with open(f"/proc/{pid}/ns/net") as namespace:
                 assert ctypes.CDLL(None).setns(namespace.fileno(), 0) == 0
             return
@@ -71,7 +74,7 @@ class Guest:
              "-display", "none", "-no-reboot", "-serial", f"file:{self.console.name}", "-device", "virtio-rng-pci",
              "-kernel", directory / "vmlinuz", "-append", KERNEL_OPTIONS, "-snapshot",
              "-drive", f"file={directory}/disk.img,format=raw,if=none,id=disk", "-device", "nvme,drive=disk,serial=disk",
-             "-netdev", "tap,id=net,ifname=guest,script=no,downscript=no", "-device", "virtio-net-pci,netdev=net,romfile="])
+             "-netdev", "tap,id=net,ifname=guest,script=no,downscript=no", "-device", "virtio-net-pci,netdev=net,romfile=", *qemu_options])
 
         def has_booted():
             assert self.qemu.poll() is None, f"qemu has exited:\n{self.console.read()}"
@@ -84,7 +87,8 @@ class Guest:
 
         Background processes must redirect their output, or this waits for them."""
         with socket.create_connection((ADDRESS, SHELL_PORT), TIMEOUT) as shell:
-            shell.sendall(f"(set -eo pipefail; eval {shlex.quote(script)}) 2>&1; printf '\\n%d' $?; exit\n".encode() + stdin)
+            finish = "exec cat >/dev/null" if stdin else "exit"  # unread input would reset the connection
+            shell.sendall(f"(set -eo pipefail; eval {shlex.quote(script)}) 2>&1; printf '\\n%d' $?; {finish}\n".encode() + stdin)
             shell.shutdown(socket.SHUT_WR)
             output, _, status = shell.makefile(errors="replace").read().rpartition("\n")
         return int(status), output
