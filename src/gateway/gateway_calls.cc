@@ -446,13 +446,14 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
   }
   void write_piece() {
     piece_posted_ = false;
-    if (over_) return;
-    if (measured_) return measure_piece();
+    if (over_ || !large_) return;
+    if (measured_) return measure_piece(*measured_);
+    JsonPieces& json = *large_;
     std::string part(has_partial_text_ ? "" : kResultPrefix);
-    if (const absl::Status status = large_->read(part); !status.ok()) return end_with(status);
+    if (const absl::Status status = json.read(part); !status.ok()) return end_with(status);
     if (json_bytes_ != 0) out_->announce(kResultPrefix.size() + std::exchange(json_bytes_, 0) + 1);
     report_held();
-    has_partial_text_ = !large_->is_done();
+    has_partial_text_ = !json.is_done();
     if (has_partial_text_) {
       if (!part.empty()) out_->write_part(std::move(part));
       return write_piece_soon();
@@ -461,12 +462,12 @@ class Stream : public GatewayStream, public grpc::LocalClient, public std::enabl
     out_->write(std::move(part) + '}');
     converted();
   }
-  void measure_piece() {
+  void measure_piece(JsonPieces& json) {
     std::string part;
-    if (const absl::Status status = measured_->read(part); !status.ok()) return end_with(status);
+    if (const absl::Status status = json.read(part); !status.ok()) return end_with(status);
     report_held();
     json_bytes_ += part.size();
-    if (measured_->is_done()) measured_.reset();
+    if (json.is_done()) measured_.reset();
     write_piece_soon();
   }
   void converted() {

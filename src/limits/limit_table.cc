@@ -28,8 +28,8 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   constexpr uint64_t kFixedBytes = 80 << 20;
   // An idle connection takes up to 40 KiB, with TLS, which no budget counts.
   constexpr uint64_t kMemoryPerConnection = 64 << 10;
-  if (connections == 0) connections = (memory - kFixedBytes) / kMemoryPerConnection;
-  connections = std::min(connections, resources.connections);
+  const uint64_t affordable = std::min((memory - kFixedBytes) / kMemoryPerConnection, resources.connections);
+  connections = connections == 0 ? affordable : std::min(connections, resources.connections);
 
   Limits defaults;
   defaults.client_memory.value = std::min({memory / 4, (memory - kFixedBytes) / 3, defaults.client_memory.value});
@@ -43,8 +43,7 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   defaults.client_connections.value = connections;
   defaults.peer_connections.value = connections / 8;
   // A leader with the same resources accepts those of four followers.
-  defaults.lease_connections.value =
-      std::clamp<uint64_t>(resources.connections / 32, 16, defaults.lease_connections.value);
+  defaults.lease_connections.value = std::clamp<uint64_t>(affordable / 32, 16, defaults.lease_connections.value);
   // An old and a new leader may send a snapshot at the same time, and a database can exceed its quota.
   if (resources.database_bytes != 0)
     defaults.received_snapshots.value = 2 * std::min(resources.database_bytes, kValueMax) + (256 << 20);
