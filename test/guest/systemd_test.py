@@ -140,7 +140,8 @@ class Packages(unittest.TestCase):
         run("""systemctl disable --now etcd; cp -aT /var/lib/etcd/default /var/lib/holdfast/default
                chown -R holdfast: /var/lib/holdfast""")
         run(f"dpkg -r etcd-server; dpkg -i {NEW} {AS_ETCD}; systemctl start multi-user.target")
-        assert show("holdfast", "ActiveState") == "active" and value() == "etcd"
+        wait_for("holdfast", "ActiveState", "active")
+        assert value() == "etcd"
 
     def test_stopped_etcd_its_data_or_its_port(self):
         run(f"{INSTALL_ETCD}; systemctl disable --now etcd; dpkg -i {NEW}")
