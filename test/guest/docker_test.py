@@ -63,7 +63,7 @@ class Docker(unittest.TestCase):
     def test_memory_limit(self):
         self.start(f"--memory=128m --volume=/var/lib/etcd holdfast:{TAG} {COMMAND}")
         self.ctl("put", "greeting", "hello")
-        subprocess.run([harness.BENCH, "put", f"--endpoints={URL}", "--value-size=100000", "--requests=2000", "--key-space=10",
+        subprocess.run([harness.BENCH, "put", f"--endpoint={guest.ADDRESS}:2379", "--value-size=100000", "--requests=2000", "--key-space=10",
                         "--connections=1", "--streams=1"], check=True)
         self.ctl("snapshot", "save", f"{self.enterContext(tempfile.TemporaryDirectory())}/snapshot.db")
         self.stop()
