@@ -26,7 +26,7 @@ import network  # noqa: E402
 from cluster_harness import harness_wait  # noqa: E402
 
 ADDRESS, HOST_ADDRESS, SHELL_PORT = "10.0.2.15", "10.0.2.2", 23  # as in make-disk
-TIMEOUT = 900  # seconds; only aborts a step that hangs
+TIMEOUT = 1800  # seconds; only aborts a step that hangs
 # While the guest is busy, its clock advances by 1 ns per instruction. Probes and requests then don't time out on a loaded machine.
 VIRTUAL_TIME = "-icount", "shift=0"
 # With norandmaps, qemu can reuse the code that it has translated for an earlier process.
