@@ -77,7 +77,7 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
   return settings;
 }
 
-std::vector<std::string> named_files(const config::TlsFiles& tls) {
+std::vector<std::string> paths_of(const config::TlsFiles& tls) {
   return {tls.cert_file, tls.key_file, tls.client_cert_file, tls.client_key_file, tls.trusted_ca_file, tls.crl_file};
 }
 
@@ -100,7 +100,7 @@ std::string fingerprint(const tls::Certificates& certificates) {
 std::vector<std::string> named_files(const config::ServerConfig& config) {
   std::vector<std::string> paths = {config.config_file, config.backup_key_file, config.root_password_file};
   for (const config::TlsFiles& tls : {config.client_tls, config.peer_tls})
-    std::ranges::move(named_files(tls), std::back_inserter(paths));
+    std::ranges::move(paths_of(tls), std::back_inserter(paths));
   if (const auto token = auth::parse_token_settings(config.auth_token); token.ok())
     for (const auto& [name, value] : token->options)
       if (name.ends_with("-key")) paths.push_back(value);

@@ -333,7 +333,7 @@ class FileReader {
       return entry.value.IsNull() ? absl::OkStatus() : invalid_argument(fmt::format("invalid {}", path));
     }
     if (const RemovedFlag* removed = find_removed_flag(path)) {
-      const absl::Status status = apply_removed_key(*removed, entry.value, config_, notices_);
+      absl::Status status = apply_removed_key(*removed, entry.value, config_, notices_);
       if (status.ok() || removed->effect == RemovedFlag::Effect::refused) return status;
       warn("invalid value for a key that etcd 3.7 ignores", path, std::string(message(status)));
       return absl::OkStatus();
