@@ -19,7 +19,7 @@ class Etcd3Gateway(unittest.TestCase):
     def setUp(self):
         self.server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(self.server.close)
-        self.client = etcd3gw.client(host="127.0.0.1", port=self.server.client_port, api_path="/v3/")
+        self.client = etcd3gw.Etcd3Client(host="127.0.0.1", port=self.server.client_port, api_path="/v3/")
 
     def watch(self):
         events = queue.Queue()
