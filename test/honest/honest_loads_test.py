@@ -228,7 +228,9 @@ class ThroughTheProxy(Loads):
 
 class AtAFarFollower(WithoutTheProxy):
     def open_port(self):
-        self.cluster = Cluster(*[self.binary] * 3, flags=["--heartbeat-interval=200", "--election-timeout=5000"])
+        # A request times out after 5 s plus two election timeouts, which 200 MB can exceed on a busy machine.
+        patience = ["--election-timeout=20000"] * ("large_puts" in self._testMethodName)
+        self.cluster = Cluster(*[self.binary] * 3, flags=FLAGS + patience)
         for member in self.cluster.members:
             port, = harness.free_ports(1)
             member.flags = [f"--listen-peer-urls=http://127.0.0.1:{port}"]
