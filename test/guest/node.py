@@ -164,7 +164,7 @@ class Node:
         self.guest.run(f"""
             cd /etc/kubernetes
             mkdir manifests
-            modprobe nf_conntrack
+            modprobe -a nf_conntrack br_netfilter
             {start} --unit=kubelet kubelet --kubeconfig=kubeconfig --config=kubelet.json --node-ip={guest.ADDRESS},{ADDRESS_6} \
                 --housekeeping-interval=5m
             {start} --unit=kube-proxy kube-proxy --kubeconfig=kubeconfig --conntrack-max-per-core=0 --iptables-sync-period=10m""")
