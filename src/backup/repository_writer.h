@@ -1,4 +1,4 @@
-// RepositoryWriter does the work of the member that writes the backup (docs/decisions/0121). It attaches to the
+// RepositoryWriter uploads log entries and snapshots to the backup (docs/decisions/0121). It attaches to the
 // cluster's timeline or begins one, appends the log, and starts snapshots and audits on the bulk lane. It attaches anew
 // at each audit and after any error, so it never relies on an old listing. Use it on the log lane, which it blocks.
 #pragma once

@@ -60,7 +60,8 @@ absl::StatusOr<cluster::ClusterOrigin> origin_by_flags(const cluster::MemberConf
 // bootstrap entries, so a crash can't leave it without members.
 absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                     const cluster::ClusterOrigin& origin);
-// Step 2 for an existing member: opens and reads its WAL. The database has the entries up to `applied`. They are trimmed if they exceed Thresholds::snapshot_log_bytes, as they can if etcd or a member with more memory wrote the WAL.
+// Step 2 for an existing member: opens and reads its WAL. The database has the entries up to `applied`. They are
+// trimmed if they exceed Thresholds::snapshot_log_bytes, as they can if etcd or a larger member wrote the WAL.
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                      raft::EntryId applied = {});
 

@@ -1,4 +1,5 @@
-// The streams of raft messages between two members (etcd rafthttp/stream.go). StreamReader reads from a stream that
+// These classes carry Raft messages between two members over long-lived HTTP responses, called streams (etcd
+// rafthttp/stream.go). StreamReader reads from a stream that
 // this member has opened, and StreamWriter writes to one that the peer has opened. Inbox passes the received messages
 // to raft in batches, and pauses reading while raft has too many unprocessed ones.
 #pragma once
