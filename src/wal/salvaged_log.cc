@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/wire.h"
@@ -41,33 +42,64 @@ LogFragments::Trace LogFragments::trace(EntryId base, EntryId last) const {
 
 namespace {
 
-// Returns the file's bytes. Unreadable sectors are filled with 0xff, which no interrupted write leaves.
-// `unreadable` gets the error of the first one.
-absl::StatusOr<std::string> read_segment(env::File& file, absl::Status& unreadable) {
-  const absl::StatusOr<uint64_t> size = file.size();
-  RETURN_IF_ERROR(size.status());
-  std::string bytes(*size, '\0');
-  absl::Status whole = file.read_at(0, bytes.data(), bytes.size()).status();
-  if (whole.ok()) return bytes;
-  if (!absl::IsDataLoss(whole)) return whole;
-  for (size_t at = 0; at < bytes.size(); at += kSectorBytes) {
-    const size_t length = std::min<size_t>(kSectorBytes, bytes.size() - at);
-    const absl::Status status = file.read_at(at, &bytes[at], length).status();
-    if (!absl::IsDataLoss(status)) RETURN_IF_ERROR(status);
-    unreadable.Update(status);
-    if (!status.ok()) bytes.replace(at, length, length, '\xff');
-  }
-  return bytes;
-}
+// Reads a segment through a small window. Unreadable sectors read as 0xff, which no interrupted write leaves.
+class SegmentReader {
+ public:
+  SegmentReader(std::unique_ptr<env::File> file, uint64_t size) : file_(std::move(file)), size_(size) {}
 
-// A record whose checksum hasn't been verified.
+  env::File* file() const { return file_.get(); }
+  uint64_t size() const { return size_; }
+  // The result is valid until the next call. Repeating a call doesn't read the file again.
+  std::string_view bytes_at(uint64_t offset, uint64_t length) {
+    CHECK(offset + length <= size_);
+    if (offset < window_offset_ || offset + length > window_offset_ + window_.size()) {
+      window_offset_ = offset - offset % kWindowBytes;
+      const uint64_t end = (offset + length + kWindowBytes - 1) / kWindowBytes * kWindowBytes;
+      window_.assign(std::min(end, size_) - window_offset_, '\0');
+      if (failure.ok()) failure = fill_window();
+    }
+    return std::string_view(window_).substr(offset - window_offset_, length);
+  }
+  uint64_t size_without_trailing_zeros() {
+    for (uint64_t end = size_; end != 0;) {
+      const uint64_t begin = (end - 1) / kWindowBytes * kWindowBytes;
+      if (const size_t used = without_trailing_zeros(bytes_at(begin, end - begin)).size()) return begin + used;
+      end = begin;
+    }
+    return 0;
+  }
+
+  absl::Status unreadable;  // the error of an unreadable sector
+  absl::Status failure;     // any other I/O error, after which all results are meaningless
+
+ private:
+  static constexpr uint64_t kWindowBytes = 1 << 20;
+
+  absl::Status fill_window() {
+    absl::Status whole = file_->read_at(window_offset_, window_.data(), window_.size()).status();
+    if (!absl::IsDataLoss(whole)) return whole;
+    for (size_t at = 0; at < window_.size(); at += kSectorBytes) {
+      const size_t length = std::min<size_t>(kSectorBytes, window_.size() - at);
+      const absl::Status status = file_->read_at(window_offset_ + at, &window_[at], length).status();
+      if (!absl::IsDataLoss(status)) RETURN_IF_ERROR(status);
+      unreadable.Update(status);
+      if (!status.ok()) window_.replace(at, length, length, '\xff');
+    }
+    return absl::OkStatus();
+  }
+
+  std::unique_ptr<env::File> file_;
+  uint64_t size_;
+  std::string window_;
+  uint64_t window_offset_ = 0;
+};
+
+// A record whose data hasn't been read yet. Its size may be corrupt, or part of a client's value.
 struct FramedRecord {
-  Record record;
-  uint64_t end = 0;  // offset of the next frame
-
-  bool follows(uint32_t crc) const {
-    return record.crc == (record.type == RecordType::crc ? crc : crc32c_extend(crc, record.data));
-  }
+  RecordType type;
+  uint32_t crc;
+  uint64_t offset, end;  // of its frame and of the next one
+  uint64_t data_offset, data_bytes;
 };
 
 // Recognizes an fsync in records from etcd or Holdfast 0.1.0, which write no sync points. They call fsync after entries
@@ -96,24 +128,32 @@ class Salvager {
   Position witnessed;  // everything before it was durable, if the salt is `witness_salt`
   uint64_t witness_salt = 0;
   Collected collected;
+  size_t highest_bytes_max = SIZE_MAX;  // the lowest indexes are dropped while the others take this much memory
 
  private:
-  std::optional<FramedRecord> record_at(uint64_t offset) const;
-  std::optional<SyncPoint> sync_point_in(const Record& record, uint64_t offset) const;
+  std::optional<FramedRecord> record_at(uint64_t offset);
+  std::string_view data_of(const FramedRecord& record) {
+    return segment_->bytes_at(record.data_offset, record.data_bytes);
+  }
+  bool follows(const FramedRecord& record, uint32_t crc) {
+    return record.crc == (record.type == RecordType::crc ? crc : crc32c_extend(crc, data_of(record)));
+  }
+  std::optional<SyncPoint> sync_point_in(const FramedRecord& record);
   bool is_followed_by_fsync(uint64_t& offset, uint32_t crc);
   std::optional<std::pair<uint64_t, uint32_t>> find_durable_record(uint64_t from);
-  absl::Status take(const Record& record, uint64_t offset);
+  absl::Status take(const FramedRecord& record);
+  void collect(raft::Entry entry);
   void take(const SyncPoint& point);
   void note_position();
   void note_hole(std::string_view what);
 
   env::FileSystem& files_;
   const std::string& directory_;
-  std::string path_, bytes_;  // of the current segment
-  absl::Status unreadable_;   // likewise
-  uint64_t used_bytes_ = 0;   // only zeros follow
-  Position at_;               // of the next record
-  Position verified_;         // the end of the last valid record
+  std::string path_;  // of the current segment
+  std::optional<SegmentReader> segment_;
+  uint64_t used_bytes_ = 0;  // only zeros follow
+  Position at_;              // of the next record
+  Position verified_;        // the end of the last valid record
   Position last_hole_;
   uint64_t search_budget_ = 0;  // bytes to checksum on trial; a client's value may imitate many large records
   std::optional<uint32_t> crc_;
@@ -121,23 +161,39 @@ class Salvager {
   BatchDetector since_sync_point_;
   bool knows_state_ = true;
   uint64_t collected_bytes_ = 0;
+  size_t highest_bytes_ = 0;
   std::vector<SnapshotRecord> snapshots_;  // not yet committed
 };
 
-std::optional<FramedRecord> Salvager::record_at(uint64_t offset) const {
-  if (offset + kFrameBytes > bytes_.size()) return std::nullopt;
-  const std::optional<Frame> frame = decode_frame(wire::read_le64(&bytes_[offset]));
+std::optional<FramedRecord> Salvager::record_at(uint64_t offset) {
+  const uint64_t begin = offset + kFrameBytes;
+  if (begin > segment_->size()) return std::nullopt;
+  const std::optional<Frame> frame = decode_frame(wire::read_le64(segment_->bytes_at(offset, kFrameBytes).data()));
   if (!frame) return std::nullopt;
-  const uint64_t end = offset + kFrameBytes + frame->record_bytes + frame->pad_bytes;
-  if (end > bytes_.size()) return std::nullopt;
-  const auto record = parse_record(std::string_view(bytes_).substr(offset + kFrameBytes, frame->record_bytes));
-  return record ? std::optional(FramedRecord{*record, end}) : std::nullopt;
+  const uint64_t end = begin + frame->record_bytes + frame->pad_bytes;
+  if (end > segment_->size()) return std::nullopt;
+
+  constexpr uint64_t kHeaderBytesMax = 60;  // six varints
+  constexpr uint64_t kDataTag = 0x1a;
+  const std::string_view header = segment_->bytes_at(begin, std::min<uint64_t>(frame->record_bytes, kHeaderBytesMax));
+  wire::Reader reader(header);
+  wire::Field type, crc;
+  if (!reader.next(type) || !reader.next(crc)) return std::nullopt;
+  std::string_view rest = reader.rest();
+  const std::optional<Record> record = parse_record(header.substr(0, header.size() - rest.size()));
+  uint64_t tag = kDataTag, data_bytes = 0;
+  if (!rest.empty() && !(wire::consume_varint(rest, tag) && wire::consume_varint(rest, data_bytes)))
+    return std::nullopt;
+  const uint64_t header_bytes = header.size() - rest.size();
+  if (!record || tag != kDataTag || data_bytes != frame->record_bytes - header_bytes) return std::nullopt;
+  return FramedRecord{record->type, record->crc, offset, end, begin + header_bytes, data_bytes};
 }
 
-std::optional<SyncPoint> Salvager::sync_point_in(const Record& record, uint64_t offset) const {
-  const auto point = record.type == RecordType::crc ? decode_sync_point(record.data) : std::nullopt;
+std::optional<SyncPoint> Salvager::sync_point_in(const FramedRecord& record) {
+  if (record.type != RecordType::crc || record.data_bytes > kSectorBytes) return std::nullopt;
+  const auto point = decode_sync_point(data_of(record));
   const bool is_own =
-      point && point->position == Position{at_.sequence, offset} && (log.salt == 0 || point->salt == log.salt);
+      point && point->position == Position{at_.sequence, record.offset} && (log.salt == 0 || point->salt == log.salt);
   return is_own ? point : std::nullopt;
 }
 
@@ -147,10 +203,10 @@ bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) {
   BatchDetector batches;
   for (auto next = record_at(offset); next && next->end - offset <= search_budget_; next = record_at(offset)) {
     search_budget_ -= next->end - offset;
-    if (!next->follows(crc)) break;
-    if (sync_point_in(next->record, offset)) return true;
-    batches.add(next->record.type);
-    crc = next->record.crc;
+    if (!follows(*next, crc)) break;
+    if (sync_point_in(*next)) return true;
+    batches.add(next->type);
+    crc = next->crc;
     offset = next->end;
   }
   return (log.salt == 0 || since_sync_point_.has_two()) && batches.has_two() && offset >= used_bytes_;
@@ -162,17 +218,18 @@ std::optional<std::pair<uint64_t, uint32_t>> Salvager::find_durable_record(uint6
   for (uint64_t offset = from; offset < used_bytes_; offset += kFrameBytes) {
     const std::optional<FramedRecord> found = record_at(offset);
     if (!found) continue;
-    if (offset > from && sync_point_in(found->record, offset)) return std::pair(offset, found->record.crc);
+    if (offset > from && sync_point_in(*found)) return std::pair(offset, found->crc);
     if (offset < followed_to) continue;
     uint64_t end = found->end;
-    if (is_followed_by_fsync(end, found->record.crc)) return std::pair(found->end, found->record.crc);
+    if (is_followed_by_fsync(end, found->crc)) return std::pair(found->end, found->crc);
     followed_to = end;
   }
   return std::nullopt;
 }
 
 void Salvager::note_hole(std::string_view what) {
-  const std::string cause = unreadable_.ok() ? "" : fmt::format(" ({})", message(unreadable_));
+  const std::string cause =
+      !segment_ || segment_->unreadable.ok() ? "" : fmt::format(" ({})", message(segment_->unreadable));
   log.corruption.Update(fault_status(
       Fault::corrupt, fmt::format("wal: {}: in file '{}' at position: {}{}", what, path_, at_.offset, cause)));
   last_hole_ = at_;
@@ -200,37 +257,53 @@ void Salvager::take(const SyncPoint& point) {
   if (point.before_term.index) log.fragments.before_term[point.last.term] = point.before_term;
 }
 
-absl::Status Salvager::take(const Record& record, uint64_t offset) {
+void Salvager::collect(raft::Entry entry) {
+  const auto memory_of = [](const raft::Entry& each) { return sizeof(each) + each.data.size(); };
+  const size_t bytes = memory_of(entry);
+  collected_bytes_ += entry.data.size();
+  log.exceeds_bytes_max = collected_bytes_ > collected.bytes_max;
+  if (log.exceeds_bytes_max || !log.fragments.add(std::move(entry))) return;
+  highest_bytes_ += bytes;
+  auto& entries = log.fragments.entries;
+  while (highest_bytes_ > highest_bytes_max) {
+    size_t lowest_bytes = 0;
+    auto next = entries.begin();
+    for (; next != entries.end() && next->second.index == entries.begin()->second.index; ++next)
+      lowest_bytes += memory_of(next->second);
+    if (highest_bytes_ - lowest_bytes < highest_bytes_max) break;
+    highest_bytes_ -= lowest_bytes;
+    entries.erase(entries.begin(), next);
+  }
+}
+
+absl::Status Salvager::take(const FramedRecord& record) {
   // The checksum doesn't cover a record's type.
   constexpr uint64_t kMetadataOffset = 16;
-  if ((record.type == RecordType::metadata) != (offset == kMetadataOffset)) return absl::DataLossError("wrong type");
+  if ((record.type == RecordType::metadata) != (record.offset == kMetadataOffset))
+    return absl::DataLossError("wrong type");
   log.end = LogEnd::intact;
   since_sync_point_.add(record.type);
   if (record.type == RecordType::crc) {
-    if (const std::optional<SyncPoint> point = sync_point_in(record, offset))
+    if (const std::optional<SyncPoint> point = sync_point_in(record))
       take(*point);
-    else if (!record.data.empty())
+    else if (record.data_bytes != 0)
       log.end = LogEnd::torn;  // unless another record follows
   } else if (record.type == RecordType::metadata) {
-    if (!log.metadata.empty() && log.metadata != record.data)
+    if (!log.metadata.empty() && log.metadata != data_of(record))
       return fault_status(Fault::metadata_conflict, "wal: conflicting metadata found in " + path_);
-    log.metadata = record.data;
+    log.metadata = data_of(record);
   } else if (record.type == RecordType::entry) {
-    absl::StatusOr<raft::Entry> entry = decode_entry(record.data);
+    absl::StatusOr<raft::Entry> entry = decode_entry(data_of(record));
     RETURN_IF_ERROR(entry.status());
     terms_.on_entry({entry->term, entry->index});
-    if (entry->index >= collected.first && entry->index <= collected.last) {
-      collected_bytes_ += entry->data.size();
-      log.exceeds_bytes_max = collected_bytes_ > collected.bytes_max;
-      if (!log.exceeds_bytes_max) log.fragments.add(*std::move(entry));
-    }
+    if (entry->index >= collected.first && entry->index <= collected.last) collect(*std::move(entry));
   } else if (record.type == RecordType::state) {
-    const absl::StatusOr<raft::HardState> state = decode_state(record.data);
+    const absl::StatusOr<raft::HardState> state = decode_state(data_of(record));
     RETURN_IF_ERROR(state.status());
     log.state = *state;
     knows_state_ = true;
   } else {
-    absl::StatusOr<SnapshotRecord> snapshot = decode_snapshot(record.data);
+    absl::StatusOr<SnapshotRecord> snapshot = decode_snapshot(data_of(record));
     RETURN_IF_ERROR(snapshot.status());
     terms_.on_snapshot({snapshot->term, snapshot->index});
     snapshots_.push_back(*std::move(snapshot));
@@ -241,32 +314,30 @@ absl::Status Salvager::take(const Record& record, uint64_t offset) {
 
 absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_view suffix) {
   const std::string path = fmt::format("{}/{}{}", directory_, name.text(), suffix);
-  const auto file = files_.open(path, env::OpenMode::read);
+  auto file = files_.open(path, env::OpenMode::read);
   RETURN_IF_ERROR(file.status());
-  std::string().swap(bytes_);
-  unreadable_ = absl::OkStatus();
-  absl::StatusOr<std::string> bytes = read_segment(**file, unreadable_);
-  RETURN_IF_ERROR(bytes.status());
-  bytes_ = *std::move(bytes);
-  used_bytes_ = without_trailing_zeros(bytes_).size();
-  search_budget_ = 8 * bytes_.size();
+  const absl::StatusOr<uint64_t> size = (*file)->size();
+  RETURN_IF_ERROR(size.status());
+  segment_.emplace(*std::move(file), *size);
+  used_bytes_ = segment_->size_without_trailing_zeros();
+  search_budget_ = 8 * *size;
   const std::optional<FramedRecord> header = record_at(0);
   if (name.sequence != at_.sequence + 1) {
     terms_ = {};  // if a needed segment is missing, LogFragments::trace() notices
-  } else if (crc_ && header && header->record.crc != *crc_) {
+  } else if (crc_ && header && header->crc != *crc_) {
     note_hole("records are missing at the end");
   }
   path_ = path;
   at_ = {name.sequence, 0};
   log.last_sequence = name.sequence;
-  uint32_t crc = header ? header->record.crc : 0;
+  uint32_t crc = header ? header->crc : 0;
   uint64_t durable_to = is_last ? 0 : UINT64_MAX;
   for (int records = 0; at_.offset < used_bytes_ || records < 2; ++records) {
     const std::optional<FramedRecord> next = record_at(at_.offset);
-    absl::Status taken = next && next->follows(crc) ? take(next->record, at_.offset) : absl::DataLossError("");
+    absl::Status taken = next && follows(*next, crc) ? take(*next) : absl::DataLossError("");
     if (fault_of(taken) == Fault::metadata_conflict) return taken;
     if (taken.ok()) {
-      crc = next->record.crc;
+      crc = next->crc;
       at_.offset = next->end;
       verified_ = at_;
       continue;
@@ -275,14 +346,14 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
     if (resume) durable_to = std::max(durable_to, resume->first);
     const bool is_durable = at_.offset < durable_to || records < 2 || (log.salt == witness_salt && at_ < witnessed);
     const absl::StatusOr<bool> is_torn =
-        is_durable ? false : Decoder({{path_, file->get()}}).is_torn_at(at_.offset, crc);
+        is_durable ? false : Decoder({{path_, segment_->file()}}).is_torn_at(at_.offset, crc);
     RETURN_IF_ERROR(is_torn.status());
     if (*is_torn) {
       log.end = LogEnd::torn;
       break;
     }
     note_hole("a record that was written completely is corrupt");
-    if (next && (!resume || next->end <= resume->first)) resume = {next->end, next->record.crc};  // only its payload
+    if (next && (!resume || next->end <= resume->first)) resume = {next->end, next->crc};  // only its payload
     if (!resume) {
       if (used_bytes_ > witnessed.offset + kSectorBytes) last_hole_.offset = used_bytes_;
       break;
@@ -290,7 +361,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
     std::tie(at_.offset, crc) = *resume;
   }
   crc_ = crc;
-  return absl::OkStatus();
+  return segment_->failure;
 }
 
 void Salvager::apply_witness(const Witness& witness) {
@@ -354,15 +425,11 @@ absl::StatusOr<LogFragments> read_fragments(env::FileSystem& files, const std::s
   auto name = names->end() - 1;
   while (name != names->begin() && name->first_index >= last) --name;
   Salvager salvager(files, directory);
-  auto& entries = salvager.log.fragments.entries;
   salvager.collected = {first, last};
+  salvager.highest_bytes_max = bytes_max;
   // A later segment may overwrite entries until they are committed.
   for (; name != names->end() && salvager.log.state.commit <= last; ++name)
     RETURN_IF_ERROR(salvager.read(*name, /*is_last=*/false, suffix));
-  size_t bytes = 0;
-  auto lowest = entries.end();
-  while (lowest != entries.begin() && bytes < bytes_max) bytes += sizeof(raft::Entry) + (--lowest)->second.data.size();
-  if (lowest != entries.end()) entries.erase(entries.begin(), entries.lower_bound({lowest->second.index, Term()}));
   return std::move(salvager.log.fragments);
 }
 

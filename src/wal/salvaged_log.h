@@ -1,6 +1,6 @@
 // salvage() reads everything that can be verified in a corrupt WAL, and LogFragments merges such entries from several
 // members into a complete log (docs/decisions/0115). The functions change no file, take no locks, and block on the
-// disk. They hold one segment in memory at a time.
+// disk. Besides the entries that they collect, they hold one record and up to 2 MiB in memory.
 #pragma once
 
 #include <map>

@@ -62,6 +62,22 @@ TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
   }
 }
 
+TEST_F(SyncPointTest, SalvagesRecordsThatSpanSeveralReads) {
+  options_.segment_bytes = 8 << 20;
+  auto wal = *Wal::create(test_.world, options_, "/wal", "metadata");
+  for (const size_t bytes : {700'000, 700'000, 2'500'000, 10, 700'000}) {
+    entries_.push_back(entry(entries_.size() + 1, 1, std::string(bytes, 'v')));
+    ASSERT_EQ(wal->save(state(1, 7, entries_.size() - 1), {&entries_.back(), 1}), absl::OkStatus());
+  }
+  const EntryId last{Term(1), Index(5)};
+  SalvagedLog log = *salvage(*with_zeroed_sector(1 << 20), "/wal", "");
+  EXPECT_EQ(log.fragments.trace({}, last).missing, Index(2));
+  const LogFragments highest = *read_fragments(disk_, "/wal", Index(1), Index(2), 1000);
+  EXPECT_EQ(highest.entries.size(), 1);
+  log.fragments.merge(highest);
+  EXPECT_TRUE(log.fragments.trace({}, last).entries == entries_);
+}
+
 TEST_F(SyncPointTest, RewrittenSegmentIsNeverTorn) {
   write();
   const SalvagedLog log = *salvage(disk_, "/wal", "/witness");
