@@ -128,9 +128,6 @@ absl::Status set_from_node(const ServerFlag& flag, const YAML::Node& node, Serve
                    auto status =
                        set_integer(nanoseconds, node, flag.name, "a number of nanoseconds, such as 5000000000 for 5s");
                    if (!status.ok()) return status;
-                   if (nanoseconds < 0)
-                     return absl::InvalidArgumentError(
-                         fmt::format("{} must not be negative (set to {})", flag.name, nanoseconds));
                    get(config) = env::Duration(nanoseconds);
                    return absl::OkStatus();
                  },

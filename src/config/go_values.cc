@@ -202,7 +202,6 @@ absl::Status set_uint32(uint32_t& to, std::string_view text) {
 absl::Status set_duration(env::Duration& to, std::string_view text) {
   const auto value = parse_go_duration(text);
   if (!value.ok()) return absl::InvalidArgumentError("parse error");
-  if (value->count() < 0) return absl::InvalidArgumentError("must not be negative");
   to = *value;
   return absl::OkStatus();
 }

@@ -210,6 +210,22 @@ absl::Status check_timing(const ServerConfig& config) {
   return absl::OkStatus();
 }
 
+// etcd starts with negative durations. They turn gRPC keepalives off, and mostly select the default elsewhere.
+absl::Status replace_negative_durations(ServerConfig& config, Notices& notices) {
+  for (const ServerFlag& flag : flag_table()) {
+    const auto* field = std::get_if<env::Duration& (*)(ServerConfig&)>(&flag.field);
+    if (field == nullptr || (*field)(config) >= env::Duration::zero()) continue;
+    const std::string given = go_duration((*field)(config));
+    if (flag.name.starts_with("backup-") || flag.name == "scrub-interval")
+      return refuse(fmt::format("--{} must not be negative (set to {})", flag.name, given));
+    const std::string_view used = flag.name.starts_with("grpc-keepalive-") ? "0s" : flag.default_text;
+    RETURN_IF_ERROR(set_from_text(flag, used, config));
+    notices.push_back(
+        {LogLevel::warn, "replaced a negative duration", {{"flag", flag.name}, {"given", given}, {"used", used}}});
+  }
+  return absl::OkStatus();
+}
+
 absl::Status check_backup(const ServerConfig& config) {
   if (config.restore_url().empty() && !config.restore_from_backup.empty())
     return refuse("--restore-from-backup needs --backup-url or --restore-source");
@@ -367,6 +383,7 @@ absl::Status validate(ServerConfig& config, Notices& notices) {
   RETURN_IF_ERROR(check_access(config));
   if (auto status = check_compaction(config); !status.ok()) return status;
   if (auto status = check_features(config, notices); !status.ok()) return status;
+  RETURN_IF_ERROR(replace_negative_durations(config, notices));
   if (auto status = validate_tls(config); !status.ok()) return status;
   const auto audit_rotation = parse_log_rotation(config.audit_log_rotation_json);
   if (!audit_rotation.ok())

@@ -188,16 +188,19 @@ TEST(CommandLine, FlagErrorsExitWithStatusTwo) {
   }
 }
 
-TEST(CommandLine, NegativeDurationsAreRefused) {
+TEST(CommandLine, NegativeDurationsAreReplacedOrRefused) {
   int durations = 0;
   for (const ServerFlag& flag : flag_table()) {
     if (!std::holds_alternative<env::Duration& (*)(ServerConfig&)>(flag.field)) continue;
     ++durations;
     const Outcome outcome = run({fmt::format("--{}=-1s", flag.name)});
-    EXPECT_EQ(outcome.exit_code, 2);
-    EXPECT_EQ(outcome.to_stderr.substr(0, outcome.to_stderr.find('\n')),
-              fmt::format("invalid value \"-1s\" for flag -{}: must not be negative", flag.name));
+    const bool is_refused =
+        flag.name.starts_with("backup-") || flag.name == "scrub-interval" || flag.name == "compact-hash-check-time";
+    EXPECT_EQ(outcome.exit_code != 0, is_refused) << flag.name;
+    ServerConfig config = outcome.config;
+    EXPECT_TRUE(is_refused || std::get<env::Duration& (*)(ServerConfig&)>(flag.field)(config).count() >= 0);
   }
+  EXPECT_EQ(run({"--grpc-keepalive-interval=-1s"}).config.grpc_keepalive_interval.count(), 0);
   EXPECT_GT(durations, 10);
 }
 

@@ -238,7 +238,6 @@ TEST(ConfigFile, WrongTypes) {
             "line 2: max-wals must be a non-negative integer, without quotes or a unit");
   // Durations are numbers of nanoseconds (TRP-61).
   EXPECT_NE(file_error("grpc-keepalive-timeout: 5s").find("nanoseconds"), std::string::npos);
-  EXPECT_EQ(file_error("corrupt-check-time: -1"), "line 1: corrupt-check-time must not be negative (set to -1)");
   EXPECT_NE(file_error("pre-vote: 'true'").find("true or false"), std::string::npos);
   EXPECT_NE(file_error("pre-vote: 1").find("true or false"), std::string::npos);
   EXPECT_NE(file_error("name: [a]").find("a single string"), std::string::npos);
