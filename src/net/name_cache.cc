@@ -22,7 +22,7 @@ constexpr int kPinnedSlowdown = 60, kGuessedSlowdown = 5;
 
 // A peer's budget covers a pod's four candidates within two seconds, and keeps three members below ten queries a second.
 env::Duration time_per_query(Purpose purpose) {
-  return std::chrono::milliseconds(purpose == Purpose::client ? 200 : purpose == Purpose::peer ? 400 : 700);
+  return std::chrono::milliseconds(purpose == Purpose::client ? 200 : purpose == Purpose::peer ? 400 : 1400);
 }
 
 }  // namespace
@@ -199,7 +199,8 @@ DnsRecords NameCache::peek(const std::string& name, env::Instant now) {
   const auto pinned = found->second.candidates.find(found->second.pinned);
   if (pinned == found->second.candidates.end()) return {};
   const Candidate& candidate = pinned->second;
-  return candidate.is_usable(now) && now - candidate.sent_at < kRefreshInterval ? candidate.records : DnsRecords();
+  const bool is_recent = now - candidate.answered_at < kRefreshInterval;
+  return candidate.is_usable(now) && is_recent ? candidate.records : DnsRecords();
 }
 
 NameCache::Step NameCache::next_step(const Task& task, int cost, env::Instant now) {

@@ -197,6 +197,14 @@ TEST_F(NameCacheTest, WithholdsAnAddressThatMayHaveChangedOwners) {
   EXPECT_EQ(resolve("m1"), "down");
 }
 
+TEST_F(NameCacheTest, AnUnansweredRefreshDoesNotRenewARecord) {
+  resolve("m1");
+  EXPECT_FALSE(cache.peek("m1", now).empty());
+  now = now + 20s;
+  EXPECT_FALSE(cache.poll(request("m1"), now).tasks.empty());
+  EXPECT_TRUE(cache.peek("m1", now).empty());
+}
+
 TEST_F(NameCacheTest, EvictsTheLeastRecentlyUsedName) {
   resolve("m1");
   zone["m1.b."] = "down";
