@@ -72,7 +72,7 @@ class Values(unittest.TestCase):
         for value, advice in {"disasterRecovery.enabled=true": "backup.url", "auth.rbac.enabled=false": "auth.rbac.create=false",
                               "image.repository=bitnamilegacy/etcd": "Holdfast's image", "image.tag=3.5.25-r1": "Holdfast's image",
                               "extraEnvVars[0].name=ETCD_ROOT_PASSWORD": "auth.rbac", "auth.token.ttl=1h": "auth.token.type",
-                              f"{CLIENT_CA},auth.rbac.create=false": "enableAuthentication", f"{CLIENT_CA},componentLabel=etcd": "enableAuthentication",
+                              CLIENT_CA: "enableAuthentication=true", "resourcesPreset=micro": "resources.limits",
                               "global.defaultStorageClass=fast": "persistence.storageClass=fast", "extraEnvVars[0].name=ETCD_NAME": "in use",
                               "extraVolumes[0].name=members": "in use", "extraVolumeMounts[0].mountPath=/var/lib/etcd": "in use",
                               "podLabels.a=x{{ .Release.Name }}": "its result", "persistence.existingClaim=c": "data-db-holdfast-0"}.items():
@@ -108,7 +108,7 @@ class Values(unittest.TestCase):
         self.assertIn('"runAsNonRoot": true', pod)
 
     def test_values_of_the_first_chart_keep_their_meaning_without_lookup(self):
-        objects, pod = render(f"{CLIENT_CA},global.storageClass=fast,persistence.ignoreGlobalStorageClass=true", OPENSHIFT)
+        objects, pod = render(f"{CLIENT_CA},auth.client.caFilename=,global.storageClass=fast,persistence.ignoreGlobalStorageClass=true", OPENSHIFT)
         self.assertEqual((pod["securityContext"]["fsGroup"], pod["containers"][0]["securityContext"]["runAsUser"]), (65532, 65532))
         self.assertNotRegex(json.dumps(objects["StatefulSet"]), "storageClassName|ETCD_TRUSTED_CA_FILE")
         self.assertNotIn("runAsUser", json.dumps(render("containerSecurityContext.enabled=false")[1]))
@@ -238,6 +238,35 @@ class Upgrades(unittest.TestCase):
         self.assertEqual({field: live["spec"].get(field) for field in service}, service)
         self.assertLessEqual(annotations.items(), live["metadata"]["annotations"].items())
 
+    def test_takeover_keeps_limits_and_an_existing_account(self):
+        self.api.call("POST", "serviceaccounts", {"metadata": {"name": "mine"}})
+        self.install("small", "--set=replicaCount=1,account=mine,container.resources.limits.memory=192Mi,container.resources.limits.cpu=1")
+        pod = self.take_over("small", "--set=resources.limits.cpu=2")
+        self.assertEqual(pod["containers"][0]["resources"], {"limits": {"cpu": "2", "memory": "192Mi"}, "requests": {"cpu": "100m", "memory": "192Mi"}})
+        self.assertEqual(pod["serviceAccountName"], "mine")
+
+    def test_an_accidental_rollback_can_be_undone(self):
+        def wait_for(container):
+            harness_wait(lambda: (self.api.call("GET", "pods/back-etcd-0") or {}).get("spec", {}).get("containers", [{}])[0].get("name") == container,
+                         120, self.api.logs)
+        self.install("back", "--set=replicaCount=1")
+        claim = self.api.call("GET", "persistentvolumeclaims/data-back-etcd-0")
+        self.take_over("back")
+        wait_for("holdfast")
+        self.helm("rollback", "back", "1")
+        wait_for("etcd")
+        self.assertIn("accidental rollback", self.refusal("back"))
+        self.api.call("DELETE", "configmaps/back-etcd-volumes")
+        self.helm("rollback", "back", "2")
+        wait_for("holdfast")
+        self.assertEqual(self.api.call("GET", "persistentvolumeclaims/data-back-etcd-0"), claim)
+
+    def test_an_unchecked_sync_leaves_the_pods_alone(self):
+        self.install("db", "--set=replicaCount=1")
+        before = self.api.call("GET", f"{STATEFUL_SETS}/db-etcd")["spec"]
+        self.assertIn("updates to statefulset spec", self.api.kubectl("apply", "-f-", stdin=template("nameOverride=etcd").stdout).stderr)
+        self.assertEqual(self.api.call("GET", f"{STATEFUL_SETS}/db-etcd")["spec"], before)
+
     def test_variables_from_other_objects_are_checked(self):
         self.api.call("POST", "configmaps", {"metadata": {"name": "env"}, "data": {"ETCD_AUTO_COMPACTION_RETENTION": "2h"}})
         self.api.call("POST", "secrets", {"metadata": {"name": "env"}, "stringData": {"ETCD_WAL_DIR": "/bitnami/etcd/wal"}})
@@ -274,10 +303,13 @@ class Upgrades(unittest.TestCase):
     def test_members_of_the_first_chart_keep_their_user_and_claims(self):
         archive = subprocess.run(["git", "-C", ROOT, "archive", "--prefix=holdfast/", f"--output={self.folder}/old.tgz", "fc9137d8:contrib/helm/holdfast"])
         harness.require(archive.returncode == 0, "the Git history doesn't contain release 0.1.0")
-        self.helm("install", "first", self.folder / "old.tgz", "--no-hooks", "--set=containerSecurityContext.enabled=false,global.storageClass=fast")
-        self.helm("upgrade", "first", CHART, "--reset-then-reuse-values", "--set=auth.peer.secureTransport=false,auth.peer.allowInsecure=true",
-                  "--set=persistence.ignoreGlobalStorageClass=true")
-        self.assertNotIn("runAsUser", json.dumps(self.api.call("GET", f"{STATEFUL_SETS}/first-holdfast")))
+        self.helm("install", "first", self.folder / "old.tgz", "--no-hooks",
+                  f"--set=containerSecurityContext.enabled=false,global.storageClass=fast,{CLIENT_CA}")
+        upgrade = ("upgrade", "first", CHART, "--reset-then-reuse-values",
+                   "--set=auth.peer.secureTransport=false,auth.peer.allowInsecure=true,persistence.ignoreGlobalStorageClass=true")
+        self.assertIn("--set auth.client.caFilename=", self.helm(*upgrade, succeeds=False))
+        self.helm(*upgrade, "--set=auth.client.caFilename=")
+        self.assertNotRegex(json.dumps(self.api.call("GET", f"{STATEFUL_SETS}/first-holdfast")), "runAsUser|ETCD_TRUSTED_CA_FILE")
 
         parent = make_parent(self, CHART, "holdfast")
         self.assertIn("etcd.containerSecurityContext.runAsUser=0", self.refusal(

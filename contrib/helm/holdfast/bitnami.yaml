@@ -41,7 +41,7 @@ auth.rbac.allowNoneAuthentication: {allow: "true", unless: auth.rbac.create, use
 namespaceOverride: {use: use `helm --namespace`}
 kubeVersion: {use: use `helm template --kube-version`}
 podManagementPolicy: {allow: Parallel, use: "use Parallel, because no pod is ready until a majority runs"}
-resourcesPreset: {allow: none|micro, use: use resources}
+resourcesPreset: {allow: none, use: "remove it, and set resources.requests and resources.limits"}
 podAffinityPreset: &affinity {use: use affinity}
 nodeAffinityPreset.type: *affinity
 volumePermissions.enabled: {allow: "false", use: "use podSecurityContext.fsGroup, or initContainers"}

@@ -56,7 +56,7 @@ auth:
     enableAuthentication: false  # demands certificates from clients
     certFilename: cert.pem
     certKeyFilename: key.pem
-    caFilename: ""
+    caFilename: ""  # needs enableAuthentication
   # Without existingSecret, issuerRef and useAutoTLS, the chart generates a CA and a certificate, valid for ten years.
   peer:
     secureTransport: true

@@ -66,7 +66,8 @@ Helm has changed nothing at this point. Under `helm template`, lookup finds noth
   {{- range $path, $value := $needed }}
     {{- $text := toJson $value | trimAll "\"" }}
     {{- $given := include "holdfast.valueAt" (list $ $path) }}
-    {{- if not (or (eq $text $given) (and (has $text $unset) (has $given $unset))) }}
+    {{- /* With a name, serviceAccount.create defaults to true. */}}
+    {{- if not (or (eq $text $given) (and (has $text $unset) (has $given $unset) (ne $path "serviceAccount.create"))) }}
       {{- if has (kindOf $value) (list "map" "slice") }}
         {{- $flags = append $flags (printf "--set-json '%s%s=%s'" $prefix $path (replace "'" `\u0027` $text)) }}
       {{- else }}
@@ -150,6 +151,7 @@ Helm would delete the claim with its snapshots. Annotate that claim with helm.sh
 {{- if and $spec.replicas (not (and (eq (int $status.observedGeneration) (int .live.metadata.generation))
       (eq (int $status.readyReplicas) (int $spec.replicas)) (eq (int $status.updatedReplicas) (int $spec.replicas)))) }}
 Not all of its pods are ready and up to date, so a rolling update could lose the quorum. Wait for `kubectl rollout status`.
+If a rollback has left etcd on a converted volume, follow "Undo an accidental rollback" in that guide.
 {{- else if not $spec.replicas }}
 It has no pods, so the number of members is unknown. Scale it up first.
 {{- end }}
@@ -179,6 +181,13 @@ autoCompactionMode: {{ .env.ETCD_AUTO_COMPACTION_MODE | default "periodic" }}
 {{- if not $values.maxClusterVersion }}
 {{- /* The limit never lowers the version, so 3.5 is safe for a tag such as "latest". */}}
 maxClusterVersion: {{ regexFind `:v?3\.\d+` .container.image | trimAll ":v" | default "3.5" | quote }}
+{{- end }}
+{{- /* Bitnami's default preset sets limits. Each needs its request, because this chart's default request may exceed it. */}}
+{{- range $resource, $limit := pick (dig "resources" "limits" dict .container) "cpu" "memory" "ephemeral-storage" }}
+{{- if has (include "holdfast.valueAt" (list $.root (print "resources.limits." $resource))) (list "" $limit) }}
+resources.limits.{{ $resource }}: {{ quote $limit }}
+resources.requests.{{ $resource }}: {{ dig "resources" "requests" $resource $limit $.container | quote }}
+{{- end }}
 {{- end }}
 {{- /* Annotations can make a load balancer private. */}}
 {{- $service := lookup "v1" "Service" .root.Release.Namespace $name }}
@@ -242,11 +251,12 @@ podSecurityContext.fsGroup: {{ . }}
 
 {{- /* An old pod that is recreated during the rollout needs its ServiceAccount and Secrets. */}}
 {{- $account := $pod.serviceAccountName | default "default" }}
-{{- if lookup "v1" "ServiceAccount" .root.Release.Namespace $account | dig "metadata" "labels" "app.kubernetes.io/name" "" | eq (get .live.spec.selector.matchLabels "app.kubernetes.io/name") }}
-serviceAccount.create: true
-{{- end }}
-{{- if not (has $account (list "default" $name)) }}
+{{- $isOwn := lookup "v1" "ServiceAccount" .root.Release.Namespace $account | dig "metadata" "labels" "app.kubernetes.io/name" "" | eq (get .live.spec.selector.matchLabels "app.kubernetes.io/name") }}
+{{- if ne $account "default" }}
+serviceAccount.create: {{ $isOwn }}
+{{- if not (and $isOwn (eq $account $name)) }}
 serviceAccount.name: {{ quote $account }}
+{{- end }}
 {{- end }}
 {{- with dig "etcd-jwt-token" "secret" "secretName" "" .volumes }}
 auth.token.enabled: true

@@ -75,15 +75,16 @@
 {{- end }}
 {{- end }}
 
+{{- /* Either guess would do harm. This follows the check for a shared CA, which needs caFilename. */}}
+{{- if and (or $client.existingSecret $client.issuerRef) $client.caFilename (not $client.enableAuthentication) }}
+{{- fail (printf "auth.client.caFilename alone is ambiguous. To require client certificates, as Bitnami's chart does, add --set %[1]sauth.client.enableAuthentication=true. To accept clients without certificates, as chart 0.1.0 does, add --set %[1]sauth.client.caFilename=" (include "holdfast.valuePrefix" .)) }}
+{{- end }}
+
 {{- /* The members store their peer URLs. Only a cluster with a single pod can change its scheme or CA in a rolling update. */}}
 {{- $scheme := include "holdfast.scheme" $peer }}
 {{- $keep := dict "http" "auth.peer.secureTransport=false,auth.peer.allowInsecure=true" "https" "auth.peer.secureTransport=true" }}
 {{- $guide := "To change it, see \"Turn on peer TLS in an existing cluster\" in docs/helm.md" }}
 {{- $members := (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members")).data }}
-{{- /* Chart 0.1.0 needed caFilename to enable authentication, so that combination remains valid, except in a takeover. */}}
-{{- if and $client.existingSecret $client.caFilename (not $client.enableAuthentication) (or (not .Values.auth.rbac.create) (ne .Values.componentLabel "member")) }}
-{{- fail "In Bitnami's chart, auth.client.caFilename alone makes the client port require certificates. Set auth.client.enableAuthentication=true, or remove caFilename" }}
-{{- end }}
 {{- if $members }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (and (eq $members.count "1") (eq (int .Values.replicaCount) 1) (eq (dig "spec" "replicas" 0 $running | int) 1)) }}

@@ -27,10 +27,12 @@ kind: Secret
 metadata: {name: {{ $name }}{{ $suffix }}}
 data: {{ toJson $data }}
 {{- end }}
+{{- if not .Values.account }}
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: {{ $name }}, labels: {{ $labels }}}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -43,7 +45,7 @@ spec:
   template:
     metadata: {labels: {{ $labels }}}
     spec:
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ .Values.account | default $name }}
       automountServiceAccountToken: false
       securityContext: {fsGroup: 1001, runAsUser: 1001, runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
       containers:
