@@ -86,8 +86,7 @@ absl::Status check_resources(const config::ServerConfig& config) {
   if (const uint64_t memory = os::available_memory(); memory < limits::kMemoryBytesMin)
     return failed_precondition(
         fmt::format("the memory limit of {} MiB is too low; a member needs at least {} MiB. Raise the container's "
-                    "limit, or MemoryMax "
-                    "in the systemd unit",
+                    "limit, or MemoryMax and MemoryHigh in the systemd unit",
                     memory >> 20, (limits::kMemoryBytesMin >> 20) + 1));
   return absl::OkStatus();
 }

@@ -30,6 +30,7 @@
 #include "membership/initial_cluster.h"
 #include "net/system_name_resolver.h"
 #include "os/posix_file_system.h"
+#include "os/resources.h"
 #include "os/system.h"
 #include "os/thread_executor.h"
 #include "peer/remote_calls.h"
@@ -98,6 +99,7 @@ class StartCheck {
     auto settings = validate_settings(config_, files_, clock_, report_);
     if (!report_.expect(settings.status())) return false;
     settings_ = *std::move(settings);
+    settings_.fit_into_memory(os::available_memory());
     check_paths_in_unit(config_, named_files(config_), report_);
     report_.expect(check_resources(config_));
     if (config_.memory_mlock) report_.expect(lock_memory());

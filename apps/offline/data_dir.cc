@@ -157,7 +157,7 @@ absl::StatusOr<membership::RaftCluster> read_members(backend::Engine::Reader& st
 // may not know.
 absl::Status note_snapshot(Console& console, const DataDir& dir, backend::Engine::Reader& state,
                            raft::SnapshotMetadata at) {
-  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.paths().wal_path());
+  auto opened = wal::Wal::open_newest(console.wal_environment(), {}, dir.paths().wal_path(), {}, wal::omit_all);
   if (!opened.ok()) return opened.status();
   RETURN_IF_ERROR(datadir::check_log_reaches(opened->from.index + opened->contents.entries.size(), at.index));
   auto metadata = wal::decode_metadata(opened->contents.metadata);

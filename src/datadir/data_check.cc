@@ -49,13 +49,13 @@ absl::Status scrub_log(env::FileSystem& files, const cluster::MemberConfig& conf
 
 // Reads the WAL like reopen_log(), but without repairing or locking it.
 absl::StatusOr<StoredLog> read_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
-                                   bool is_in_use) {
+                                   bool is_in_use, const wal::OmitsPayload& omits_payload) {
   RETURN_IF_ERROR(is_in_use ? scrub_log(environment.files, config) : check_log_intact(environment.files, config));
   const auto from = wal::newest_snapshot_entry(environment, config.wal_path());
   if (!from.ok()) return from.status();
   auto state = wal::verify(environment, config.wal_path(), *from);
   if (!state.ok()) return state.status();
-  auto entries = wal::read_entries(environment, config.wal_path(), *from);
+  auto entries = wal::read_entries(environment, config.wal_path(), *from, omits_payload);
   if (!entries.ok()) return entries.status();
   StoredLog log;
   log.reopened = true;
@@ -234,7 +234,8 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& enviro
 
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config,
-                                              const cluster::OpenBackendFile& open_backend) {
+                                              const cluster::OpenBackendFile& open_backend,
+                                              const wal::OmitsPayload& omits_payload) {
   RETURN_IF_ERROR(check_same_cluster(environment, config));
   RETURN_IF_ERROR(check_data_format(environment.files, config));
   auto directory = find_databases(environment.files, config);
@@ -249,10 +250,10 @@ absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environ
   check.identity = wal::read_metadata(environment, config.wal_path()).value_or(wal::Metadata{});
   check.database =
       directory.ok() ? read_database(environment, config, open_backend, *directory, check) : directory.status();
-  auto log = read_log(environment, config, check.is_in_use);
+  auto log = read_log(environment, config, check.is_in_use, omits_payload);
   // A running member may purge a segment, or append a record, while it is being read.
   for (int retries = 3; !log.ok() && check.is_in_use && retries > 0; --retries)
-    log = read_log(environment, config, check.is_in_use);
+    log = read_log(environment, config, check.is_in_use, omits_payload);
   check.log = log.status();
   if (!log.ok()) return check;
   check.state = log->contents.hard_state;

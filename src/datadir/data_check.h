@@ -59,7 +59,7 @@ struct DataCheck {
   Index applied;   // index of the last entry applied to the database
   Term snapshot_term;
   Term applied_term;                 // 0: unknown
-  std::vector<raft::Entry> entries;  // after the snapshot
+  std::vector<raft::Entry> entries;  // after the snapshot; by default without their payloads
   std::string bbolt_file;       // etcd's database or a received snapshot, if startup would import it as the database
   std::string backend_file;     // otherwise: Holdfast's database
   uint64_t takeover_bytes = 0;  // if `is_etcd`: the estimated size of the converted database
@@ -79,7 +79,8 @@ absl::StatusOr<DataCheck> check_data_directory(const wal::WalEnvironment& enviro
 // of failing. NotFound if both are missing.
 absl::StatusOr<DataCheck> read_data_directory(const wal::WalEnvironment& environment,
                                               const cluster::MemberConfig& config,
-                                              const cluster::OpenBackendFile& open_backend);
+                                              const cluster::OpenBackendFile& open_backend,
+                                              const wal::OmitsPayload& omits_payload = wal::omit_all);
 
 // What the database says about the other members, so that they can be queried before anything is changed.
 struct StoredPeers {

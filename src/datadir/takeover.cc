@@ -1,6 +1,7 @@
 #include "datadir/takeover.h"
 
 #include <algorithm>
+#include <map>
 #include <utility>
 
 #include "absl/cleanup/cleanup.h"
@@ -128,6 +129,16 @@ bool writes_keys(const raft::Entry& entry) {
                                                    api::begins_with(entry.data.view(), api::Command::txn));
 }
 
+// Raft holds unapplied entries in memory. Holdfast limits them, but an etcd leader without a quorum doesn't.
+absl::Status check_unapplied_fit(const cluster::MemberConfig& config, uint64_t bytes) {
+  const uint64_t log_bytes = config.thresholds.snapshot_log_bytes;  // a sixteenth of the memory, if that is limited
+  if (log_bytes == Thresholds().snapshot_log_bytes || bytes <= std::max<uint64_t>(4 * log_bytes, 48 << 20))
+    return absl::OkStatus();
+  return refused(config, fmt::format("its WAL has {} MiB of unapplied entries. Run etcd with a quorum until it has "
+                                     "applied them, or give every member at least {} MiB of memory",
+                                     bytes >> 20, (4 * bytes >> 20) + 1));
+}
+
 // Fills in `data.snapshot` and `data.entries`, without the payloads of Put and Txn.
 absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnvironment& environment,
                            const cluster::MemberConfig& config, EtcdData& data) {
@@ -135,11 +146,19 @@ absl::Status read_log_from(const wal::SnapshotRecord& last, const wal::WalEnviro
                                  {last.conf_state.value_or(raft::ConfState()), last.index, last.term});
   if (!snapshot.ok()) return snapshot.status();
   data.snapshot = *std::move(snapshot);
+  std::map<Index, size_t> unapplied;  // the sizes of their payloads
+  const auto omits_payload = [&](const raft::Entry& entry) {
+    unapplied.erase(unapplied.lower_bound(entry.index), unapplied.end());  // overwritten
+    if (entry.index > data.consistent) unapplied[entry.index] = entry.data.size();
+    return writes_keys(entry);
+  };
   auto entries =
-      wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term}, writes_keys);
+      wal::read_entries(environment, config.wal_path(), {.index = last.index, .term = last.term}, omits_payload);
   if (!entries.ok()) return entries.status();
   data.entries = *std::move(entries);
-  return absl::OkStatus();
+  uint64_t unapplied_bytes = 0;
+  for (const auto& [index, bytes] : unapplied) unapplied_bytes += bytes;
+  return check_unapplied_fit(config, unapplied_bytes);
 }
 
 absl::Status examine_source(DatabaseFile& database, const wal::WalEnvironment& environment,

@@ -359,7 +359,7 @@ std::vector<const Survivor*> find_majority(const std::map<MemberId, const Surviv
 
 absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const cluster::MemberConfig& paths,
                                  const cluster::OpenBackendFile& open_backend) {
-  auto data = datadir::read_data_directory(environment, paths, open_backend);
+  auto data = datadir::read_data_directory(environment, paths, open_backend, /*omits_payload=*/{});
   if (!data.ok()) return data.status();
   if (data->is_in_use) return absl::UnavailableError(paths.data_dir + " is in use by another process");
   for (const absl::Status& status : {data->database, data->log})

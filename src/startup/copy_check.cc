@@ -56,8 +56,8 @@ absl::StatusOr<bool> check_for_copy(const wal::WalEnvironment& environment, cons
   if (!datadir::check_same_cluster(environment, config).ok()) return false;  // opening refuses that
   // Such a member won't use its ID again.
   if (config.is_auto() && datadir::needs_new_id(datadir::check_markers(environment.files, config))) return false;
-  const absl::StatusOr<LocalData> local =
-      read_local_data(environment, {.data_dir = config.data_dir, .wal_dir = config.wal_dir});
+  const absl::StatusOr<LocalData> local = read_local_data(
+      environment, {.data_dir = config.data_dir, .wal_dir = config.wal_dir, .thresholds = config.thresholds});
   if (local.ok() && cluster::overlap(local->own_urls, now.own_urls)) return true;
   const std::vector<std::string> peers = local.ok() ? local->peer_urls : last.peer_urls;
   if (config.read_members_file && last.peer_urls.empty()) last.peer_urls = peers;  // the file changes without a restart

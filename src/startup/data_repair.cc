@@ -25,8 +25,6 @@ constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
 constexpr uint64_t kTornTailRequestsMax = 8;
-// With more entries than this in memory, a snapshot is the better way to catch up.
-constexpr size_t kFragmentBytesMax = 1 << 30;
 
 size_t bytes_in(const wal::LogFragments& fragments) {
   size_t bytes = 0;
@@ -240,11 +238,13 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
   const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
   const Index after =
       std::max(bases_.back().metadata.index, std::min(known, missing - std::min(window, missing.value)));
-  const bool has_memory = bytes_in(fragments) < kFragmentBytesMax;
+  // Beyond this, a snapshot is the better way to catch up.
+  const bool has_memory = fetched_bytes_ < std::max<uint64_t>(2 * config_.thresholds.snapshot_log_bytes, 24 << 20);
   peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
               {.kind = Kind::entries, .index = missing, .first = after + 1},
               [this, target, requests, missing](RepairPeers::Responses responses) {
                 bool has_grown = false;
+                const size_t bytes_before = bytes_in(local_.log.fragments);
                 for (size_t i = responses.size(); i > 0; --i) {
                   if (auto& response = responses[i - 1]; response.ok()) {
                     has_grown |= local_.log.fragments.merge(std::move(response->fragments));
@@ -254,6 +254,7 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
                   // A hung peer must not cost more than one timeout in a round.
                   survey_.donors.erase(survey_.donors.begin() + static_cast<ptrdiff_t>(i - 1));
                 }
+                fetched_bytes_ += bytes_in(local_.log.fragments) - bytes_before;
                 if (!has_grown) missing_ = std::min(missing_, missing);
                 has_grown ? complete_log(target, requests + 1) : complete_log(target + 1, 0);
               });
@@ -265,6 +266,9 @@ void DataRepair::on_log_incomplete() {
   if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
     coverage_probe<"startup.wal_repaired_with_snapshot">();
+    auto& entries = local_.log.fragments.entries;
+    entries.erase(entries.begin(), entries.lower_bound({snapshot.metadata.index, Term()}));
+    fetched_bytes_ = 0;
     bases_ = {std::move(snapshot)};
     begin_round();
   });

@@ -95,6 +95,7 @@ class DataRepair {
   // The current round.
   RepairPeers::Survey survey_;
   bool has_failed_request_ = false;  // in this round
+  size_t fetched_bytes_ = 0;         // of the entries from peers that are in memory
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
 };

@@ -59,10 +59,11 @@ class Check(unittest.TestCase):
             with socket.create_server(("127.0.0.1", port)):
                 self.assertEqual(statuses(), [1, 78])
         self.member.start().wait_ready().stop()
+        pathlib.Path(self.member.data_dir, "member/format-999").touch()
+        self.assertEqual(statuses(), [1, 78])
+        pathlib.Path(self.member.data_dir, "member/format-999").unlink()
         for file in pathlib.Path(self.member.data_dir).glob("member/wal/*.wal"):
             file.write_bytes(b"corrupt" * 1000)
-        self.assertEqual(statuses(), [1, 78])
-        pathlib.Path(self.member.data_dir, "member/format-999").touch()
         self.assertEqual(statuses(), [1, 78])
 
     def test_volatile_storage(self):

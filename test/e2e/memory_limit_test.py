@@ -120,18 +120,32 @@ class MemoryLimit(unittest.TestCase):
             client.Txn(success=copies)
         self.check("ignore_value")
 
+    def test_etcd_with_too_many_unapplied_entries_is_refused(self):
+        harness.require(harness.ETCD_37, harness.NO_ETCD)
+        self.create(2, "--election-timeout=10000", binary=harness.ETCD_37)
+        self.cluster.start()
+        leader = self.cluster.leader()
+        self.cluster.followers()[0].kill()
+        self.write(leader, megabytes=98, streams=7, must_succeed=False)
+        leader.kill()
+        leader.binary = harness.HOLDFAST
+        self.limit(leader)
+        self.assertIn("MiB of unapplied entries", leader.start_in_vain())
+
     def test_repair_of_a_wal_from_before_the_limit(self):
         members = self.create(3)
         self.cluster.start()
         self.write(members[0], megabytes=120)
         self.cluster.assert_equal_hashes(self)
-        members[0].stop()
+        for member in members:
+            member.stop()
         with open(max(pathlib.Path(members[0].data_dir).glob("member/wal/*.wal")), "r+b") as segment:
-            os.pwrite(segment.fileno(), b"corrupt", 500_000)
-        self.limit(members[0])
-        members[0].start().wait_ready()
+            os.pwrite(segment.fileno(), b"corrupt", 40_000_000)
+        self.limit(*members)
+        self.cluster.start()
         self.assertTrue(members[0].has_said("repaired the WAL"))
         self.cluster.assert_equal_hashes(self)
+        self.assertLess(max(self.peaks.values()), 64_000_000, "a member has read a whole segment")
         self.check("repair")
 
     def test_cluster(self):
