@@ -22,7 +22,7 @@ constexpr int kPinnedSlowdown = 60, kGuessedSlowdown = 5;
 
 // A peer's budget covers a pod's four candidates within two seconds, and keeps three members below ten queries a second.
 env::Duration time_per_query(Purpose purpose) {
-  return std::chrono::milliseconds(purpose == Purpose::client ? 200 : purpose == Purpose::peer ? 400 : 1400);
+  return std::chrono::milliseconds(purpose == Purpose::client ? 200 : purpose == Purpose::peer ? 400 : 700);
 }
 
 }  // namespace
