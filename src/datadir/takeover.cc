@@ -237,7 +237,7 @@ absl::StatusOr<Index> interim_index(env::FileSystem& files, const cluster::Membe
 absl::Status check_log_of_etcd(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   const auto last = last_snapshot(environment, config);
   if (!last.ok()) return last.status();
-  EtcdData data;
+  EtcdData data{.consistent = Index(UINT64_MAX)};  // unapplied entries don't matter here
   RETURN_IF_ERROR(read_log_from(*last, environment, config, data));
   const auto database = backend::open_database_file(environment.files, config.backend_path());
   return database.ok() ? check_log_knows_members(**database, config, *last, data) : database.status();
