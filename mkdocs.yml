@@ -9,44 +9,71 @@ theme:
 extra_css: [site.css]
 hooks: [tools/mkdocs_hooks.py]
 nav:
-  - Overview: index.md
-  - Getting started:
-      - first-steps.md
+  - Introduction:
+      - index.md
+      - why.md
+      - differences.md
+      - status.md
+  - Get started:
       - install.md
+      - first-steps.md
+      - connect.md
+  - Concepts:
+      - architecture.md
+      - revisions.md
+      - guarantees.md
+      - auto.md
+      - glossary.md
+  - Deploy:
+      - checklist.md
+      - hardware.md
       - hosts.md
       - cluster.md
       - systemd.md
-      - tls.md
       - helm.md
-  - Coming from etcd:
+  - Migrate:
       - from-etcd.md
-      - from-bitnami.md
       - kubeadm.md
-      - differences.md
-  - Operation:
+      - from-bitnami.md
+  - Operate:
       - monitoring.md
-      - auto.md
+      - diagnostics.md
+      - console.md
       - replace-member.md
+      - scale.md
+      - upgrade.md
+      - quotas.md
+      - quotas-kubernetes.md
+      - tuning.md
+      - proxy.md
+      - tracing.md
+  - Back up:
+      - backup-methods.md
       - backup.md
       - continuous-backup.md
+      - backup-maintenance.md
       - object-stores.md
       - undo.md
-      - quotas.md
+      - undo-kubernetes.md
+  - Secure:
+      - tls.md
+      - certificates.md
+      - users.md
+      - audit.md
+      - security.md
+  - Troubleshoot:
+      - troubleshooting.md
+      - runbooks.md
+      - alarms.md
       - lost-majority.md
       - corruption.md
       - volumes.md
-      - guarantees.md
-      - tuning.md
-      - security.md
-      - proxy.md
-      - tracing.md
   - Reference:
-      - access.md
       - flags.md
       - holdfastctl.md
       - holdfastutl.md
-      - alarms.md
       - metrics.md
+      - access.md
       - client.md
       - benchmarks.md
       - conformance.md

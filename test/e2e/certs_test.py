@@ -1,4 +1,4 @@
-"""Tests `holdfastutl certs`, the modes of files, and the line that says what is protected. docs_test.py runs the guide."""
+"""Tests `holdfastutl certs`, the modes of files, and the line that says what is protected. test/guides runs the guide."""
 import json
 import os
 import pathlib
