@@ -23,7 +23,8 @@ struct alignas(4) Release {
   auto operator<=>(const Release&) const = default;
   std::string to_string() const;
 };
-// The etcd release whose behaviour Holdfast implements.
+// The etcd release whose rules for applying entries Holdfast implements. Don't raise it with membership::kEtcdVersion
+// unless a rule changes: a peer below it counts as an older etcd, and Holdfast 0.1.0 reports 3.7.4.
 inline constexpr Release kOwnRelease{7, 4};
 inline constexpr uint16_t kOldestMinor = 5;  // etcd 3.5 is the oldest that can be in a cluster with Holdfast
 // Parses a version such as "3.6.4". Returns nothing if it is malformed or below 3.0, and kOwnRelease if it is newer

@@ -13,7 +13,7 @@
 namespace holdfast::membership {
 
 // The etcd version that this server implements. Clients, other members and metrics see it as the server's version.
-inline constexpr std::string_view kEtcdVersion = "3.7.4";
+inline constexpr std::string_view kEtcdVersion = "3.7.5";
 // Older members can't be in a cluster with this server (docs/decisions/0089).
 inline constexpr std::string_view kOldestPeerVersion = "3.5.0";
 

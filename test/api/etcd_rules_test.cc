@@ -18,7 +18,12 @@ TEST(EtcdRules, EachSeriesHasItsOwnFirstRelease) {  // VD-38
     EXPECT_TRUE(has(*parse_release(version), Rule::nested_puts_have_a_cost)) << version;
   EXPECT_FALSE(has(*parse_release("3.5.99999"), Rule::all_alarms_hold));
   EXPECT_EQ(parse_release("3.5"), std::nullopt);
-  EXPECT_EQ(kOwnRelease.to_string(), membership::kEtcdVersion);
+}
+
+TEST(EtcdRules, NoHoldfastReleaseCountsAsAnOlderEtcd) {
+  EXPECT_EQ(parse_release(membership::kEtcdVersion), kOwnRelease);
+  EXPECT_EQ(parse_release("3.7.4"), kOwnRelease);  // Holdfast 0.1.0
+  EXPECT_EQ(membership::own_version().minor, kOwnRelease.minor);
 }
 
 TEST(EtcdRules, SafeReleases) {

@@ -108,7 +108,7 @@ async function main() {
   await assert.rejects(client.get('a').revision(99999).string(), /required revision is a future revision/);
 
   const status = await client.maintenance.status();
-  assert.strictEqual(status.version, '3.7.4');
+  assert.strictEqual(status.version, '3.7.5');
 
   client.close();
 }

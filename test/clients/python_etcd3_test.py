@@ -148,7 +148,7 @@ class PythonEtcd3(unittest.TestCase):
 
     def test_maintenance(self):
         self.assertEqual([m.client_urls for m in self.client.members], [[self.server.url]])
-        self.assertEqual(self.client.status().version, "3.7.4")
+        self.assertEqual(self.client.status().version, "3.7.5")
         self.assertEqual(list(self.client.list_alarms()), [])
         self.client.defragment()
         self.client.hash()

@@ -273,7 +273,7 @@ TEST(CommandLine, HelpAndVersion) {  // FLG-04
   const Outcome version = run({"--version"});
   EXPECT_EQ(version.next, Outcome::Next::leave);
   EXPECT_EQ(version.exit_code, 0);
-  EXPECT_EQ(version.to_stdout.rfind("etcd Version: 3.7.4\nHoldfast Version: ", 0), 0u);
+  EXPECT_EQ(version.to_stdout.rfind("etcd Version: 3.7.5\nHoldfast Version: ", 0), 0u);
   EXPECT_EQ(run({"--version=false"}).next, Outcome::Next::run);
 }
 

@@ -41,7 +41,7 @@ TEST(SettingsReport, NamesAndFormatsMatchEtcd) {
   config.resolved.compaction_period = std::chrono::hours(1);
   const auto fields =
       settings_report(config, {.initial_cluster = "a=http://a:1", .member_dir = "d/member", .quota_backend_bytes = 5});
-  EXPECT_EQ(value_of(fields, "etcd-version"), R"("3.7.4")");
+  EXPECT_EQ(value_of(fields, "etcd-version"), R"("3.7.5")");
   EXPECT_EQ(value_of(fields, "snapshot-catchup-entries"), "1000");
   EXPECT_EQ(value_of(fields, "v2-deprecation"), R"("write-only")");
   EXPECT_EQ(value_of(fields, "election-timeout"), R"("1.2s")") << "in whole heartbeats";

@@ -49,7 +49,7 @@ TEST_F(StorageVersionTest, FollowsADowngrade) {
   set_version("3.6.0");
   EXPECT_EQ(stored(), "3.6.0");
   EXPECT_EQ(lowered, 1) << "a snapshot is to be taken";
-  EXPECT_EQ(lines.text(), "The server is ready to downgrade target-version=\"3.6.0\" server-version=\"3.7.4\"\n");
+  EXPECT_EQ(lines.text(), "The server is ready to downgrade target-version=\"3.6.0\" server-version=\"3.7.5\"\n");
   expect("downgrade_info_set { enabled: true ver: '3.5.0' }", "ok");
   set_version("3.5.0");
   EXPECT_EQ(stored(), "(none)");

@@ -88,7 +88,7 @@ class PeerPort(unittest.TestCase):
             return response, cut.partial.decode()
 
     def introduction(self, **changes):
-        fields = {"X-Server-From": "1234", "X-Server-Version": "3.7.4", "X-Min-Cluster-Version": "3.0.0",
+        fields = {"X-Server-From": "1234", "X-Server-Version": "3.7.5", "X-Min-Cluster-Version": "3.0.0",
                   "X-Etcd-Cluster-ID": self.cluster_id()}
         fields.update({k.replace("_", "-"): v for k, v in changes.items()})
         return fields
@@ -132,7 +132,7 @@ class PeerPort(unittest.TestCase):
                                        ("/raft/stream/message/1234", "1", 404, "error sender not found\n")):
             response, body = self.ask("GET", path, {**self.introduction(), "X-Raft-To": to})
             self.assertEqual((response.status, body), (status, text))
-            self.assertEqual(response.headers["X-Server-Version"], "3.7.4")
+            self.assertEqual(response.headers["X-Server-Version"], "3.7.5")
         other = format(self.cluster.members[1].id(), "x")
         response, body = self.ask("GET", f"/raft/stream/message/{other}", {**self.introduction(), "X-Raft-To": "1"})
         self.assertEqual((response.status, body), (412, "to field mismatch\n"))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands in ctl_commands.txt with holdfastctl, and compares output and exit code with those of etcdctl 3.7.4,
+"""Runs the commands in ctl_commands.txt with holdfastctl, and compares output and exit code with those of etcdctl 3.7.5,
 which are in the same file.
 
     test/e2e/ctl_test.py    # writes the file again, with the output of etcdctl and etcd in build/etcd-3.7.*

@@ -58,7 +58,7 @@ class Limits(unittest.TestCase):
         """Posts a raftpb.Message from an unknown member, and returns the HTTP status."""
         header = self.client.Status().header
         return self.request(self.server.peer_port, "POST", "/raft", b"\x10" + varint(header.member_id) + b"\x18\x07" + fields,
-                            {"X-Server-Version": "3.7.4", "X-Etcd-Cluster-ID": f"{header.cluster_id:x}"}).status
+                            {"X-Server-Version": "3.7.5", "X-Etcd-Cluster-ID": f"{header.cluster_id:x}"}).status
 
     def test_many_host_fields_and_a_long_target(self):
         s = self.connect(self.server.client_port)
@@ -198,7 +198,7 @@ class Limits(unittest.TestCase):
         metadata = field(1, b"\x08\x07") + b"\x10" + varint(index) + b"\x18\x01"
         message = b"\x08\x07\x10" + varint(header.member_id) + b"\x18\x07\x20\x01" + field(9, field(2, metadata))
         s = self.connect(self.server.peer_port, source)
-        s.sendall(f"POST /raft/snapshot HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.4\r\nX-Etcd-Cluster-ID: {header.cluster_id:x}\r\n"
+        s.sendall(f"POST /raft/snapshot HTTP/1.1\r\nHost: x\r\nX-Server-Version: 3.7.5\r\nX-Etcd-Cluster-ID: {header.cluster_id:x}\r\n"
                   f"Content-Length: {8 + len(message) + size}\r\n\r\n".encode() + len(message).to_bytes(8, "big") + message)
         return s
 

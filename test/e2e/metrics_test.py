@@ -241,7 +241,7 @@ class Metrics(unittest.TestCase):
         self.assertEqual(self.last.value("etcd_server_leader_changes_seen_total"), 1)
         self.assertEqual(self.last.value("etcd_server_quota_backend_bytes"), 2 << 30)
         self.assertEqual(self.last.value("etcd_cluster_version", cluster_version="3.7"), 1)
-        self.assertEqual(self.last.value("etcd_server_version", server_version="3.7.4"), 1)
+        self.assertEqual(self.last.value("etcd_server_version", server_version="3.7.5"), 1)
         self.assertEqual(self.last.value("etcd_server_feature_enabled", name="FastLeaseKeepAlive", stage="BETA"), 1)
         self.assertIn(("etcd_server_feature_enabled", (("name", "AllAlpha"), ("stage", "ALPHA"))), self.last.values)
 

@@ -99,11 +99,11 @@ TEST_F(HttpTest, UnknownExclusionsAreLogged) {  // HTTP-05
 
 TEST_F(HttpTest, Version) {  // HTTP-07
   rpc::HttpResult response = rpc.get("/version");
-  EXPECT_EQ(response.body, R"({"etcdserver":"3.7.4","etcdcluster":"3.7.0","storage":"3.7.0"})");
+  EXPECT_EQ(response.body, R"({"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"})");
   EXPECT_EQ(response.field("Content-Type"), "application/json");
   rpc.w.member.cluster_now = std::make_shared<membership::RaftCluster>();
   rpc.w.member.storage = "";
-  EXPECT_EQ(rpc.get("/version").body, R"({"etcdserver":"3.7.4","etcdcluster":"not_decided","storage":"unknown"})");
+  EXPECT_EQ(rpc.get("/version").body, R"({"etcdserver":"3.7.5","etcdcluster":"not_decided","storage":"unknown"})");
 }
 
 TEST_F(HttpTest, MetricsCompressed) {  // HTTP-08

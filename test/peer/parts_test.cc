@@ -65,7 +65,7 @@ const Identity kSelf{MemberId(0xabc), ClusterId(0x1f), {"http://h:1", "http://i:
 TEST(Headers, IdentifyTheMember) {
   const http::HttpRequest r = request(introduction(kSelf));
   EXPECT_EQ(r.field("x-server-from"), "abc");
-  EXPECT_EQ(r.field("X-Server-Version"), "3.7.4");
+  EXPECT_EQ(r.field("X-Server-Version"), "3.7.5");
   EXPECT_EQ(r.field("X-Min-Cluster-Version"), "3.5.0");
   EXPECT_EQ(r.field("X-Etcd-Cluster-ID"), "1f");
   EXPECT_EQ(r.field("X-PeerURLs"), "http://h:1,http://i:2");

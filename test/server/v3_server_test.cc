@@ -343,7 +343,7 @@ TEST_F(V3ServerTest, Status) {  // MNT-04, TRP-36
   v3.status(w.context(), reply.done());
   const pb::StatusResponse s = reply.get().value();
   EXPECT_EQ(s.header().revision(), 2);
-  EXPECT_EQ(s.version(), "3.7.4");
+  EXPECT_EQ(s.version(), "3.7.5");
   EXPECT_EQ(s.raftindex(), 12u);
   EXPECT_EQ(s.raftappliedindex(), 11u);
   EXPECT_EQ(s.raftterm(), 7u);

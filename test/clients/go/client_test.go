@@ -401,7 +401,7 @@ func TestMaintenance(t *testing.T) {
 	endpoint := c.Endpoints()[0]
 	status, err := c.Status(ctx, endpoint)
 	check(t, err)
-	expect(t, status.Version, "3.7.4")
+	expect(t, status.Version, "3.7.5")
 	hash, err := c.HashKV(ctx, endpoint, 0)
 	check(t, err)
 	expect(t, hash.HashRevision > 0, true)
