@@ -14,7 +14,7 @@ jobs:
         part: [optimized, optimized-unit, tsan, lint,
                e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, backup, helm, benchmarks,
                endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13,
-               build-debian-13, model, upgrade, hosts, systemd, docker, kubelet, guides]
+               build-debian-13, model, upgrade, hosts, systemd, docker, kubelet, guides, soak]
     runs-on: ubuntu-24.04
     container:
       image: debian:12

@@ -3,13 +3,13 @@ import pathlib
 import tempfile
 
 import harness
+import kubernetes_release
 import network
-import reference_etcd
 from browser_case import BrowserCase
 from control_plane import ControlPlane
 from monitor_case import ctl
 
-KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
+KUBERNETES = kubernetes_release.PROGRAMS
 POD = {"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "web", "image": "nginx:1", "args": ["-g"]}]}}
 
 

@@ -51,10 +51,9 @@ for name in ("UserAdd", "UserGet", "UserList", "UserDelete", "UserChangePassword
 class Client:
     """client.Put(key=b"k", value=b"v") and client.call("Put", message) return the response or raise grpc.RpcError."""
 
-    def __init__(self, address, **options):
-        self.channel = grpc.insecure_channel(address, options=[("grpc.max_send_message_length", -1),
-                                                               ("grpc.max_receive_message_length", -1),
-                                                               *options.items()])
+    def __init__(self, address, credentials=None, **options):
+        options = [("grpc.max_send_message_length", -1), ("grpc.max_receive_message_length", -1), *options.items()]
+        self.channel = grpc.secure_channel(address, credentials, options) if credentials else grpc.insecure_channel(address, options)
 
     def call(self, method, request, timeout=10, metadata=None):
         response = getattr(pb, REQUESTS[method].replace("Request", "Response"))

@@ -15,10 +15,10 @@ import time
 
 from bench_server import Failure
 from free_ports import free_ports
+from kubernetes_release import BUILD, OVERRIDE, PROGRAMS, SERIES
 
-BUILD = pathlib.Path(__file__).resolve().parents[2] / "build"
-SERIES, KWOK_MODULE, KWOK_VERSION = "1.34", "sigs.k8s.io/kwok", "v0.8.0"
-PROGRAMS, KWOK = BUILD / f"kubernetes-{SERIES}" / "bin", BUILD / f"kwok-{KWOK_VERSION}"
+KWOK_MODULE, KWOK_VERSION = "sigs.k8s.io/kwok", "v0.8.0"
+KWOK = BUILD / f"kwok-{KWOK_VERSION}"
 NODES, DEPLOYMENTS, REPLICAS = 200, 20, 100
 STEP_SECONDS_MAX = 300
 
@@ -33,7 +33,7 @@ def run(*command, **environment):
 def install():
     """Returns False if that needs a binary that is missing."""
     if not (PROGRAMS / "kubeadm").exists():
-        if not shutil.which("micromamba"):
+        if OVERRIDE or not shutil.which("micromamba"):
             return False
         run("micromamba", "create", "-q", "-y", "-p", PROGRAMS.parent, "--override-channels", "-c", "conda-forge",
             f"kubernetes-server={SERIES}", f"kubernetes-client={SERIES}")
@@ -48,6 +48,10 @@ def install():
     return True
 
 
+def version():
+    return re.search(r"\d+\.\d+\.\d+", run(PROGRAMS / "kubeadm", "version", "-o", "short"))[0]
+
+
 class ControlPlane:
     def __init__(self, folder):
         self.folder, self.pki, self.processes = folder, folder / "pki", []
@@ -56,7 +60,7 @@ class ControlPlane:
         settings.write_text("\n---\n".join(json.dumps({"apiVersion": "kubeadm.k8s.io/v1beta4", **part}) for part in (
             {"kind": "InitConfiguration", "localAPIEndpoint": {"advertiseAddress": "192.0.2.1"},
              "nodeRegistration": {"name": "node", "criSocket": "unix:///none.sock"}},
-            {"kind": "ClusterConfiguration", "kubernetesVersion": f"v{SERIES}.0", "encryptionAlgorithm": "ECDSA-P256",
+            {"kind": "ClusterConfiguration", "kubernetesVersion": "v" + version(), "encryptionAlgorithm": "ECDSA-P256",
              "certificatesDir": str(self.pki), "controlPlaneEndpoint": f"127.0.0.1:{self.port}"})))
         phase = PROGRAMS / "kubeadm", "init", "phase"
         run(*phase, "certs", "all", "--config", settings)
@@ -80,25 +84,26 @@ class ControlPlane:
         with open(self.folder / "log", "ab") as log:
             self.processes.append(subprocess.Popen(command, stdout=log, stderr=log, env={"HOME": str(self.folder)}))
 
-    def start(self, servers):
-        pki = self.pki
+    def start(self, endpoints, etcd_tls, *api_flags):
+        pki, (ca, certificate, key) = self.pki, etcd_tls
         self.launch(PROGRAMS / "kube-apiserver", "--bind-address=127.0.0.1", f"--secure-port={self.port}",
-                    "--advertise-address=192.0.2.1", "--etcd-servers=" + ",".join(s.url() for s in servers),
-                    f"--etcd-cafile={pki}/etcd/ca.crt", f"--etcd-certfile={pki}/apiserver-etcd-client.crt",
-                    f"--etcd-keyfile={pki}/apiserver-etcd-client.key", f"--client-ca-file={pki}/ca.crt",
+                    "--advertise-address=192.0.2.1", "--etcd-servers=" + ",".join(endpoints),
+                    f"--etcd-cafile={ca}", f"--etcd-certfile={certificate}", f"--etcd-keyfile={key}", f"--client-ca-file={pki}/ca.crt",
                     f"--tls-cert-file={pki}/apiserver.crt", f"--tls-private-key-file={pki}/apiserver.key",
                     "--service-account-issuer=https://bench", f"--service-account-key-file={pki}/sa.pub",
                     f"--service-account-signing-key-file={pki}/sa.key", "--service-cluster-ip-range=10.96.0.0/16",
-                    "--authorization-mode=RBAC", "--etcd-compaction-interval=30s")
+                    "--authorization-mode=RBAC", *api_flags)
         self.wait("/readyz")
         common = (f"--kubeconfig={self.kubeconfig}", "--kube-api-qps=500", "--kube-api-burst=500", "--leader-elect=false",
                   "--secure-port=0")
         self.launch(PROGRAMS / "kube-controller-manager", *common, f"--service-account-private-key-file={pki}/sa.key",
                     f"--root-ca-file={pki}/ca.crt", "--node-monitor-grace-period=10m")
         self.launch(PROGRAMS / "kube-scheduler", *common)
+        self.wait("/api/v1/namespaces/default/serviceaccounts/default")
+
+    def start_kwok(self):
         self.launch(KWOK / "kwok", f"--kubeconfig={self.kubeconfig}", "--manage-all-nodes=true",
                     "--node-lease-duration-seconds=40", "--cidr=10.200.0.0/16", f"--config={KWOK}/stages.yaml")
-        self.wait("/api/v1/namespaces/default/serviceaccounts/default")
 
     def call(self, method, path, body=None):
         try:
@@ -152,7 +157,9 @@ class KubernetesMeasurements:
             return self.say("control-plane is skipped: it needs micromamba and Go")
         plane = ControlPlane(pathlib.Path(tempfile.mkdtemp(dir=self.folder)))
         with self.cluster_of([label] * 3, configure=plane.configure) as servers, contextlib.closing(plane):
-            plane.start(servers)
+            tls = [plane.pki / name for name in ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")]
+            plane.start([s.url() for s in servers], tls, "--etcd-compaction-interval=30s")
+            plane.start_kwok()
 
             def counts():
                 return (sum(s.cpu_seconds() for s in servers), servers[0].value("etcd_debugging_mvcc_current_revision"),

@@ -1,0 +1,274 @@
+"""Runs the reference deployment under a Kubernetes control plane and recurring faults, for HOLDFAST_SOAK_MINUTES (default 120).
+
+No acknowledged write or watch event may be lost, each fault must heal without an operator, and memory and disk use must stay flat.
+The samples go to build/soak.csv. HOLDFAST_SEED repeats an order of faults."""
+import collections
+import concurrent.futures
+import contextlib
+import csv
+import ctypes
+import hashlib
+import itertools
+import json
+import os
+import pathlib
+import random
+import re
+import statistics
+import subprocess
+import sys
+import threading
+import time
+import unittest
+
+from guide import Guide
+from machines import MEMBERS, ROOT, Machines, harness
+
+sys.path.insert(0, str(ROOT / "tools/benchmarks"))
+import rpc  # noqa: E402
+from bench_kubernetes import PROGRAMS, ControlPlane, Failure  # noqa: E402
+
+MINUTES = float(os.environ.get("HOLDFAST_SOAK_MINUTES", "120"))
+SEED = int(os.environ.get("HOLDFAST_SEED") or time.time())
+WARM_UP_MINUTES = 40  # by then, the WAL has as many files as --max-wals keeps
+SURVIVOR, *RESTARTED = MEMBERS  # a restart would hide a leak, so one process lasts for the whole run
+ADDRESSES = {member: f"10.0.0.{member[1:]}" for member in MEMBERS}
+Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb backup_mb descriptors writes")
+
+
+def find_growth(samples):
+    """Compares the two halves of the time after warm-up. The figures are sawtooth curves with spikes, so it uses the 90th percentile."""
+    samples = [each for each in samples if each.seconds >= WARM_UP_MINUTES * 60]
+    halves = samples[:len(samples) // 2], samples[len(samples) // 2:]
+    for figure in "anonymous_mb", "data_mb", "descriptors":
+        early, late = ({member: statistics.quantiles([getattr(each, figure) for each in half if each.member == member], n=10)[-1]
+                        for member in MEMBERS} for half in halves)
+        for member in MEMBERS:
+            print(f"{figure} of {member}: {early[member]:.0f}, then {late[member]:.0f}")
+            before = early[member] if member == SURVIVOR else max(early.values())  # the others keep starting from zero
+            if late[member] > 1.1 * before + 8:
+                yield figure, member
+
+
+class Ledger:
+    """Writes a numbered sequence of values to a ring of keys. Each write requires the previous version of its key, so it takes effect
+    exactly once, and fails if an earlier one is lost."""
+    KEYS = 500
+
+    def __init__(self, ca, certificate, key):
+        credentials = rpc.grpc.ssl_channel_credentials(ca.read_bytes(), key.read_bytes(), certificate.read_bytes())
+        options = {"grpc.enable_http_proxy": 0, "grpc.max_reconnect_backoff_ms": 1000}
+        self.clients = [rpc.Client(f"{address}:2379", credentials, **options) for address in ADDRESSES.values()]
+        self.watch_targets = itertools.cycle(self.clients)
+        self.written = self.watched = self.retries = 0
+        self.watched_revision = self.call("Range", rpc.pb.RangeRequest(key=b"greeting")).header.revision
+
+    def pair(self, n):
+        return b"/ledger/%d" % (n % self.KEYS), hashlib.sha256(b"%d" % n).digest() * 512
+
+    def call(self, method, request):
+        for attempt in itertools.count():
+            try:
+                return random.choice(self.clients).call(method, request, timeout=2)
+            except rpc.grpc.RpcError as error:
+                assert attempt < 300, error
+                self.retries += 1
+                time.sleep(0.2)
+
+    def write(self):
+        pb, (key, value), version = rpc.pb, self.pair(self.written), self.written // self.KEYS
+        self.call("Txn", pb.TxnRequest(compare=[pb.Compare(key=key, target=pb.Compare.VERSION, version=version)],
+                                       success=[pb.RequestOp(request_put=pb.PutRequest(key=key, value=value))]))
+        self.verify(self.written)
+        self.verify(max(0, self.written - random.randrange(self.KEYS)))
+        self.written += 1
+
+    def verify(self, n):
+        key, value = self.pair(n)
+        response = self.call("Range", rpc.pb.RangeRequest(key=key))
+        assert [(kv.version, kv.value == value) for kv in response.kvs] == [(n // self.KEYS + 1, True)], f"write {n}: {response.header}"
+
+    def watch(self):
+        """Resumes the watch on the next member, for ten seconds."""
+        pb = rpc.pb
+        stream = next(self.watch_targets).channel.stream_stream("/etcdserverpb.Watch/Watch", pb.WatchRequest.SerializeToString,
+                                                                pb.WatchResponse.FromString)
+        create = pb.WatchCreateRequest(key=b"/ledger/", range_end=b"/ledger0", start_revision=self.watched_revision + 1)
+        with contextlib.suppress(rpc.grpc.RpcError):
+            for response in stream(iter([pb.WatchRequest(create_request=create)]), timeout=10):
+                assert not response.compact_revision, response
+                for event in response.events:
+                    assert (event.kv.key, event.kv.value) == self.pair(self.watched), f"event {self.watched}: {response.header}"
+                    self.watched, self.watched_revision = self.watched + 1, event.kv.mod_revision
+
+
+class Churn:
+    """Replaces the pods of a Deployment over and over. Kubernetes creates, schedules and deletes them; this class marks them as running."""
+    NODES, REPLICAS = 5, 20
+    DEPLOYMENTS, PODS = "/apis/apps/v1/namespaces/default/deployments", "/api/v1/namespaces/default/pods"
+
+    def __init__(self, plane):
+        self.plane, self.rollouts = plane, 0
+        for n in range(self.NODES):
+            plane.call("POST", "/api/v1/nodes", {"metadata": {"name": f"n{n}"}, "status": {"capacity": {"pods": "110"}}})
+        pod = {"containers": [{"name": "c", "image": "none"}], "tolerations": [{"operator": "Exists"}], "terminationGracePeriodSeconds": 0}
+        plane.call("POST", self.DEPLOYMENTS, {"metadata": {"name": "churn"}, "spec": {
+            "replicas": self.REPLICAS, "strategy": {"type": "Recreate"}, "selector": {"matchLabels": {"app": "churn"}},
+            "template": {"metadata": {"labels": {"app": "churn"}}, "spec": pod}}})
+
+    def step(self):
+        assert all(process.poll() is None for process in self.plane.processes), (self.plane.folder / "log").read_text()[-3000:]
+        call, labels = self.plane.call, {"rollout": str(self.rollouts)}
+        with contextlib.suppress(Failure):  # requests may fail during a fault, but the rollouts must continue afterwards
+            call("PATCH", f"{self.DEPLOYMENTS}/churn", {"spec": {"template": {"metadata": {"labels": labels}}}})
+            pods = json.loads(call("GET", f"{self.PODS}?labelSelector=rollout={self.rollouts}&fieldSelector=spec.nodeName!="))["items"]
+            if len(pods) == self.REPLICAS:
+                for pod in pods:
+                    call("PATCH", f"{self.PODS}/{pod['metadata']['name']}/status", {"status": {"phase": "Running"}})
+                self.rollouts += 1
+
+
+class Soak(unittest.TestCase):
+    def setUp(self):
+        harness.require(PROGRAMS.exists(), "no Kubernetes: micromamba is not installed")
+        print(f"HOLDFAST_SEED={SEED}")
+        self.random, self.samples, self.workers, self.stopping = random.Random(SEED), [], [], threading.Event()
+        self.machines = self.enterContext(contextlib.closing(Machines()))
+        self.addCleanup(lambda: print(self.machines.logs(15)))
+        Guide("cluster.md").follow(self.machines, self.random)
+        admin, self.proc = self.machines.directory / "admin", pathlib.Path(f"/proc/{self.machines.namespaces.pid}/root/proc")
+        with open(self.proc / (admin / "pid").read_text().strip() / "ns/net") as network:  # all clients run on the admin host
+            self.assertEqual(ctypes.CDLL(None).setns(network.fileno(), 0), 0)
+        tls = [admin / "root/holdfast/certs/clients/root" / name for name in ("ca.crt", "client.crt", "client.key")]
+        self.plane = self.enterContext(contextlib.closing(ControlPlane(admin / "tmp")))
+        self.plane.start([f"https://{address}:2379" for address in ADDRESSES.values()], tls, "--etcd-compaction-interval=2m", "--event-ttl=2m")
+        self.churn, self.ledger = Churn(self.plane), Ledger(*tls)
+        self.csv = csv.writer(self.enterContext(open(ROOT / "build/soak.csv", "w", buffering=1, newline="")))
+        self.csv.writerow(Sample._fields)
+        self.began = time.monotonic()
+        pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(4))
+        self.addCleanup(self.stopping.set)
+        for step, pause in (self.ledger.write, 0.02), (self.ledger.watch, 0.1), (self.churn.step, 1), (self.sample, 10):
+            self.workers.append(pool.submit(self.repeat, step, pause))
+
+    def repeat(self, step, pause):
+        while not self.stopping.wait(pause):
+            step()
+
+    def wait_for(self, what, condition):
+        deadline = time.monotonic() + 300
+        while True:
+            for worker in self.workers:
+                if worker.done():
+                    worker.result()  # raises its failure
+            if condition():
+                return
+            self.assertLess(time.monotonic(), deadline, f"waiting for {what}")
+            time.sleep(1)
+
+    def retry(self, member, commands):
+        def succeeds():
+            paste = self.machines.paste(member, commands)
+            return paste.wait() or print(paste.output()[-500:], flush=True)
+        self.wait_for(commands, succeeds)
+
+    def pid(self, member):
+        return (self.machines.directory / member / f"run/units/holdfast@{member}.service.pid").read_text()
+
+    def data_dir(self, member):
+        return self.machines.directory / member / "var/lib/holdfast" / member
+
+    def sample(self):
+        def megabytes(directory):
+            return int(subprocess.run(["du", "-sm", directory], capture_output=True).stdout.split()[0])
+        backup = megabytes(self.machines.directory / "mnt")  # it grows, because the retention period is a week
+        for member in MEMBERS:
+            with contextlib.suppress(OSError, LookupError):  # the member is down
+                process = self.proc / self.pid(member)
+                memory = {name: int(size) // 1024 for name, size in re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text())}
+                self.samples.append(Sample(round(time.monotonic() - self.began), member, memory["RssAnon"], memory["VmRSS"],
+                                           megabytes(self.data_dir(member).parent), backup, len(os.listdir(process / "fd")),
+                                           self.ledger.written))
+                self.csv.writerow(self.samples[-1])
+
+    def keep_serving(self, seconds):
+        """Waits at least that long, and until new writes have reached the watcher."""
+        end, goal = time.monotonic() + seconds * min(1, MINUTES / 20), self.ledger.written + 3
+        self.wait_for("writes and their events", lambda: time.monotonic() > end and self.ledger.watched >= goal)
+
+    def outage(self, member, begin, end, seconds=20):
+        self.machines.run(member, begin)
+        self.keep_serving(seconds)
+        self.machines.run(member, end)
+
+    def kill(self, member):
+        before = self.pid(member)
+        self.machines.run(member, "systemctl kill --signal=SIGKILL holdfast@$NAME")
+        self.wait_for("the restart", lambda: self.pid(member) not in (before, "0", ""))
+
+    def pause(self, member):
+        self.outage(member, *(f"systemctl kill --signal={signal} holdfast@$NAME" for signal in ("SIGSTOP", "SIGCONT")))
+
+    def partition(self, member):
+        """Clients still reach the member, so they would notice a stale read."""
+        self.outage(member, *("\n".join(f"ip route {verb} blackhole {ADDRESSES[peer]}" for peer in MEMBERS if peer != member)
+                              for verb in ("add", "delete")))
+
+    def wipe(self, member):
+        self.outage(member, "systemctl stop holdfast@$NAME && rm -r /var/lib/holdfast/${NAME:?}", "systemctl start --no-block holdfast@$NAME")
+
+    def corrupt(self, member):
+        value, database = self.random.randbytes(20_000), self.data_dir(member) / "member/snap/db"  # LMDB doesn't move so large a value
+        self.ledger.call("Put", rpc.pb.PutRequest(key=b"/victim", value=value))
+        self.wait_for("the value to reach the disk", lambda: value in database.read_bytes())
+        metric = "curl -s 127.0.0.1:2381/metrics | grep ^holdfast_backend_repairs_total"
+        repairs = self.machines.run(member, metric)
+        with open(database, "r+b") as file:
+            for match in re.finditer(re.escape(value[:32]), file.read()):
+                os.pwrite(file.fileno(), b"GARBAGE", match.start())
+        self.retry(member, "ETCDCTL_ENDPOINTS=https://$ADDRESS:2379 holdfastctl scrub")
+        self.wait_for("the repair", lambda: self.machines.run(member, metric) != repairs and value in database.read_bytes())
+
+    def backup_outage(self, member):
+        self.outage(member, "chmod 0 /mnt/holdfast", "chmod 700 /mnt/holdfast", seconds=60)
+
+    def inject(self, fault):
+        member = self.random.choice(RESTARTED if fault in (self.kill, self.wipe) else MEMBERS)
+        print(f"{time.monotonic() - self.began:5.0f} s: {fault.__name__} on {member}", flush=True)
+        others = {each: self.pid(each) for each in MEMBERS if each != member or fault not in (self.kill, self.wipe)}
+        fault(member)
+        self.retry(SURVIVOR, "holdfastctl endpoint health && test $(holdfastctl member list | grep -c ', started, .*false$') = 3")
+        rollouts = self.churn.rollouts
+        self.keep_serving(60)
+        self.wait_for("a rollout", lambda: self.churn.rollouts > rollouts)
+        self.assertEqual({each: self.pid(each) for each in others}, others, "a member has crashed")
+
+    def test_soak(self):
+        faults, injected = [self.kill, self.pause, self.partition, self.wipe, self.corrupt, self.backup_outage], 0
+        while time.monotonic() < self.began + MINUTES * 60:
+            for fault in self.random.sample(faults, len(faults)):
+                self.inject(fault)
+                injected += 1
+        self.stopping.set()
+        concurrent.futures.wait(self.workers)
+        self.plane.close()
+        ledger = self.ledger
+        self.wait_for("the last events", lambda: ledger.watched == ledger.written or ledger.watch())
+        for n in range(ledger.written)[-ledger.KEYS:]:
+            ledger.verify(n)
+        hashes = {client.HashKV(revision=ledger.watched_revision).hash for client in ledger.clients}
+        self.assertEqual(len(hashes), 1, "the members have diverged")
+        self.retry(SURVIVOR, "holdfastctl scrub && holdfastctl backup verify $BACKUP")
+        print(f"{injected} faults, {ledger.written} verified writes, {ledger.retries} retries, {self.churn.rollouts} rollouts, "
+              f"{ledger.watched_revision} revisions")
+        if MINUTES >= 2 * WARM_UP_MINUTES:
+            self.assertEqual(list(find_growth(self.samples)), [], "see build/soak.csv")
+        self.retry(SURVIVOR, "holdfastctl doctor")
+        harness.require(MINUTES >= 2 * WARM_UP_MINUTES, "the run is too short to show flat memory and disk use; the other checks passed")
+
+
+class Growth(unittest.TestCase):
+    def test_tells_a_leak_from_a_sawtooth(self):
+        samples = [Sample(t, member, 50 + (member == SURVIVOR) * t / 120, 0, 300 + t % 600 / 10, t, 40, t)
+                   for t in range(0, 7200, 10) for member in MEMBERS]
+        self.assertEqual(list(find_growth(samples)), [("anonymous_mb", SURVIVOR)])
