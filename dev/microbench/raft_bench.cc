@@ -1,6 +1,6 @@
 // Benchmark of the raft library alone, on one thread and without disk or network. Measures entries per second with one
 // and three members, for different numbers of entries per proposal. Use it to compare versions of Holdfast
-// (docs/benchmarks.md).
+// (docs/notes/experiments.md).
 #include <deque>
 #include <memory>
 #include <vector>

@@ -2,6 +2,7 @@
 import argparse
 import importlib.machinery
 import importlib.util
+import json
 import pathlib
 import tempfile
 import unittest
@@ -59,6 +60,19 @@ class Callgrind(unittest.TestCase):
         text = ("fl=(1) a.cc\nfn=(1) outer\n5 10\n+2 7\ncfn=(2) inner\ncalls=3 1\n* 900\n- 1\n"
                 "fn=(2)\n9 300\n\ntotals: 318\n")
         self.assertEqual(count_instructions.self_costs(text), {"outer": 18, "inner": 300})
+
+
+class Page(unittest.TestCase):
+    def test_matches_the_saved_results(self):
+        page = bench.bench_page.Page(json.loads(bench.bench_page.RESULTS.read_text()))
+        for path, text in page.files(ROOT / "docs").items():
+            self.assertEqual(path.read_text(), text, "run tools/benchmarks/bench_page.py")
+
+    def test_lists_losses(self):
+        samples = [{"measurement": "put", "figure": figure, "server": server, "values": values}
+                   for figure in ("rate", "cpu") for server, values in (("etcd", [10, 10, 10]), ("holdfast", [4, 5, 20]))]
+        losses = bench.bench_page.Page({"etcd": "etcd", "conditions": [], "samples": samples}).blocks()["losses"]
+        self.assertEqual(losses.splitlines()[2:], ["| Writes, pipelined | 10/s | 5/s | 0.50×\N{NO-BREAK SPACE}(0.40–2.0) |"])
 
 
 class Table(unittest.TestCase):

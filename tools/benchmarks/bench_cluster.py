@@ -213,7 +213,7 @@ class ClusterMeasurements:
 
     def wait_applied(self, server, target, leader):
         """Waits until the server has applied `target`, and writes to the leader meanwhile. In an idle cluster etcd
-        3.7.5 may never become ready after a snapshot: it rejects its own requests until the next entry is applied."""
+        3.7.4 may never become ready after a snapshot: it rejects its own requests until the next entry is applied."""
         began = time.monotonic()
         while time.monotonic() - began < CATCH_UP_SECONDS_MAX and server.process.poll() is None:
             with contextlib.suppress(OSError, ValueError, http.client.HTTPException):
