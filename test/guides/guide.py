@@ -12,7 +12,7 @@ DOCS = ROOT / "docs"
 STEP = re.compile(r"""(?msx)
     ^[ ]*<!--[ ]test(?::[ ](?P<options>[^\n]*?))?(?:[ ]|\n(?P<hidden>.*?)^[ ]*)-->
   | ^(?P<indent>[ ]*)```sh\n(?P<shown>.*?)^[ ]*```\n(?:\n[ ]*```text\n(?P<output>.*?)^[ ]*```)?""")
-OPTIONS = {"fails", "may-fail", "retry", "name", "repeat", "on", "until", "join", "skip", "standalone", "kubernetes"}
+OPTIONS = {"fails", "may-fail", "retry", "name", "repeat", "on", "until", "join", "skip", "standalone", "kubernetes", "s3"}
 # What a block that is meant for another member must leave alone.
 MEMBER_STATE = "cat /run/units/*.pid; find /etc/holdfast -type f -exec cksum {} +; stat -c '%n %i' /var/lib/{holdfast,etcd}/*/member; true"
 
@@ -40,7 +40,8 @@ class Guide:
     def __init__(self, page):
         self.page, self.steps = page, []
         text, pending, named = (DOCS / page).read_text(), {}, {}
-        self.is_standalone, self.needs_kubernetes = (f"<!-- test: {each} -->" in text for each in ("standalone", "kubernetes"))
+        self.is_standalone = "<!-- test: standalone -->" in text
+        self.services = [each for each in ("kubernetes", "s3") if f"<!-- test: {each} -->" in text]
         for match in STEP.finditer(text):
             line = text.count("\n", 0, match.start()) + 1
             pending |= dict(each.partition(" ")[::2] for each in (match["options"] or "").split(", ") if each)

@@ -7,6 +7,7 @@ import re
 import time
 import unittest
 
+import services
 from guide import DOCS, Guide
 from machines import MEMBERS, Machines
 
@@ -45,14 +46,19 @@ class Guides(unittest.TestCase):
     def follow_on_one_cluster(self, guides):
         keys = set()
         for guide in [Guide("cluster.md"), *guides]:
-            guide.follow(self.machines, self.random)
+            with services.running(self.machines, guide.services):
+                guide.follow(self.machines, self.random)
             keys.add(f"/followed/{guide.page}")
             eventually(lambda: self.machines.run("m1", f"holdfastctl put /followed/{guide.page} yes"))
             eventually(lambda: check_deployment(self.machines, keys))
 
     def test_one_after_another(self):
-        guides = [guide for guide in GUIDES if not guide.is_standalone and (SELECTED or not guide.needs_kubernetes)]
+        guides = [guide for guide in GUIDES if not guide.is_standalone and (SELECTED or not guide.services)]
         self.follow_on_one_cluster(guides if SELECTED else self.random.sample(guides, len(guides)))
+
+    def test_with_kubernetes_or_s3(self):
+        guides = [guide for guide in GUIDES if not guide.is_standalone and guide.services]
+        self.follow_on_one_cluster(self.random.sample(guides, len(guides)))
 
 
 for each in GUIDES:
