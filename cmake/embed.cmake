@@ -1,8 +1,8 @@
-# cmake -DFOLDER=... -DOUTPUT=... -P embed.cmake: writes a directory's text files as C++ initializers {name, content}.
-file(GLOB names RELATIVE ${FOLDER} ${FOLDER}/*)
+# cmake -DFILES=... -DOUTPUT=... -P embed.cmake: writes text files as C++ initializers {name, content}.
 set(code "")
-foreach(name IN LISTS names)
-  file(READ ${FOLDER}/${name} content)
+foreach(path IN LISTS FILES)
+  get_filename_component(name ${path} NAME)
+  file(READ ${path} content)
   string(APPEND code "{\"${name}\", R\"embedded(${content})embedded\"},\n")
 endforeach()
 file(WRITE ${OUTPUT} "${code}")

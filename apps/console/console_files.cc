@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <string>
 
+#include "absl/strings/ascii.h"
+
 namespace holdfast::app {
 
 namespace {
@@ -23,10 +25,19 @@ const char* content_type(std::string_view name) {
   if (name.ends_with(".js")) return "text/javascript; charset=utf-8";
   if (name.ends_with(".css")) return "text/css; charset=utf-8";
   if (name.ends_with(".svg")) return "image/svg+xml";
+  if (name.ends_with(".md")) return "text/plain; charset=utf-8";
   return "text/html; charset=utf-8";
 }
 
 }  // namespace
+
+std::string_view find_runbook(const std::string& name) {
+  const std::string_view page = std::ranges::find(kConsoleFiles, "runbooks.md", &ConsoleFile::name)->content;
+  const size_t start = absl::AsciiStrToLower(std::string(page)).find("### " + absl::AsciiStrToLower(name) + "\n");
+  if (start == std::string::npos) return {};
+  const std::string_view rest = page.substr(start);
+  return rest.substr(0, rest.find("\n#"));
+}
 
 void serve_console_file(std::string_view path, const http::HttpReply& reply) {
   const std::string_view name = path == kConsolePath ? "index.html" : path.substr(kConsolePath.size());

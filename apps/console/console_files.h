@@ -2,6 +2,7 @@
 // into holdfastctl.
 #pragma once
 
+#include <string>
 #include <string_view>
 
 #include "http/http_replies.h"
@@ -12,5 +13,8 @@ inline constexpr std::string_view kConsolePath = "/console/";
 
 // `path` must begin with kConsolePath.
 void serve_console_file(std::string_view path, const http::HttpReply& reply);
+
+// Returns the section of docs/runbooks.md for a finding ID or an alert name, ignoring case. Empty if there is none.
+std::string_view find_runbook(const std::string& name);
 
 }  // namespace holdfast::app

@@ -55,7 +55,8 @@ std::vector<cluster::Finding> diagnose_durable_paths(const config::ServerConfig&
   for (const os::StorageProblem& problem : storage_problems(config, os::StorageCheck::of_this_process())) {
     const std::string text = fmt::format("On {}, {}.", config.name, problem.reason);
     if (is_volatile(problem))
-      findings.push_back({cluster::Severity::warning, "volatile-storage", text, "What is written there won't last.",
+      findings.push_back({cluster::Severity::warning, "volatile-storage", text,
+                          "Data in this location is lost when the machine reboots or the container is replaced.",
                           problem.advice + " If the data is disposable, set HOLDFAST_ALLOW_VOLATILE_STORAGE=1."});
     else
       findings.push_back(

@@ -138,7 +138,7 @@ std::optional<cluster::Finding> Inspection::check_root_password() {
   return cluster::Finding{
       cluster::Severity::warning, "root-password-differs",
       fmt::format("The --root-password-file of {} doesn't contain root's password.", parts_.config.name),
-      "The file takes effect only while auth is disabled. Clients that use it can't log in.",
+      "The file takes effect only while authentication is disabled. Clients that use it can't log in.",
       "Correct the file, or run `holdfastctl user passwd root`."};
 }
 
@@ -153,20 +153,20 @@ doctor::MemberReport Inspection::inspect() {
     if (const auto finding = check_peer_port(parts_.config, parts_.loaded_tls)) findings.push_back(*finding);
   if (const auto finding = check_root_password()) findings.push_back(*finding);
   if (parts_.audit != nullptr && parts_.audit->is_failing())
-    findings.push_back({cluster::Severity::critical, "audit-fails",
-                        fmt::format("{} can't write its audit log.", self.name),
-                        "It keeps serving, and loses lines once its buffer is full or it stops.",
-                        "Check the file's disk or reader. The server log has the error of a failed write."});
+    findings.push_back(
+        {cluster::Severity::critical, "audit-fails", fmt::format("{} can't write its audit log.", self.name),
+         "It keeps serving, but loses audit records when its buffer is full or it stops.",
+         "Check the audit log's disk, or the process that reads the pipe. The server log has the write error."});
   if (const double lost = report.metrics["holdfast_audit_lost_lines_total"]; lost > 0)
     findings.push_back({cluster::Severity::warning, "audit-incomplete",
-                        fmt::format("{} has lost {:.0f} lines of its audit log since its start.", self.name, lost),
-                        "Some requests aren't recorded.",
+                        fmt::format("{} has lost {:.0f} lines of its audit log since it started.", self.name, lost),
+                        "Some requests weren't recorded.",
                         "Look for the `lost` events in the file, and check its disk or reader."});
   if (parts_.member.prefix_quotas().database_room().growth <
       std::min(static_cast<int64_t>(parts_.config.max_request_bytes), report.status.dbsizequota() / 20))
     findings.push_back(
         {cluster::Severity::critical, "growth-refused",
-         fmt::format("{} refuses new keys, because live keys nearly fill the smallest quota of the members.",
+         fmt::format("{} rejects new keys, because live data nearly fills the smallest database quota in the cluster.",
                      self.name),
          "Kubernetes can't create objects, but can still update and delete them.",
          "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
@@ -177,9 +177,9 @@ doctor::MemberReport Inspection::inspect() {
   if (interval > 0 && unscrubbed > std::max(2 * interval, env::in_seconds(kFirstScrubTime)) &&
       parts_.clock.now() - started_ > kFirstScrubTime)
     findings.push_back({cluster::Severity::unknown, "not-examined",
-                        fmt::format("{} has completed no scrub for twice its --scrub-interval.", self.name),
+                        fmt::format("{} hasn't completed a scrub within twice its --scrub-interval.", self.name),
                         "Corruption may go unnoticed.",
-                        "Run `holdfastctl scrub` on this member, which reports what stops the scrub."});
+                        "Run `holdfastctl scrub` against this member to see the error."});
 
   holdfastpb::InspectResponse& response = report.inspection;
   response.set_version(std::string(config::kHoldfastVersion));

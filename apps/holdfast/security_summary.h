@@ -17,7 +17,7 @@ namespace holdfast::app {
 enum class UsersAndRoles : uint8_t { unknown, off, on, administrator_without_password };
 
 struct SecuritySummary {
-  std::string text;         // "protected: ...; open: ..."
+  std::string text;         // "Client TLS: mutual; Peer TLS: off; ...", which doctor splits into a table
   bool is_exposed = false;  // an unauthenticated remote client may be able to access the data
 };
 SecuritySummary describe_security(const config::ServerConfig& config, UsersAndRoles users, const LoadedTls& loaded);

@@ -189,7 +189,7 @@ void SettingsWatch::check_handshakes(std::vector<Finding>& findings) {
   const auto add = [&](Severity severity, std::string_view reason) {
     findings.push_back({severity, "tls-fails",
                         fmt::format("New TLS connections to {} may fail: {}.", config_.name, reason),
-                        "Existing connections continue.", "Replace the file. That needs no restart."});
+                        "Existing connections continue.", "Replace the file. It is reloaded automatically."});
   };
   for (const auto& [flag, validity] : tls_.validities)
     if (validity.not_before > clock_.unix_nanoseconds() / 1'000'000'000)
@@ -217,7 +217,7 @@ void SettingsWatch::check_handshakes(std::vector<Finding>& findings) {
     return !url.is_tls() || url.is_unix() || tls::carries_name(served->second.front().get(), url.hostname());
   };
   if (served != tls_.certificates.end() && std::ranges::none_of(config_.advertise_client_urls, is_accepted))
-    add(Severity::warning, "the certificate in --cert-file names none of its --advertise-client-urls");
+    add(Severity::warning, "the certificate in --cert-file matches none of its --advertise-client-urls");
 }
 
 absl::Status SettingsWatch::predict_restart() {
@@ -279,13 +279,13 @@ std::vector<Finding> SettingsWatch::check(size_t member_count) {
                         "Remove the flag, unless the data is disposable."});
   if (!error_.ok())
     findings.push_back({Severity::critical, "config-invalid",
-                        fmt::format("{} can't load its configuration again: {}.", config_.name, message(error_)),
-                        "It keeps its previous settings and certificates, but may not survive a restart.",
+                        fmt::format("{} has an invalid configuration on disk: {}.", config_.name, message(error_)),
+                        "It keeps its previous settings and certificates, but may fail to restart.",
                         "Correct the file before you restart the member."});
   else if (!pending_.empty() && !forces_new_cluster_)
     findings.push_back(
         {Severity::warning, "restart-needed",
-         fmt::format("The files of {} have changed {} since its start.", config_.name, fmt::join(pending_, ", ")),
+         fmt::format("{} needs a restart to apply changes to {}.", config_.name, fmt::join(pending_, ", ")),
          "The previous values stay in effect until its next start.",
          "Undo the change, or restart one member at a time."});
   return findings;

@@ -359,7 +359,7 @@ void probe_learner(CommandContext& session, uint64_t committed, doctor::MemberRe
     if (status.ok() && status->raftappliedindex() > applied) return;
     wait_for(std::chrono::milliseconds(100));
   }
-  learner.stall = fmt::format("it stays at entry {} of {}", applied, committed);
+  learner.stall = fmt::format("it is stuck at Raft entry {} of {}", applied, committed);
 }
 
 void probe_replication(CommandContext& session, std::vector<doctor::MemberReport>& members) {

@@ -4,6 +4,8 @@
 #include <memory>
 #include <set>
 
+#include "absl/strings/str_split.h"
+#include "apps/console/console_files.h"
 #include "apps/holdfastctl/cluster_report.h"
 #include "apps/holdfastctl/ctl_commands.h"
 #include "base/errors.h"
@@ -19,23 +21,31 @@ namespace holdfast::ctl {
 
 namespace {
 
-// Returns what is protected and what is open: one line, unless the members differ. etcd members don't report this.
-std::vector<std::string> protection_lines(const doctor::ClusterReport& report) {
+// Returns the member names for each distinct security summary. etcd members don't report one.
+std::map<std::string, std::multiset<std::string>> security_summaries(const doctor::ClusterReport& report) {
   if (!report.error.ok()) return {};
-  std::map<std::string, std::vector<std::string>> members;
+  std::map<std::string, std::multiset<std::string>> members;
   for (const doctor::MemberReport& member : report.members) {
     const auto is_plain = [](const std::string& url) { return split_url(url).scheme == "http"; };
     const std::string unknown = std::ranges::any_of(member.member.peerurls(), is_plain)
-                                    ? "open: peer port (no TLS); not checked: the rest"
-                                    : "not checked";
+                                    ? "Peer TLS: off; Other settings: not checked"
+                                    : "Settings: not checked";
     const std::string& text = member.inspection.protection();
-    members[text.empty() ? unknown : text].push_back(member.name());
+    members[text.empty() ? unknown : text].insert(member.name());
   }
-  std::vector<std::string> lines;
-  lines.reserve(members.size());
-  for (const auto& [text, names] : members)
-    lines.push_back(fmt::format("Security of {}: {}", fmt::join(names, ", "), text));
-  return lines;
+  return members;
+}
+
+std::string security_tables(const doctor::ClusterReport& report) {
+  std::string text;
+  for (const auto& [summary, names] : security_summaries(report)) {
+    text += fmt::format("\nSecurity ({})\n", fmt::join(names, ", "));
+    for (const absl::string_view row : absl::StrSplit(summary, "; ")) {
+      const std::pair<std::string, std::string> cells = absl::StrSplit(row, absl::MaxSplits(": ", 1));
+      text += fmt::format("  {:14}  {}\n", cells.first, cells.second);
+    }
+  }
+  return text;
 }
 
 std::string to_json(const doctor::ClusterReport& report, const std::vector<doctor::Finding>& findings) {
@@ -43,13 +53,15 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
   for (const doctor::Finding& finding : findings) {
     if (&finding != &findings.front()) text += ',';
     text += '{';
+    const std::string runbook = "runbooks.md#" + finding.id;
     for (const auto& [name, value] :
          {std::pair<std::string_view, std::string_view>{"severity", name_of(finding.severity)},
           {"id", finding.id},
           {"member", finding.member},
           {"problem", finding.problem},
           {"meaning", finding.meaning},
-          {"advice", finding.advice}}) {
+          {"advice", finding.advice},
+          {"runbook", runbook}}) {
       if (text.back() != '{') text += ',';
       json::append_string(text, name);
       text += ':';
@@ -57,7 +69,10 @@ std::string to_json(const doctor::ClusterReport& report, const std::vector<docto
     }
     text += '}';
   }
-  json::append_strings(text.append("],\"security\":"), protection_lines(report));
+  std::vector<std::string> security;
+  for (const auto& [summary, names] : security_summaries(report))
+    security.push_back(fmt::format("Security of {}: {}", fmt::join(names, ", "), summary));
+  json::append_strings(text.append("],\"security\":"), security);
   return text + "}\n";
 }
 
@@ -66,13 +81,21 @@ std::string to_text(const doctor::ClusterReport& report, const std::vector<docto
   std::set<std::string_view> shown;  // all members may have the same problem with a prefix
   for (const doctor::Finding& finding : findings)
     if (shown.insert(finding.problem).second)
-      text += fmt::format("{}: {} [{}]\n  {}\n  {}\n", name_of(finding.severity), finding.problem, finding.id,
-                          finding.meaning, finding.advice);
+      text += fmt::format("{}{}: {} [{}]\n  Impact:  {}\n  Fix:     {}\n  Runbook: holdfastctl doctor --explain={}\n",
+                          text.empty() ? "" : "\n", name_of(finding.severity), finding.problem, finding.id,
+                          finding.meaning, finding.advice, finding.id);
   if (findings.empty())
-    text = fmt::format("Checked {} and found no problem.\n",
+    text = fmt::format("Checked {} and found no problems.\n",
                        report.members.size() == 1 ? "1 member" : fmt::format("{} members", report.members.size()));
-  for (const std::string& line : protection_lines(report)) text += line + "\n";
-  return text;
+  return text + security_tables(report);
+}
+
+void print_runbook(const std::string& name) {
+  const std::string_view runbook = app::find_runbook(name);
+  if (runbook.empty())
+    throw cli::Exit{cli::kExitError, fmt::format("there is no runbook for \"{}\"", name),
+                    "Pass a finding ID such as member-down, or an alert name such as EtcdNoLeader."};
+  write(std::string(runbook));
 }
 
 // A file in tar's format (POSIX ustar): a header of 512 bytes, and the content in blocks of that size.
@@ -167,20 +190,24 @@ std::string quick_diagnosis_json(CommandContext& session) {
 
 cli::Command doctor_command(CommandContext& session) {
   const auto bundle = std::make_shared<std::string>();
+  const auto explain = std::make_shared<std::string>();
   const auto flood_rate = std::make_shared<uint64_t>(doctor::kDefaultFloodRate);
-  return {
-      .usage = "doctor [options]",
-      .summary = "Find out what is wrong with the cluster, and what helps",
-      .description =
-          R"(Ask all members for their state, and show what is wrong, what it means and what helps, the worst first.
-This changes no data; members of Holdfast measure their disk with a temporary file of 80 KiB.
-The exit code is 1 for a critical finding or a warning. --write-out=json serves scripts.)",
-      .group = kClusterGroup,
-      .flags = {{"bundle", bundle.get(),
-                 "also write versions, settings, metrics and logs to `FILE` (.tar.gz), for support"},
-                {"flood-rate", flood_rate.get(),
-                 "report a client that sends `N` requests a second, and more than all others"}},
-      .run = [&session, bundle, flood_rate](const cli::Arguments&) { examine_cluster(session, *bundle, *flood_rate); }};
+  return {.usage = "doctor [options]",
+          .summary = "Diagnose cluster problems and suggest fixes",
+          .description =
+              R"(Check all members, and list each finding with its impact and a fix, most severe first.
+Doctor changes no data. Holdfast members measure fsync latency with an 80 KiB temporary file.
+The exit status is 1 if there is a critical finding or a warning. For scripts, use --write-out=json.)",
+          .group = kClusterGroup,
+          .flags = {{"bundle", bundle.get(),
+                     "also write versions, settings, metrics and logs to `FILE` (.tar.gz), for support"},
+                    {"explain", explain.get(), "print the runbook for a finding or alert `NAME`, without connecting"},
+                    {"flood-rate", flood_rate.get(),
+                     "report a client that sends `N` requests per second and over half of all requests"}},
+          .run = [&session, bundle, explain, flood_rate](const cli::Arguments&) {
+            if (!explain->empty()) return print_runbook(*explain);
+            examine_cluster(session, *bundle, *flood_rate);
+          }};
 }
 
 }  // namespace holdfast::ctl

@@ -36,8 +36,8 @@ inline Finding redacted_finding(Severity severity, const std::string& id, const 
   return {severity,
           id,
           (member.empty() ? "The cluster" : member) + " has the finding " + id + ".",
-          "docs/monitoring.md explains this ID.",
-          "For details, run `holdfastctl doctor` as root, or read the server log.",
+          "The details aren't available in this view.",
+          "Run `holdfastctl doctor` as root, or read the server log.",
           member};
 }
 

@@ -10,6 +10,7 @@
 #include "api/etcd_rules.h"
 #include "base/errors.h"
 #include "base/text.h"
+#include "cluster/backup_pause.h"
 #include "fmt/format.h"
 
 namespace holdfast::doctor {
@@ -110,7 +111,7 @@ class ClusterChecks {
     int64_t revision = INT64_MAX;
     for (const MemberReport& member : cluster_.members)
       if (member.status.has_header()) revision = std::min(revision, member.status.header().revision());
-    return fmt::format("Raise the members' --quota-backend-bytes. Or, if no client needs the history, run {} and {}.",
+    return fmt::format("Raise --quota-backend-bytes on all members. Or, if no client needs the history, run {} and {}.",
                        command_(fmt::format("compaction --physical {}", revision)), command_("defrag --cluster"));
   }
 
@@ -123,10 +124,10 @@ class ClusterChecks {
       rows.push_back(fmt::format("{} ({}, of which {} is history)", go_quote(abbreviate(row.name(), 100)),
                                  human_bytes(row.live_bytes() + row.history_bytes()),
                                  human_bytes(row.history_bytes())));
-    std::string text = fmt::format(" Most is in {}.", fmt::join(rows, ", "));
+    std::string text = fmt::format(" Largest prefixes: {}.", fmt::join(rows, ", "));
     for (const holdfastpb::UsageRow& key : told.front()->usage.most_revised())
       text += fmt::format(" The key {} has {} revisions.", go_quote(abbreviate(key.name(), 100)), key.revisions());
-    return fmt::format("{} {} shows more.", text, command_("du", told.front()->endpoint));
+    return fmt::format("{} For details, run {}.", text, command_("du", told.front()->endpoint));
   }
 
   using NamesByValue = std::map<std::string, std::vector<std::string>>;
@@ -148,9 +149,9 @@ class ClusterChecks {
     }
     if (digests.size() > 1)
       add(Severity::warning, "rules-differ",
-          fmt::format("The members have different rules for prefixes: {}.", list_values(digests)),
-          "A write is checked only by the member that gets it from the client.",
-          "Give all members the same --prefix-quotas-file, and keep clients away from members of etcd.");
+          fmt::format("The members have different prefix quota rules: {}.", list_values(digests)),
+          "Quotas are enforced only by the member that receives the request.",
+          "Give all members the same --prefix-quotas-file, and keep clients away from etcd members.");
   }
 
   // A setting is compared only among the members that report it.
@@ -167,17 +168,18 @@ class ClusterChecks {
     for (const auto& [flag, values] : settings)
       if (values.size() > 1)
         add(Severity::warning, "settings-differ",
-            fmt::format("The members differ in {}: {}.", flag, list_values(values)),
-            "The cluster's behaviour depends on which member leads, or which one a client reaches.",
-            "Give all members the same setting. A difference is normal while you change them one at a time.");
+            fmt::format("The members disagree on {}: {}.", flag, list_values(values)),
+            "The cluster's behaviour depends on which member is the leader, or which member a client connects to.",
+            "Use the same value on all members. A difference is expected during a rolling change.");
   }
 
   void check_rules(const MemberReport& member) {
     const holdfastpb::InspectResponse& told = member.inspection;
     if (!told.rules_error().empty())
       add(Severity::warning, "rules-invalid",
-          fmt::format("{} can't use its --prefix-quotas-file: {}.", member.name(), told.rules_error()),
-          "Its last valid rules stay, but it wouldn't start again.", "Correct the file. That needs no restart.");
+          fmt::format("{} can't load its --prefix-quotas-file: {}.", member.name(), told.rules_error()),
+          "The last valid rules remain in effect, but the member would fail to restart.",
+          "Correct the file. It is reloaded automatically.");
     constexpr size_t kFindingsMax = 20;  // of each kind
     std::map<bool, size_t> suspicious, full;
     for (const auto& rule : told.rules()) {
@@ -202,15 +204,15 @@ class ClusterChecks {
                     human_bytes(rule.limit_bytes())),
         fmt::format("The rule {} on {} {}.", rule.pattern(), member.name(),
                     rule.only_warns() ? "only warns"
-                    : rule.refuses()  ? "has refused writes in the last two minutes"
-                                      : "will refuse writes that don't fit"),
-        fmt::format("See what fills it with {}, and raise the limit. History and deleted keys count until they are "
-                    "compacted.",
+                    : rule.refuses()  ? "has rejected writes in the last two minutes"
+                                      : "will reject writes that exceed the limit"),
+        fmt::format("Find the largest keys with {}, then free space or raise the limit. History and deleted keys count "
+                    "until they are compacted.",
                     command_(is_plain ? "du " + shell_word(prefix) : "du")));
   }
 
   void check_alarms() {
-    absl::StatusOr<pb::AlarmResponse> listed = absl::UnavailableError("no voting member with a leader answers");
+    absl::StatusOr<pb::AlarmResponse> listed = absl::UnavailableError("no voting member with a leader responded");
     for (const MemberReport& member : cluster_.members)
       if (member.alarms && !listed.ok()) listed = *member.alarms;
     const bool has_leader = !members([](const MemberReport& m) { return m.status.leader() != 0; }).empty();
@@ -220,16 +222,18 @@ class ClusterChecks {
     if (!listed.ok()) return;
     for (const pb::AlarmMember& alarm : listed->alarms()) {
       const auto found = members([&](const MemberReport& m) { return m.member.id() == alarm.memberid(); });
-      const std::string disarm = fmt::format(" Last, run {}.", command_("alarm disarm"));
+      const std::string disarm = fmt::format(" Finally, run {}.", command_("alarm disarm"));
       if (alarm.alarm() == pb::NOSPACE)
         add(Severity::critical, "no-space",
-            fmt::format("The database or the disk of member {:x} is full.", alarm.memberid()),
+            fmt::format("The NOSPACE alarm is active: the database or disk of member {:x} is full.", alarm.memberid()),
             "The cluster rejects all writes that need space." + largest_prefixes(),
-            "If its disk is full, free some of it. Otherwise: " + advice_to_make_space() + disarm);
+            "If the disk is full, free disk space. Otherwise: " + advice_to_make_space() + disarm);
       if (alarm.alarm() == pb::CORRUPT)
-        add(Severity::critical, "corrupt", fmt::format("Member {:x} has other data than the others.", alarm.memberid()),
+        add(Severity::critical, "corrupt",
+            fmt::format("The CORRUPT alarm is active: member {:x} has diverged from the other members.",
+                        alarm.memberid()),
             "The cluster rejects all writes.",
-            (found.empty() ? fmt::format("Check that the present members agree: {}.",
+            (found.empty() ? fmt::format("Check that the current members agree: {}.",
                                          command_("endpoint hashkv --cluster --compare"))
                            : advice_to_replace(cluster_, *found.front(), command_)) +
                 disarm);
@@ -258,11 +262,12 @@ class ClusterChecks {
       for (const MemberReport* member : members([](const MemberReport& m) { return m.responds(); }))
         saves.push_back(command_(fmt::format("snapshot save {:x}.db", member->member.id()), member->endpoint));
       const MemberReport* wrong = outvoted();
-      add(Severity::critical, "different-data", problem, "Clients get different answers from different members.",
-          fmt::format("Save all versions: {}. {}", absl::StrJoin(saves, ", "),
-                      wrong != nullptr
-                          ? advice_to_replace(cluster_, *wrong, command_)
-                          : "Compare them, and replace the members whose data is wrong (docs/replace-member.md)."));
+      add(Severity::critical, "different-data", problem, "The result of a request depends on which member serves it.",
+          fmt::format(
+              "Save a snapshot of each member: {}. {}", absl::StrJoin(saves, ", "),
+              wrong != nullptr
+                  ? advice_to_replace(cluster_, *wrong, command_)
+                  : "Compare the snapshots, and replace the members whose data is wrong (docs/replace-member.md)."));
     };
     // Members that were compacted at different revisions have different hashes.
     std::map<int64_t, std::map<uint32_t, std::vector<std::string>>> hashes;
@@ -273,7 +278,7 @@ class ClusterChecks {
       std::vector<std::string> groups;
       for (const auto& [hash, names] : members)
         groups.push_back(fmt::format("{} ({})", absl::StrJoin(names, ", "), hash));
-      add_difference(fmt::format("The members' data differ: {}.", absl::StrJoin(groups, " and ")));
+      add_difference(fmt::format("The members have different key hashes: {}.", absl::StrJoin(groups, " and ")));
     }
     const auto responding = members([](const MemberReport& m) { return m.responds(); });
     for (const MemberReport* member : responding.size() > 1 ? responding : std::vector<const MemberReport*>()) {
@@ -284,24 +289,26 @@ class ClusterChecks {
       if (was_queried && comparable.size() < 2)
         add(is_only_monitored(*member) ? Severity::note : Severity::unknown, "not-examined",
             fmt::format("The keys of {} weren't compared: {}.", member->name(),
-                        member->hash ? "no other hash is for the same compaction" : cause_of(member->hash_error)),
+                        member->hash ? "no other member returned a hash for the same compaction revision"
+                                     : cause_of(member->hash_error)),
             "A difference between members may have gone unnoticed.",
-            member->member.islearner() ? "Run the doctor again when it votes."
+            member->member.islearner() ? "Run doctor again after the learner is promoted."
             : is_refusal(member->hash_error)
-                ? "Run the doctor again with --user=root."
+                ? "Run doctor again with --user=root."
                 : fmt::format("Run {}.", command_("endpoint hashkv --cluster --compare --command-timeout=10m")));
     }
     if (!cluster_.common.lacking.empty())
-      add_difference(fmt::format("The members' data differ: revision {} is missing at {}.", cluster_.common.revision,
+      add_difference(fmt::format("The members have diverged: revision {} is missing on {}.", cluster_.common.revision,
                                  absl::StrJoin(cluster_.common.lacking, ", ")));
     const StateComparison& state = cluster_.state;
     for (const auto& [part, groups] : state.different)
       add_difference(fmt::format("The members' {} differ: {}.", part, list_groups(groups)));
     if (!state.passwords.empty())
       add(Severity::warning, "different-passwords",
-          fmt::format("The members have different hashes of passwords: {}.", list_groups(state.passwords)),
-          "That is harmless for passwords that were set under etcd 3.4. Otherwise, logins depend on the member.",
-          fmt::format("Set the password of each user again, with the command `{} user passwd`.", command_.program));
+          fmt::format("The members have different password hashes: {}.", list_groups(state.passwords)),
+          "A login may succeed on some members and fail on others. The difference is harmless for passwords set under "
+          "etcd 3.4.",
+          fmt::format("Reset each user's password with `{} user passwd`.", command_.program));
     if (std::ranges::any_of(cluster_.members, is_only_monitored)) return;  // noted above
     if (!state.left_out.empty() || !state.unsettled.empty())
       add(Severity::unknown, "not-examined",
@@ -320,7 +327,7 @@ class ClusterChecks {
       if (const auto release = api::parse_release(member.status.version());
           release && !api::is_safe_in_mixed_clusters(*release))
         add(Severity::warning, "old-etcd", fmt::format("{} runs etcd {}.", member.name(), member.status.version()),
-            "It applies some requests differently from later releases, and lacks checks of permissions.",
+            "This release applies some requests differently from later releases, and lacks some permission checks.",
             fmt::format("Replace it soon, or upgrade it to at least {}.", api::safe_releases()));
   }
 
@@ -339,8 +346,8 @@ class ClusterChecks {
     for (const auto& [version, names] : versions)
       groups.push_back(fmt::format("{} ({})", version, absl::StrJoin(names, ", ")));
     add(Severity::note, "mixed-versions",
-        fmt::format("The members have different versions: {}.", absl::StrJoin(groups, ", ")),
-        "That is normal during an upgrade. New features are off until it is finished.",
+        fmt::format("The members run different versions: {}.", absl::StrJoin(groups, ", ")),
+        "This is expected during a rolling upgrade. New features stay disabled until it is complete.",
         fmt::format("Finish the upgrade. {} shows its progress.", command_("endpoint status --cluster -w table")));
   }
 
@@ -355,8 +362,8 @@ class ClusterChecks {
     add(Severity::warning, "clocks-differ",
         fmt::format("The clocks of {} and {} differ by at least {:.0f} s.", first->name(), last->name(),
                     *last->clock_ahead - *first->clock_ahead),
-        "Certificates and tokens may be rejected, and the times in logs can't be compared.",
-        "Run a time service on each machine: `timedatectl set-ntp true`.");
+        "Certificates and tokens may be rejected, and log timestamps can't be compared.",
+        "Enable time synchronization on each machine: `timedatectl set-ntp true`.");
   }
 
   void check_voters() {
@@ -364,7 +371,7 @@ class ClusterChecks {
     if (!voters.empty() && voters.size() % 2 == 0)
       add(Severity::note, "even-voters", fmt::format("There are {} voting members, an even number.", voters.size()),
           fmt::format("The cluster tolerates no more failures than with {}.", voters.size() - 1),
-          "Add a member, or remove one (docs/cluster.md).");
+          "Add or remove a member (docs/scale.md).");
   }
 
   void check_database(const MemberReport& member) {
@@ -377,15 +384,15 @@ class ClusterChecks {
       used = metric(member, "holdfast_server_quota_used_ratio");
     if (used >= kQuotaWarning)
       add(used >= kQuotaCritical ? Severity::critical : Severity::warning, "nearly-full",
-          fmt::format("The database of {} fills {:.0f} % of its quota ({}).", member.name(), used * 100,
+          fmt::format("The database of {} uses {:.0f}% of its quota ({}).", member.name(), used * 100,
                       human_bytes(static_cast<int64_t>(quota))),
-          "At 100 %, the cluster rejects writes." + largest_prefixes(), advice_to_make_space());
+          "At 100%, the cluster rejects writes." + largest_prefixes(), advice_to_make_space());
     const int64_t unused = status.dbsize() - status.dbsizeinuse();
     const int64_t tolerated = quota > 0 ? std::min(kUnusedBytes, static_cast<int64_t>(quota / 4)) : kUnusedBytes;
     if (unused > tolerated && unused > status.dbsizeinuse())
       add(Severity::note, "unused-space",
           fmt::format("{} of the database file of {} is unused.", human_bytes(unused), member.name()),
-          "New data will use the space, but other programs can't.",
+          "The database will reuse the space, but it is unavailable to other files.",
           fmt::format("Run {}.", command_("defrag", member.endpoint)));
     const double revision = metric(member, "etcd_debugging_mvcc_current_revision");
     const double compacted = std::max(0.0, metric(member, "etcd_debugging_mvcc_compact_revision"));
@@ -396,7 +403,7 @@ class ClusterChecks {
     if (kept > (compacted > 0 ? kRevisionsKept : kRevisionsNeverCompacted) && kept > keys * kRevisionsPerKey)
       add(is_compacted ? Severity::note : Severity::warning, "many-revisions",
           fmt::format("{} keeps {:.0f} old revisions of {:.0f} keys.", member.name(), kept, keys),
-          "They fill the database and make the start slower.",
+          "Old revisions count towards the quota and slow down startup.",
           fmt::format("Run {} if no client needs the history, and set --auto-compaction-retention "
                       "on the members.",
                       command_(fmt::format("compaction {:.0f}", revision))));
@@ -407,29 +414,30 @@ class ClusterChecks {
     const bool is_broken = metric(member, "holdfast_backend_damaged_structure") > 0;
     if (records > 0 || is_broken)
       add(Severity::critical, "damaged-database",
-          is_broken ? fmt::format("The database of {} has damaged pages.", member.name())
-                    : fmt::format("The database of {} has damaged records: {:.0f}.", member.name(), records),
-          "Calls that need them fail, and so do its backups. Another member of Holdfast repairs that within seconds.",
-          "If it stays, read the member's log, which names the damage and the ways out, and check its disk (`dmesg`).");
+          is_broken ? fmt::format("The database of {} has corrupt pages.", member.name())
+                    : fmt::format("The database of {} has corrupt records: {:.0f}.", member.name(), records),
+          "Requests and backups that need the corrupt data fail on this member. It repairs itself if another Holdfast "
+          "member has an intact copy.",
+          "If this persists, see the server log for the affected data and the recovery options. Check the disk "
+          "(`dmesg`).");
     if (metric(member, "holdfast_wal_corrupt") > 0)
       add(Severity::critical, "corrupt-wal", fmt::format("The WAL of {} is corrupt.", member.name()),
-          "The member has its Raft log in memory, and replaces the corrupt segment with a snapshot. That needs a "
-          "leader and an intact database.",
+          "The member has its Raft log in memory, and will replace the corrupt segment with a snapshot. The repair "
+          "requires a leader and an intact database.",
           fmt::format("Keep the member running, and check its disk (`dmesg`). {} waits for the repair.",
                       command_("scrub", member.endpoint)));
     if (metric(member, "holdfast_backend_repairs_total{kind=\"wal\"}") > 0)
       add(Severity::warning, "repaired-wal",
-          fmt::format("{} has repaired corruption in its WAL since its start.", member.name()),
-          "Its disk or memory may be failing.",
-          "Check them (`dmesg`, `smartctl -a`), and the member's server log for errors.");
+          fmt::format("{} has repaired corruption in its WAL since it started.", member.name()),
+          "Its disk or memory may be failing.", "Check the hardware (`dmesg`, `smartctl -a`) and the server log.");
     const double repairs = metric(member, "holdfast_backend_repairs_total{kind=\"page\"}") +
                            metric(member, "holdfast_backend_repairs_total{kind=\"record\"}") +
                            metric(member, "holdfast_backend_repairs_total{kind=\"database\"}");
     if (repairs > 0)
       add(Severity::warning, "repaired-database",
-          fmt::format("{} has repaired corruption in its database since its start.", member.name()),
+          fmt::format("{} has repaired corruption in its database since it started.", member.name()),
           "Nothing was lost, but its disk or memory may be failing.",
-          "Check them (`dmesg`, `smartctl -a`). member/snap/db.damaged, if there is one, can be deleted.");
+          "Check the hardware (`dmesg`, `smartctl -a`). You can delete member/snap/db.damaged if it exists.");
   }
 
   void check_certificates(const MemberReport& member) {
@@ -451,61 +459,71 @@ class ClusterChecks {
           : days <= kCertificateDaysCritical ? Severity::critical
                                              : Severity::warning,
           "certificate-expires", fmt::format("The certificate in --{} of {} {}.", flag, member.name(), when),
-          flag.starts_with("peer-") ? "Without it, the members can't connect to each other."
-                                    : "Without it, no client can connect.",
-          "Replace the file (with kubeadm: `kubeadm certs renew all`). Holdfast reads it again without a restart.");
+          flag.starts_with("peer-") ? "With an expired certificate, the members can't connect to each other."
+                                    : "With an expired certificate, clients can't connect.",
+          "Renew the certificate (with kubeadm: `kubeadm certs renew all`). Holdfast reloads it without a restart.");
     }
   }
 
   void add_slow_disk(std::string problem) {
     add(Severity::warning, "slow-disk", std::move(problem),
-        "Each write of a client waits for the disk, and the leader may change.",
-        "Look for other programs that use the disk (`pidstat -d 1`), or give the data directory an SSD of its own.");
+        "A slow disk increases write latency and can cause leader elections.",
+        "Look for competing disk I/O (`pidstat -d 1`), or move the data directory to a dedicated SSD.");
   }
 
   // The member monitors both of its disks, while an inspection measures only the WAL disk.
   void check_disk_status(const MemberReport& member) {
     if (member.is_own_view && member.view && member.view->has_full_disk)
-      add(Severity::critical, "disk-full", fmt::format("The disk of {} is full, or nearly so.", member.name()),
-          "The member doesn't lead, and stops when its reserve is used up.", "Free space on that disk (`df`, `du`).");
+      add(Severity::critical, "disk-full", fmt::format("The disk of {} is full or nearly full.", member.name()),
+          "The member gives up leadership, and exits when its reserved space runs out.",
+          "Free space on that disk (`df`, `du`).");
     if (member.is_own_view && member.view && member.view->has_slow_disk)
-      add_slow_disk(
-          fmt::format("A disk of {} hangs, or has just done so: its log or its database has waited for more than an "
-                      "election timeout.",
-                      member.name()));
+      add_slow_disk(fmt::format(
+          "Disk I/O on {} stalled: a WAL or database write took longer than the election timeout.", member.name()));
   }
 
   void check_backup(const MemberReport& member) {
     if (!member.inspection.has_backup()) return;
     const auto& state = member.inspection.backup();
     const std::string age = go_duration(std::chrono::seconds(state.age_ms() / 1000));
-    const std::string seen = state.is_restorable() ? fmt::format("The newest restore point is {} old.", age)
-                                                   : fmt::format("It has known no complete backup for {}.", age);
+    const std::string seen = state.is_restorable()
+                                 ? fmt::format("The newest restore point is {} old.", age)
+                                 : fmt::format("The member has seen no restorable backup for {}.", age);
     const std::string advice = fmt::format(
-        "Unless the error names a remedy, check the store and the credentials. `holdfastutl backup list "
-        "--backup-url={}` shows what is there.",
+        "Check the backup store and its credentials. `holdfastutl backup list --backup-url={}` lists the restore "
+        "points.",
         shell_word(state.url()));
-    if (!state.error().empty())
+    constexpr int kPauseIntervalsMax = 30;  // a pause normally takes twelve at most
+    if (state.error().ends_with(cluster::kBackupPauseSuffix))
+      add(state.age_ms() > kPauseIntervalsMax * state.interval_ms() ? Severity::critical : Severity::warning,
+          "backup-old", fmt::format("The backup is paused on {}: {}.", member.name(), state.error()),
+          "This is normal after a restore, or after the member has received a snapshot. Recent writes may not be "
+          "backed up yet.",
+          fmt::format("Wait for twelve backup intervals after the cluster has a leader. If no other copy of this "
+                      "cluster is running, {} ends the wait.",
+                      command_("backup adopt")));
+    else if (!state.error().empty())
       add(state.is_restorable() ? Severity::warning : Severity::critical, "backup-fails",
           fmt::format("{} can't back up: {}.", member.name(), state.error()), seen, advice);
     else if (state.age_ms() > 10 * state.interval_ms())  // as in the alert and the console
       add(Severity::warning, "backup-old", fmt::format("The backup of {} is behind.", member.name()), seen, advice);
     if (metric(member, "holdfast_backup_losses_total") > 0)
       add(Severity::warning, "backup-lost",
-          fmt::format("{} has found objects of the backup deleted or corrupt since its start.", member.name()),
+          fmt::format("{} has found missing or corrupt backup objects since it started.", member.name()),
           "The backup continues with a new snapshot, but earlier restore points may be gone.",
-          "Check the store's mount and lifecycle rules, and run `holdfastutl backup verify`. A restart of the member "
+          "Check the store's mount and lifecycle rules, and run `holdfastutl backup verify`. Restarting the member "
           "clears this finding.");
     if (!state.warning().empty())
       add(Severity::warning, "backup-degraded",
-          fmt::format("{} has audited the backup: {}.", member.name(), state.warning()),
+          fmt::format("{} found a problem in the backup: {}.", member.name(), state.warning()),
           "The latest restore point isn't affected.",
           "Check the store's lifecycle rules, locks and permissions. `holdfastutl backup verify` shows what can be "
           "restored.");
     if (state.is_contested())
       add(Severity::critical, "backup-ambiguous",
           "Another cluster has also claimed the backup, probably a copy of this one.",
-          fmt::format("Nothing expires, and a restore must name this cluster's timeline, {}.", state.timeline()),
+          fmt::format("Retention is suspended, and a restore must specify this cluster's timeline, {}.",
+                      state.timeline()),
           fmt::format("Stop the copy, or give it its own --backup-url. Then run {} on the real cluster.",
                       command_("backup adopt")));
   }
@@ -513,9 +531,9 @@ class ClusterChecks {
   void check_disk(const MemberReport& member) {
     if (!member.inspection.missing_files().empty())
       add(Severity::critical, "missing-files",
-          fmt::format("{} runs, but its files are gone: {}.", member.name(),
+          fmt::format("{} is running, but its files were deleted or moved: {}.", member.name(),
                       absl::StrJoin(member.inspection.missing_files(), ", ")),
-          "It still uses them, but can't find them after a restart. Without other members, only a snapshot helps then.",
+          "The member still has the files open, but will lose its data when it restarts.",
           fmt::format("First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
                       "a time. {}",
                       command_(fmt::format("snapshot save {:x}.db", member.member.id()), member.endpoint),
@@ -523,13 +541,13 @@ class ClusterChecks {
     if (!member.inspection.sync_error().empty())
       add(Severity::critical, "disk-fails",
           fmt::format("{} can't write to its disk: {}.", member.name(), member.inspection.sync_error()),
-          "A member stops when it can't write its log.", "Run `df` and `dmesg` on its machine.");
+          "A member exits if it can't write its WAL.", "Run `df` and `dmesg` on its machine.");
     std::vector<uint64_t> syncs(member.inspection.sync_us().begin(), member.inspection.sync_us().end());
     std::sort(syncs.begin(), syncs.end());
     const double median = syncs.empty() ? 0 : static_cast<double>(syncs[(syncs.size() - 1) / 2]) / 1e6;
     if (median <= kSlowMeasuredSyncSeconds) return check_past_syncs(member);
     add_slow_disk(
-        fmt::format("A write to the disk of {} takes {:.0f} ms, measured just now.", member.name(), median * 1e3));
+        fmt::format("The median fsync on {} takes {:.0f} ms, measured just now.", member.name(), median * 1e3));
   }
 
   void check_past_syncs(const MemberReport& member) {
@@ -549,8 +567,8 @@ class ClusterChecks {
     for (const auto& [limit, count] : buckets)
       if (count < total * 0.99) exceeded = limit;
     if (exceeded * 2 <= kSlowSyncSeconds) return;  // each bucket ends at twice its start
-    add_slow_disk(
-        fmt::format("One in 100 writes to the disk of {} takes more than {:.0f} ms.", member.name(), exceeded * 1e3));
+    add_slow_disk(fmt::format("The 99th percentile of WAL fsync latency on {} exceeds {:.0f} ms.", member.name(),
+                              exceeded * 1e3));
   }
 
   void check_progress(const MemberReport& member) {
@@ -558,8 +576,9 @@ class ClusterChecks {
     for (const MemberReport& other : cluster_.members) newest = std::max(newest, other.status.raftindex());
     if (newest > member.status.raftappliedindex() + kEntriesBehind)
       add(Severity::warning, "member-behind",
-          fmt::format("{} is {} entries behind.", member.name(), newest - member.status.raftappliedindex()),
-          "Its clients see old data, or wait.", "Check its disk, CPU and network. A new member catches up by itself.");
+          fmt::format("{} is {} Raft entries behind.", member.name(), newest - member.status.raftappliedindex()),
+          "Its clients see slow requests, or stale serializable reads and watches.",
+          "Check its disk, CPU and network. A new member catches up automatically.");
     if (member.member.islearner())
       add(Severity::note, "learner", fmt::format("{} is a learner.", member.name()),
           "It receives all data, but doesn't vote.",
@@ -572,10 +591,9 @@ class ClusterChecks {
   void check_watchers(const MemberReport& member) {
     const double pending = metric(member, "etcd_debugging_mvcc_pending_events_total");
     if (member.lagging_watchers == 0 && pending <= kPendingEvents) return;
-    std::string problem =
-        member.lagging_watchers > 0
-            ? fmt::format("{} has watchers that stay behind: {:.0f}.", member.name(), member.lagging_watchers)
-            : fmt::format("{:.0f} events wait for the watchers of {}.", pending, member.name());
+    std::string problem = member.lagging_watchers > 0
+                              ? fmt::format("{} has slow watchers: {:.0f}.", member.name(), member.lagging_watchers)
+                              : fmt::format("{:.0f} events are queued for watchers on {}.", pending, member.name());
     const auto& clients = member.top.clients();
     const auto worst = std::max_element(clients.begin(), clients.end(), [](const auto& a, const auto& b) {
       return a.slow_watchers() < b.slow_watchers();
@@ -590,16 +608,16 @@ class ClusterChecks {
 
   void check_inspection(const MemberReport& member) {
     if (member.metrics.empty() && !member.view)
-      add(Severity::unknown, "not-examined", fmt::format("The metrics of {} weren't read.", member.name()),
+      add(Severity::unknown, "not-examined", fmt::format("The metrics of {} couldn't be read.", member.name()),
           "Its disk, database and watchers weren't checked.",
-          "Run the doctor with a client URL of that member that serves /metrics.");
+          "Run doctor with a client URL of that member that serves /metrics.");
     if (member.inspection_error.ok()) return;
     const bool refused = is_refusal(member.inspection_error), hangs = absl::IsDeadlineExceeded(member.inspection_error);
     add(refused || cluster_.is_from_member ? Severity::unknown : Severity::warning, "not-examined",
-        fmt::format("{} wasn't examined completely: {}.", member.name(), cause_of(member.inspection_error)),
+        fmt::format("{} couldn't be fully checked: {}.", member.name(), cause_of(member.inspection_error)),
         fmt::format("Its data, disk, clients and peer certificates weren't checked.{}",
-                    hangs ? " Its disk may hang." : ""),
-        refused ? "Run the doctor again with --user=root, or as a user with the role holdfast:monitor."
+                    hangs ? " Its disk may be stalled." : ""),
+        refused ? "Run doctor again with --user=root, or as a user with the holdfast:monitor role."
                 : fmt::format("Run {}.", command_("doctor --command-timeout=1m")));
   }
 
@@ -611,10 +629,11 @@ class ClusterChecks {
       const double rate = requests * 1e3 / member.top.window_ms();
       if (rate < flood_rate_ || requests <= all / 2 || client.name() == "(other)") continue;
       add(Severity::note, "client-floods",
-          fmt::format("Client {} sends {:.0f} requests a second to {}, {:.0f} % of all. One came from {}.",
-                      client.name(), rate, member.name(), requests / all * 100, client.example()),
-          "That is normal for kube-apiserver. Otherwise the usual causes are polling instead of a watch, and retries "
-          "without a pause.",
+          fmt::format(
+              "Client {} sends {:.0f} requests per second to {}, {:.0f}% of the total. A recent request came from {}.",
+              client.name(), rate, member.name(), requests / all * 100, client.example()),
+          "This is expected for kube-apiserver. Other clients may be polling instead of watching, or retrying without "
+          "backoff.",
           fmt::format("Run {} to see the keys. If this load is normal, raise --flood-rate.",
                       command_("top", member.endpoint)));
     }
@@ -623,15 +642,15 @@ class ClusterChecks {
   void check_resources(const MemberReport& member) {
     if (member.memory_limit > 0 && member.memory_bytes > member.memory_limit / 100 * kMemoryPercent)
       add(Severity::warning, "low-memory",
-          fmt::format("{} uses {} of its {} of memory.", member.name(), human_bytes(member.memory_bytes),
+          fmt::format("{} uses {} of its {} memory limit.", member.name(), human_bytes(member.memory_bytes),
                       human_bytes(member.memory_limit)),
-          "At the limit, the kernel kills it. The other members probably need as much.",
+          "At the limit, the OOM killer terminates the member. The other members are probably close to it too.",
           "Raise the container's memory limit or MemoryMax in the systemd unit, or add memory.");
     const double open = metric(member, "process_open_fds"), limit = metric(member, "process_max_fds");
     if (limit > 0 && open > limit * kDescriptorsInUse)
       add(Severity::warning, "few-descriptors",
           fmt::format("{} uses {:.0f} of {:.0f} file descriptors.", member.name(), open, limit),
-          "Without a free one, it accepts no connections.",
+          "At the limit, the member can't accept new connections.",
           "Look for a client that opens too many connections, or raise LimitNOFILE in the systemd unit.");
   }
 

@@ -56,4 +56,7 @@ bool is_refusal(const absl::Status& status);
 // before the removal, or 0 if there is none. `old` may have been removed already.
 std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor = {});
 
+// Returns what to do about a connection error, if TLS caused it.
+std::optional<std::string_view> advice_for_tls(const std::string& cause);
+
 }  // namespace holdfast::doctor

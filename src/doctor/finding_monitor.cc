@@ -23,7 +23,7 @@ Finding checks_missing(std::string problem, std::string member = {}) {
           "not-examined",
           std::move(problem),
           "Other findings may be missing or out of date.",
-          "If this lasts, check the member's disks and mounts, and read its server log.",
+          "If this persists, check the member's disks and mounts, and read its server log.",
           std::move(member)};
 }
 
@@ -47,7 +47,7 @@ void add_peer(ClusterReport& report, const cluster::MemberStatus& self, const me
     peer.error = status.status();
     report.members.front().dial_errors[record.id] = message(status.status());
   } else if (!status->is_running() || status->id != record.id || status->cluster != self.cluster) {
-    peer.error = absl::UnavailableError("it doesn't run as this member");
+    peer.error = absl::UnavailableError("the process at its peer URL isn't running as this member");
     peer.view = *status;
   } else {
     adopt_view(peer, *status);
@@ -105,7 +105,8 @@ void FindingMonitor::survey() {
   adopt_view(own, self);
   own.clock_ahead = 0;
   if (!own.findings) own.findings.emplace();
-  if (is_inspecting_) own.findings->push_back(checks_missing(fmt::format("The local checks of {} hang.", own.name())));
+  if (is_inspecting_)
+    own.findings->push_back(checks_missing(fmt::format("The local checks of {} are stalled.", own.name())));
   self.health.findings.clear();
   for (const Finding& finding : check_locally(own)) {
     Severity& worst = self.health.findings.try_emplace(finding.id, finding.severity).first->second;
@@ -158,7 +159,7 @@ void FindingMonitor::find_stalls(ClusterReport& report) {
     const Stall stall = last != before.end() && last->second.applied == applied ? last->second : Stall{applied, now};
     stalls_.emplace(each.id(), stall);
     if (now - stall.since >= kRoundInterval / 2)
-      each.stall = fmt::format("it stays at entry {} while writes wait", applied);
+      each.stall = fmt::format("it is stuck at Raft entry {} with writes pending", applied);
   }
 }
 
@@ -175,7 +176,7 @@ void FindingMonitor::note_restarts(const ClusterReport& report) {
       restart_loops_.push_back({Severity::warning, "peer-restarts",
                                 fmt::format("{} has recently seen {} restart at least {} times.",
                                             report.members.front().name(), each.name(), RestartHistory::kLoopRestarts),
-                                "While it is down, the cluster tolerates one failure less.",
+                                "While it is down, the cluster tolerates one fewer failure.",
                                 "Read the end of its previous server log. Look for the OOM killer (`dmesg`), and for "
                                 "failing liveness probes."});
   }
@@ -238,7 +239,7 @@ std::vector<Finding> FindingMonitor::check_locally(const MemberReport& inspected
 void FindingMonitor::export_to(env::Metrics& metrics) const {
   for (const Finding& each : findings())
     metrics
-        .gauge("holdfast_finding", "The number of current findings with this ID; see docs/monitoring.md.",
+        .gauge("holdfast_finding", "The number of current findings with this ID; see docs/runbooks.md.",
                {{"id", each.id}, {"severity", std::string(name_of(each.severity))}, {"member", each.member}})
         .add(1);
 }

@@ -16,13 +16,13 @@ namespace {
 using Reports = std::vector<const MemberReport*>;
 
 constexpr std::string_view kAdviceForTwoClusters =
-    "If an endpoint or a listed URL is wrong, correct it. Otherwise save a snapshot of each cluster, choose the one "
-    "whose data shall stay, and add the other machines to it with empty data directories.";
+    "If an endpoint or a listed URL is wrong, correct it. Otherwise save a snapshot of each cluster, choose the "
+    "cluster to keep, and add the other machines to it with empty data directories.";
 
 constexpr std::string_view kAdviceForStall =
     "Keep all data directories. A member that is catching up only needs time. Otherwise check that large packets pass "
-    "between the members (the MTU), check their disks and load, and read their logs. If a majority was started with "
-    "empty or older directories, follow docs/lost-majority.md.";
+    "between the members (the MTU), check their disks and load, and read their server logs. If a majority was started "
+    "with empty or older directories, follow docs/lost-majority.md.";
 
 std::string names_of(const Reports& members) {
   return absl::StrJoin(members, ", ", [](std::string* out, const MemberReport* m) { out->append(m->name()); });
@@ -43,55 +43,51 @@ std::string advice_to_proceed(const std::string& reason) {
        "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
        "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},
       {"Mount its volume",
-       "Check the machine's mounts (`findmnt`). Remove the member only if its volume is gone for good."},
+       "Check the machine's mounts (`findmnt`). Remove the member only if its volume is permanently lost."},
       {"is left alone",
        "Check the member's --data-dir and --wal-dir. If the cluster was recovered or restored since the member last "
-       "ran, stop the member, move its data away, and start it."},
+       "ran, stop the member, move its data aside, and start it."},
       {"--wal-dir", "Check the member's --wal-dir, and that its disk is mounted."},
       {"--leader-priority",
-       "If this lasts, check that the leader is in the member's list and can be reached, and that a running member has "
-       "--initial-cluster-state=auto and a --leader-priority above 0."},
-      {"--members-file", "Correct that file."},
+       "If this persists, check that the leader is in the member's list and can be reached, and that a running member "
+       "has --initial-cluster-state=auto and a --leader-priority above 0."},
+      {"--members-file", "Correct the members file."},
       {"token", "Give all members the same --initial-cluster-token."},
       {"another cluster", kAdviceForTwoClusters},
       {"x509", "Check the peer certificates of both machines."},
       {"tls:", "Check the peer certificates of both machines."},
       {"has moved from", "Start a majority of the members at their former peer URLs. Then move one at a time."},
       {"still stored for",
-       "Two members can't exchange their peer URLs at once. If this lasts, move one of them to a free URL first."},
-      {"member update", "If it has moved, store its new URL with `member update`. Otherwise correct the list."},
+       "Two members can't swap their peer URLs at once. If this persists, move one of them to a free URL first."},
+      {"member update", "If the member has moved, store its new URL with `member update`. Otherwise correct the list."},
       {"client port",
-       "Check that the list has peer URLs. If all others do run etcd, add this member with `member add` or `member "
+       "Check that the list has peer URLs. If all other members run etcd, add this member with `member add` or `member "
        "replace`, and start it once with --initial-cluster-state=existing."},
-      {"has the URL of", "Give each member of the list its own peer URL."},
+      {"has the URL of", "Give each listed member its own peer URL."},
       {"no other member has data",
-       "The data of all members is lost or damaged. Follow docs/lost-majority.md, or restore a backup "
+       "The data of all members is lost or corrupt. Follow docs/lost-majority.md, or restore a backup "
        "(docs/backup.md)."},
-      {"list", "Give all members the same list, with the right names and URLs."},
-      {"doesn't answer", "Start that member, and check its URL and the network."},
-      {"catching up", "Wait."}};
+      {"list", "Give all members the same member list, with the right names and URLs."},
+      {"doesn't respond", "Start that member, and check its URL and the network."},
+      {"doesn't answer", "Start that member, and check its URL and the network."},  // from Holdfast 0.1.0
+      {"catching up", "Wait for the member to catch up."}};
   for (const auto& [word, advice] : kAdvice)
     if (mentions(reason, {word})) return std::string(advice);
-  return "Keep all data directories. If members are down, start them. If all run, check that each has its own data "
-         "directory and peer URL, and read their logs.";
+  return "Keep all data directories. If members are down, start them. If all are running, check that each has its own "
+         "data directory and peer URL, and read their server logs.";
 }
 
 std::string advice_to_connect(const absl::Status& error) {
   if (is_refusal(error))
-    return "It has other users than the members that answer, so it may be another cluster. Run the doctor on it alone, "
-           "with --user=root.";
+    return "This member rejects credentials that the others accept, so it may belong to another cluster. Run doctor "
+           "against its endpoint alone, with --user=root.";
   const std::string cause = cause_of(error);
-  if (mentions(cause, {"remote error", "alert", "certificate required"}))
-    return "Give a valid client certificate that the member accepts, with --cert and --key.";
-  if (mentions(cause, {"x509", "certificate"}))
-    return "Give the CA that signed the member's certificate with --cacert, and use a name that the certificate has.";
-  if (mentions(cause, {"tls", "TLS", "preface"}))
-    return "Check whether the endpoint needs http:// or https://, and --cert.";
-  if (mentions(cause, {"for learner"})) return "A learner accepts no login. Give a voting member with --endpoints.";
-  if (mentions(cause, {"gRPC proxy"})) return "Give the client URLs of the members with --endpoints.";
+  if (const auto advice = advice_for_tls(cause)) return std::string(*advice);
+  if (mentions(cause, {"for learner"})) return "Learners don't accept logins. Set --endpoints to a voting member.";
+  if (mentions(cause, {"gRPC proxy"})) return "Set --endpoints to the members' own client URLs.";
   if (mentions(cause, {"answers there"})) return "Give each member its own --advertise-client-urls.";
-  return "Check the port, and http:// or https://. Give --endpoints that this machine can reach, or run the doctor on "
-         "a member's machine.";
+  return "Check the address, port and scheme (http:// or https://) in --endpoints, or run doctor on a member's "
+         "machine.";
 }
 
 bool tells(const MemberReport& m) { return m.is_own_view; }
@@ -189,41 +185,41 @@ class MemberChecks {
   void explain_failure() {
     if (is_refusal(cluster_.error))
       return add(Severity::critical, "not-permitted",
-                 fmt::format("The cluster refuses to answer: {}.", cause_of(cluster_.error)),
-                 "Authentication is on, and nothing was examined.",
-                 "Run the doctor again with --user=root, and check the password.");
+                 fmt::format("The cluster denied access: {}.", cause_of(cluster_.error)),
+                 "Authentication is enabled, so no checks could run.",
+                 "Run doctor again with --user=root, and check the password.");
     for (const MemberReport* each : having([](const MemberReport& m) { return !m.starting.empty(); }))
       add(Severity::critical, "member-waits",
           fmt::format("The member at {} is starting: {}.", each->endpoint, each->starting),
-          "It serves no clients yet, and nothing else was examined.", advice_to_proceed(each->starting));
+          "It isn't serving clients yet, and no other checks could run.", advice_to_proceed(each->starting));
     const Reports leaderless = having([](const MemberReport& m) { return m.metrics_show_leader() == false; });
     if (!leaderless.empty())
-      add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
-          "They reach no majority. Writes, linearizable reads and logins fail there, so nothing else was examined. "
-          "Other members may still serve: give their endpoints too.",
-          "Start the members that are down, and check the network on the port of their peer URLs. Only if their data "
-          "is gone for good, follow docs/lost-majority.md.");
+      add(Severity::critical, "no-leader", fmt::format("These members have no leader: {}.", names_of(leaderless)),
+          "They can't reach a quorum. Writes, linearizable reads and logins fail there, so no other checks could run. "
+          "Other members may still be available: add them to --endpoints.",
+          "Start the members that are down, and check connectivity on the peer port. Follow docs/lost-majority.md only "
+          "if their data is permanently lost.");
     for (const MemberReport* each : having([](const MemberReport& m) {
            return m.metrics_show_leader() == true && absl::IsDeadlineExceeded(m.error);
          }))
       add(Severity::critical, "member-stalled",
-          fmt::format("The member at {} knows a leader, but answers no call in time.", each->endpoint),
-          "Its clients wait. Nothing else was examined.", std::string(kAdviceForStall));
+          fmt::format("The member at {} has a leader, but requests time out.", each->endpoint),
+          "Its clients are blocked. No other checks could run.", std::string(kAdviceForStall));
     if (!findings_.empty()) {
       for (const MemberReport* each :
            having([](const MemberReport& m) { return !m.responds() && m.starting.empty() && m.metrics.empty(); }))
         add(Severity::warning, "endpoint-down",
-            fmt::format("The endpoint {} doesn't answer: {}.", each->endpoint, cause_of(each->error)),
-            "Its member may be down, or only out of this machine's reach.",
-            "Start it. If it runs: " + advice_to_connect(each->error));
+            fmt::format("The endpoint {} isn't responding: {}.", each->endpoint, cause_of(each->error)),
+            "Its member may be down, or just unreachable from this machine.",
+            "Start the member. If it is running: " + advice_to_connect(each->error));
       return;
     }
     std::vector<std::string> causes;
     causes.reserve(cluster_.members.size());
     for (const MemberReport& each : cluster_.members)
       causes.push_back(fmt::format("{} ({})", each.endpoint, cause_of(each.responds() ? cluster_.error : each.error)));
-    add(Severity::critical, "no-answer", fmt::format("No endpoint answers: {}.", absl::StrJoin(causes, ", ")),
-        "Nothing was examined. The members may be down, or only out of this machine's reach.",
+    add(Severity::critical, "no-answer", fmt::format("No endpoint is responding: {}.", absl::StrJoin(causes, ", ")),
+        "No checks could run. The members may be down, or just unreachable from this machine.",
         advice_to_connect(cluster_.error));
   }
 
@@ -243,33 +239,33 @@ class MemberChecks {
         add(Severity::critical, "separate-clusters",
             fmt::format("{} and {} are different processes with the ID of {}.", twins.front()->endpoint, each.endpoint,
                         twins.front()->name()),
-            "A data directory was copied, or both were started alone with the same flags. Acknowledged writes may be "
-            "lost.",
+            "A data directory was copied, or both were bootstrapped separately with the same flags. Acknowledged "
+            "writes may be lost.",
             "Save a snapshot of each. Then stop the copy, and add its machine with an empty data directory.");
       else if (each.responds())
-        add_other_cluster(fmt::format("{} isn't in the same cluster as {}: it answers as member {:x} of cluster {:x}.",
-                                      each.endpoint, names_of(having([](const MemberReport&) { return true; })),
-                                      header.member_id(), header.cluster_id()));
+        add_other_cluster(fmt::format(
+            "{} isn't in the same cluster as {}: it identifies itself as member {:x} of cluster {:x}.", each.endpoint,
+            names_of(having([](const MemberReport&) { return true; })), header.member_id(), header.cluster_id()));
       else if (!each.starting.empty())
         add(Severity::warning, "member-waits",
-            fmt::format("The member at {} is starting: {}.", each.endpoint, each.starting), "It serves no clients yet.",
-            advice_to_proceed(each.starting));
+            fmt::format("The member at {} is starting: {}.", each.endpoint, each.starting),
+            "It isn't serving clients yet.", advice_to_proceed(each.starting));
       else
         add(Severity::warning, "endpoint-down",
-            fmt::format("The endpoint {} doesn't answer: {}.", each.endpoint, cause_of(each.error)),
-            "No member advertises it. Clients that use it are slower.", advice_to_connect(each.error));
+            fmt::format("The endpoint {} isn't responding: {}.", each.endpoint, cause_of(each.error)),
+            "No member advertises this URL. Clients that try it may be delayed.", advice_to_connect(each.error));
     }
     for (const MemberReport* leader : having([](const MemberReport& m) { return tells(m) && view_of(m).leads(); }))
       for (const MemberReport* other : having([&](const MemberReport& m) { return leader_of(m) == m.member.id(); }))
         if (view_of(*leader).removed.contains(other->id()))
-          add_other_cluster(
-              fmt::format("{} and {} both lead, as after --force-new-cluster.", leader->name(), other->name()));
+          add_other_cluster(fmt::format("{} and {} are both leaders, which can happen after --force-new-cluster.",
+                                        leader->name(), other->name()));
   }
 
   std::string consequence(const MemberReport& member) const {
-    if (member.member.islearner()) return "It is a learner, and the quorum doesn't need it.";
-    if (voters_up_ < majority()) return "The quorum needs it.";
-    return voters_up_ == majority() ? "If one more member fails, the cluster stops."
+    if (member.member.islearner()) return "It is a learner, so quorum is not affected.";
+    if (voters_up_ < majority()) return "Too few voting members are available for a quorum.";
+    return voters_up_ == majority() ? "If one more member fails, the cluster loses quorum."
                                     : "The cluster tolerates fewer failures.";
   }
 
@@ -282,28 +278,31 @@ class MemberChecks {
     if (abstains(member) && view_of(member).has_other_history)
       return add(
           Severity::critical, "other-history",
-          fmt::format("{} has a different history from other members, and doesn't serve.", member.name()),
+          fmt::format("{} has a different history from other members, and has stopped serving.", member.name()),
           "Disks were rolled back or restored. Each side may have writes that the other lacks.",
           "Copy its data directory before you replace it. Its server log has the evidence; see docs/volumes.md.");
     if (abstains(member) && view_of(member).lacks_entries)
       return add(severity, "lost-entries",
-                 fmt::format("{} lacks entries that it has acknowledged, and doesn't vote.", member.name()),
+                 fmt::format("{} has lost Raft entries that it acknowledged, and has stopped voting.", member.name()),
                  "Its data directory was emptied, or replaced by an older copy. " + consequence(member),
-                 can_replace ? advice_to_replace(cluster_, member, command_)
-                             : "Start the other members. If a majority lacks entries, follow docs/lost-majority.md.");
+                 can_replace
+                     ? advice_to_replace(cluster_, member, command_)
+                     : "Start the other members. If a majority has lost entries, follow docs/lost-majority.md.");
     if (!member.stall.empty() && knows_leader(member))
       return add(member.member.islearner() ? Severity::warning : Severity::critical, "member-stalled",
-                 fmt::format("{} knows a leader, but {}.", member.name(), member.stall),
-                 "Its clients wait, or see old data. " + consequence(member), std::string(kAdviceForStall));
+                 fmt::format("{} has a leader, but {}.", member.name(), member.stall),
+                 "Its clients are blocked or see stale data. " + consequence(member), std::string(kAdviceForStall));
     if (runs(member) && !member.responds() && member.has_own_metrics())
       return add(severity, "member-unreachable",
-                 fmt::format("{}{} runs, but doesn't answer calls: {}.", member.name(), at, cause_of(member.error)),
-                 "Its data, disk and clients weren't checked. A member that is cut off or behind can't check a login.",
-                 "Check its network to the other members, including the MTU, and its disk, and read its log.");
+                 fmt::format("{}{} is running, but doesn't respond to requests: {}.", member.name(), at,
+                             cause_of(member.error)),
+                 "Its data, disk and clients weren't checked. A member that is partitioned or lagging can't "
+                 "authenticate clients.",
+                 "Check its connectivity to the other members (including the MTU), its disk and its server log.");
     if (runs(member) && !member.responds() && member.starting.empty())
       return add(Severity::warning, "member-unreachable",
                  fmt::format("This machine can't reach {}{}: {}.", member.name(), at, cause_of(member.error)),
-                 "It runs, and other members reach it. Its data, disk and clients weren't checked.",
+                 "It is running, and other members can reach it. Its data, disk and clients weren't checked.",
                  cluster_.is_from_member ? "Check its peer URL, its peer certificate and the firewall."
                                          : advice_to_connect(member.error));
     if (member.responds()) return;
@@ -313,11 +312,11 @@ class MemberChecks {
     if (has_successor && !having(is_in_same_cluster).empty())
       return add(
           severity, "member-waits",
-          fmt::format("{} is starting: it has a new ID, which the asked member doesn't list yet.", member.name()),
-          consequence(member), "Run the doctor again.");
+          fmt::format("{} is starting: it has a new ID, which the queried member doesn't list yet.", member.name()),
+          consequence(member), "Run doctor again.");
     if (has_successor)
-      return add_other_cluster(fmt::format("At the peer URL of {} runs member {:x} of cluster {:x}.", member.name(),
-                                           member.view->id.value, member.view->cluster.value));
+      return add_other_cluster(fmt::format("The peer URL of {} is served by member {:x} of cluster {:x}.",
+                                           member.name(), member.view->id.value, member.view->cluster.value));
     if (member.view || !member.starting.empty()) {
       const std::string& reason = member.starting.empty() ? view_of(member).waits_for : member.starting;
       const Reports failing = having([&](const MemberReport& m) { return m.dial_errors.contains(member.id()); });
@@ -325,33 +324,32 @@ class MemberChecks {
         return add(severity, "member-waits", fmt::format("{} is starting: {}.", member.name(), reason),
                    consequence(member), advice_to_proceed(reason));
       return add(severity, "member-waits",
-                 fmt::format("{} is starting: {}. {} can't call it: {}.", member.name(), reason,
+                 fmt::format("{} is starting: {}. {} can't connect to it: {}.", member.name(), reason,
                              failing.front()->name(), failing.front()->dial_errors.at(member.id())),
-                 consequence(member), "If that lasts, check its peer certificate, and the firewall on its peer port.");
+                 consequence(member),
+                 "If this persists, check its peer certificate, and the firewall on its peer port.");
     }
     if (member.member.name().empty())
       return add(
           severity, "member-down", fmt::format("Member {} was added, but never started.", member.name()),
           consequence(member),
-          fmt::format(
-              "Start it at {}{}.", absl::StrJoin(member.member.peerurls(), ","),
-              can_replace
-                  ? ". If that URL is wrong, or the member isn't wanted, run " +
-                        command_("member remove " + member.name())
-                  : ". Only a majority can remove it, so start the other members. If all of them together are no "
-                    "majority and that URL is wrong, follow docs/lost-majority.md"));
+          fmt::format("Start it at {}{}.", absl::StrJoin(member.member.peerurls(), ","),
+                      can_replace ? ". If that URL is wrong, or the member isn't wanted, run " +
+                                        command_("member remove " + member.name())
+                                  : ". Removing it requires a quorum, so start the other members. If they can't form a "
+                                    "quorum without it and that URL is wrong, follow docs/lost-majority.md"));
     std::string seen;
     for (const MemberReport* other : having([&](const MemberReport& m) { return reaches(m, member).has_value(); })) {
       const auto error = other->dial_errors.find(member.id());
       if (seen.empty() || error != other->dial_errors.end())
-        seen = fmt::format(" {} doesn't reach it either{}.", other->name(),
+        seen = fmt::format(" {} can't reach it either{}.", other->name(),
                            error == other->dial_errors.end() ? "" : ": " + error->second);
     }
     add(severity, "member-down",
-        fmt::format("Member {}{} doesn't answer: {}.{}", member.name(), at, cause_of(member.error), seen),
-        seen.empty() ? "Whether the other members reach it couldn't be checked." : consequence(member),
-        fmt::format("Start it, or repair its network.{}",
-                    seen.empty()  ? " If it runs: " + advice_to_connect(member.error)
+        fmt::format("Member {}{} isn't responding: {}.{}", member.name(), at, cause_of(member.error), seen),
+        seen.empty() ? "It is unknown whether the other members can reach it." : consequence(member),
+        fmt::format("Start the member, or restore its network connection.{}",
+                    seen.empty()  ? " If it is running: " + advice_to_connect(member.error)
                     : can_replace ? " Only if its data is lost: " + advice_to_replace(cluster_, member, command_)
                                   : ""));
   }
@@ -360,16 +358,17 @@ class MemberChecks {
     const Reports leaderless = having([](const MemberReport& m) { return leader_of(m) == 0 && !abstains(m); });
     if (!has_leader_ && voters_up_ < majority())
       add(Severity::critical, "no-majority",
-          fmt::format("Only {} of {} voting members are known to run, and none knows a leader.", voters_up_, voters_),
-          fmt::format("Writes and linearizable reads fail until {} reach each other. If the others do, behind a broken "
-                      "network, they go on without these.",
+          fmt::format("Only {} of {} voting members are known to be running, and there is no leader.", voters_up_,
+                      voters_),
+          fmt::format("Writes and linearizable reads fail until {} members can reach each other. In a network "
+                      "partition, the other side may still have a quorum.",
                       majority()),
-          "Start the members that are down, or repair the network; nothing is lost then. Only if their data is gone "
-          "for good, or they lack entries, follow docs/lost-majority.md.");
+          "Start the members that are down, or repair the network; this loses no data. Follow docs/lost-majority.md "
+          "only if their data is permanently lost or was rolled back.");
     else if (!leaderless.empty())
-      add(Severity::critical, "no-leader", fmt::format("These members know no leader: {}.", names_of(leaderless)),
+      add(Severity::critical, "no-leader", fmt::format("These members have no leader: {}.", names_of(leaderless)),
           "Writes and linearizable reads through them fail.",
-          "Check the network between the members, on the port of their peer URLs, and their disks.");
+          "Check connectivity between the members on the peer port, and check their disks.");
   }
 
   void check_links() {
@@ -381,8 +380,8 @@ class MemberChecks {
     const Reports unsure = having([&](const MemberReport& m) { return runs(m) && (m.is_etcd() || !m.connected); });
     if (unsure.size() > 1)
       add(Severity::unknown, "not-examined",
-          fmt::format("The links between {} weren't checked completely.", names_of(unsure)),
-          "Only a member of Holdfast reports a peer that has fallen silent.",
+          fmt::format("The links between {} couldn't be fully checked.", names_of(unsure)),
+          "Only Holdfast members report unresponsive peers.",
           "Request /version at each peer URL from each of these machines.");
   }
 
@@ -401,10 +400,10 @@ class MemberChecks {
     add(is_cut && !a.member.islearner() && !b.member.islearner() ? Severity::critical : Severity::warning,
         "broken-link",
         fmt::format("{} and {} {}.{}", a.name(), b.name(),
-                    is_cut ? "run, but don't reach each other" : "can connect only in one direction",
+                    is_cut ? "are running, but can't reach each other" : "can connect only in one direction",
                     absl::StrJoin(causes, "")),
-        is_cut ? "If one of them leads, the other is cut off, and the loss of another member may stop the cluster."
-               : "Snapshots and requests about leases may not get through.",
+        is_cut ? "If either is the leader, the other is cut off, and one more failure may cause quorum loss."
+               : "Snapshot transfers and forwarded lease requests may fail.",
         "Check firewalls, routes and peer certificates between these two machines.");
   }
 
@@ -414,7 +413,8 @@ class MemberChecks {
         return tells(m) && view_of(m).duplicates.contains(MemberId(member.member.id()));
       });
       if (!witnesses.empty())
-        add(Severity::critical, "duplicate-member", fmt::format("Two processes run as the member {}.", member.name()),
+        add(Severity::critical, "duplicate-member",
+            fmt::format("Two processes are running as member {}.", member.name()),
             "Its machine or data directory was cloned. The clone may take over if the original can't be reached.",
             fmt::format("Stop the clone. The server log of {} has its address.", witnesses.front()->name()));
     }
@@ -423,8 +423,8 @@ class MemberChecks {
   void check_directories() {
     for (const MemberReport* each : having([](const MemberReport& m) { return tells(m) && view_of(m).is_detached; }))
       add(Severity::critical, "directory-replaced",
-          fmt::format("The data directory of {} is no longer the one that it has opened.", each->name()),
-          "It was mounted over, unmounted or replaced. The member won't find its data at its next start.",
+          fmt::format("The data directory of {} was replaced while the member was running.", each->name()),
+          "It was mounted over, unmounted or moved. The member won't find its data at its next start.",
           fmt::format(
               "Run {}, then restore the mount or replace the member. Its server log says why it doesn't restart.",
               command_("snapshot save backup.db", each->endpoint)));
@@ -436,15 +436,17 @@ class MemberChecks {
       if (!status.is_running() || telling.empty()) continue;
       const cluster::MemberStatus& own = view_of(*telling.front());
       if (status.cluster != own.cluster)
-        add_other_cluster(fmt::format("{} is a wanted member, but runs in cluster {:x}.", name, status.cluster.value));
+        add_other_cluster(
+            fmt::format("{} is in the member list, but belongs to cluster {:x}.", name, status.cluster.value));
       else if (status.leads() && own.removed.contains(status.id))
-        add_other_cluster(fmt::format("{} was removed, but still leads, as after --force-new-cluster.", name));
+        add_other_cluster(fmt::format(
+            "{} was removed, but still acts as a leader, which can happen after --force-new-cluster.", name));
     }
     for (const MemberReport* each :
          having([](const MemberReport& m) { return tells(m) && !view_of(m).waits_for.empty(); }))
       add(Severity::warning, "members-differ",
-          fmt::format("{} can't follow its list of wanted members: {}.", each->name(), view_of(*each).waits_for),
-          "That is normal for a minute after a change. Meanwhile, the cluster keeps its present members.",
+          fmt::format("{} can't apply its configured member list: {}.", each->name(), view_of(*each).waits_for),
+          "This is expected for about a minute after a change. The current membership stays in effect.",
           advice_to_proceed(view_of(*each).waits_for));
   }
 
@@ -466,7 +468,7 @@ std::string AdviceCommand::operator()(std::string_view arguments, const std::str
 }
 
 std::string cause_of(const absl::Status& status) {
-  return absl::IsDeadlineExceeded(status) ? "no answer in time" : std::string(message(status));
+  return absl::IsDeadlineExceeded(status) ? "timed out" : std::string(message(status));
 }
 
 bool is_refusal(const absl::Status& status) {
@@ -490,7 +492,7 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
         "if there are none, follow docs/lost-majority.md.",
         member.name());
   const std::string first = fmt::format("Stop {}, and move its data directory aside.", member.name());
-  if (is_auto(report)) return first + " Then start it with --initial-cluster-state=auto: it joins again by itself.";
+  if (is_auto(report)) return first + " Then start it with --initial-cluster-state=auto: it rejoins automatically.";
   const auto other =
       std::ranges::find_if(report.members, [&](const MemberReport& each) { return &each != &member && each.serves(); });
   return fmt::format(
@@ -501,7 +503,7 @@ std::string advice_to_replace(const ClusterReport& report, const MemberReport& m
 }
 
 std::string removal_rejection_reason(const ClusterReport& report, MemberId old, MemberId successor) {
-  if (!report.error.ok()) return fmt::format("the members can't be examined: {}", cause_of(report.error));
+  if (!report.error.ok()) return fmt::format("the members can't be checked: {}", cause_of(report.error));
   Reports present, absent;
   for (const MemberReport& each : report.members)
     if (!each.member.islearner() && each.id() != old && each.id() != successor)
@@ -509,22 +511,33 @@ std::string removal_rejection_reason(const ClusterReport& report, MemberId old, 
   if (successor) {
     const auto learner = std::ranges::find(report.members, successor, &MemberReport::id);
     if (learner == report.members.end() || !runs(report, *learner))
-      return "the new member is down, or out of this machine's reach";
+      return "the new member is down or unreachable from this machine";
     if (!learner->stall.empty() || leader_of(*learner) == 0) return fmt::format("{} hasn't caught up", learner->name());
     for (const MemberReport* voter : present)
       if (reaches(*learner, *voter) == false || reaches(*voter, *learner) == false ||
           (learner->dial_errors.contains(voter->id()) && voter->dial_errors.contains(successor)))
-        return fmt::format("{} and {} don't reach each other", learner->name(), voter->name());
+        return fmt::format("{} and {} can't reach each other", learner->name(), voter->name());
     present.push_back(&*learner);
   }
   if (present.size() > absent.size()) return "";
   if (absent.empty()) return "no other voter would remain";
-  return fmt::format("the quorum needs members that are down, stalled or out of this machine's reach: {}",
+  return fmt::format("the quorum needs members that are down, stalled or unreachable from this machine: {}",
                      names_of(absent));
 }
 
 std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceCommand& command) {
   return MemberChecks(report, command).run();
+}
+
+std::optional<std::string_view> advice_for_tls(const std::string& cause) {
+  if (mentions(cause, {"remote error", "alert", "certificate required"}))
+    return "The server requires a client certificate that it trusts. Pass one with --cert and --key.";
+  if (mentions(cause, {"x509", "certificate"}))
+    return "Pass the CA that signed the server certificate with --cacert, and connect to a name or address listed in "
+           "the certificate.";
+  if (mentions(cause, {"tls", "TLS", "preface"}))
+    return "Check the endpoint's scheme (http:// or https://), and whether it requires --cert.";
+  return std::nullopt;
 }
 
 }  // namespace holdfast::doctor

@@ -61,7 +61,7 @@ void ClusterHistory::note_members(const cluster::MemberStatus& self) {
     if (member.id == self.id || self.connected.contains(member.id)) {
       series.down_since.reset();
       series.was_connected = true;
-      if (std::exchange(series.was_reported_down, false)) note(false, series.name + " is connected again.");
+      if (std::exchange(series.was_reported_down, false)) note(false, series.name + " reconnected.");
     } else {
       const env::Instant since = series.down_since.emplace(series.down_since.value_or(now));
       if (now - since >= (series.was_connected ? env::Duration() : kSampleInterval) && member.is_started() &&
@@ -79,7 +79,7 @@ void ClusterHistory::note_leader_and_alarms(const cluster::MemberStatus& self) {
   if (leader_ && !self.leader) note(true, "There is no leader.");
   if (const auto leader = series_.find(self.leader);
       leader != series_.end() && (self.leader != leader_ || self.term != term_))
-    note(false, fmt::format("{} leads in term {}.", leader->second.name, self.term.value));
+    note(false, fmt::format("{} became the leader in term {}.", leader->second.name, self.term.value));
   leader_ = self.leader;
   term_ = self.term;
   const std::vector<apply::Alarm> alarms = parts_.member.alarms();
@@ -87,7 +87,7 @@ void ClusterHistory::note_leader_and_alarms(const cluster::MemberStatus& self) {
                                                {apply::AlarmType::corrupt, "CORRUPT", &is_corrupt_}}) {
     const bool is_raised = std::ranges::count(alarms, type, &apply::Alarm::type) != 0;
     if (std::exchange(*was_raised, is_raised) != is_raised)
-      note(is_raised, fmt::format("The alarm {} was {}.", name, is_raised ? "raised" : "cleared"));
+      note(is_raised, fmt::format("The {} alarm was {}.", name, is_raised ? "raised" : "cleared"));
   }
 }
 
@@ -136,7 +136,7 @@ void ClusterHistory::add_sample(MemberId id, const cluster::MemberStatus* status
   sample.entries_behind = committed.value - std::min(committed, status->applied).value;
   if (std::exchange(series.has_slow_disk, status->has_slow_disk) != status->has_slow_disk)
     note(status->has_slow_disk,
-         fmt::format("The disk of {} {}.", series.name, status->has_slow_disk ? "stalls" : "works again"));
+         fmt::format("The disk of {} {}.", series.name, status->has_slow_disk ? "stalled" : "recovered"));
 }
 
 void ClusterHistory::describe(holdfastpb::HistoryResponse& response) const {

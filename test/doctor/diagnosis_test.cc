@@ -152,13 +152,13 @@ TEST(Diagnosis, ASuccessorNeedsAQuorumWithThoseThatRemain) {
   const auto objection = [&] { return removal_rejection_reason(cluster, MemberId(1), MemberId(3)); };
   EXPECT_EQ(objection(), "");
   cluster.members[2].connected = {MemberId(1)};
-  EXPECT_EQ(objection(), "m3 and m2 don't reach each other");
+  EXPECT_EQ(objection(), "m3 and m2 can't reach each other");
   stop(cluster, 1);
-  EXPECT_EQ(objection(), "the quorum needs members that are down, stalled or out of this machine's reach: m2");
+  EXPECT_EQ(objection(), "the quorum needs members that are down, stalled or unreachable from this machine: m2");
   cluster.members[2].stall = "it stays at entry 1 of 2";
   EXPECT_EQ(objection(), "m3 hasn't caught up");
   stop(cluster, 2);
-  EXPECT_EQ(objection(), "the new member is down, or out of this machine's reach");
+  EXPECT_EQ(objection(), "the new member is down or unreachable from this machine");
 }
 
 TEST(Diagnosis, DatabaseSize) {

@@ -93,20 +93,20 @@ class Auto(AutoCase):
     def test_a_waiting_member_sends_clients_away_from_a_port_for_grpc_alone(self):
         first = self.auto_cluster(3).members[0]
         first.start(f"--listen-client-http-urls=unix://{first.data_dir}.socket")
-        self.expect_waiting(first, "m2 doesn't answer")
+        self.expect_waiting(first, "m2 doesn't respond")
 
     def test_empty_members_wait_for_the_one_with_data(self):
         cluster = self.auto_cluster(3)
         first, second, third = cluster.members
         first.start()
-        self.expect_waiting(first, "m2 doesn't answer, and may have data")
+        self.expect_waiting(first, "m2 doesn't respond, and may have data")
         second.start(), third.start()
         put(third.wait_ready(), "key", "value")
         third.stop()
         for member in (first, second):
             wipe(member)
             member.start()
-        self.expect_waiting(first, "m3 doesn't answer, and may have data")
+        self.expect_waiting(first, "m3 doesn't respond, and may have data")
         third.start()
         self.expect_waiting(second, "m3 has data, but its cluster has no leader")
         self.assertIn("m3 has data", ctl(second, "doctor", "--command-timeout=1s").stdout)
@@ -159,10 +159,10 @@ class Auto(AutoCase):
         mixed = subprocess.run([harness.UTL, "recover", owner.data_dir, f"--old-wal-dirs={mistaken.data_dir}/member/wal",
                                 "--data-dir", owner.data_dir + ".new", "--yes"], capture_output=True, text=True)
         self.assertNotEqual(mixed.returncode, 0)
-        self.assertIn("the database is that of another one", mixed.stdout + mixed.stderr)
+        self.assertIn("the database belongs to another cluster", mixed.stdout + mixed.stderr)
         mixed = subprocess.run([harness.UTL, "migrate", "--data-dir", owner.data_dir, "--target-version=3.7",
                                 f"--wal-dir={mistaken.data_dir}/member/wal"], capture_output=True, text=True)
-        self.assertIn("the database is that of another one", mixed.stderr)
+        self.assertIn("the database belongs to another cluster", mixed.stderr)
         self.assertEqual(owner.start().wait_ready().get("key"), "value")
         self.assertEqual(voters_of(mistaken.start().wait_ready()), before)
 
@@ -181,7 +181,7 @@ class Auto(AutoCase):
         time.sleep(5)
         third.start().wait_ready(TIMEOUT)
         self.assertEqual((voters_of(third), third.get("key")), (before, "value"))
-        self.assertIn("both lead", ctl(second, "doctor").stdout)
+        self.assertIn("both leaders", ctl(second, "doctor").stdout)
         wipe(forced)
         self.wait_for_new_id(forced.start(), second, before)
         harness_wait(lambda: not os.path.exists(second.data_dir + "/member/wrongly-removed"), TIMEOUT, second.log)
@@ -222,7 +222,7 @@ class Auto(AutoCase):
         self.use_file(cluster, members[:1])
         for member in members:
             member.start()
-        self.expect_waiting(members[4], "m5 isn't in its own list")
+        self.expect_waiting(members[4], "m5 isn't in its own desired member list")
         members[0].wait_ready()
         with self.load(members[2:] + members[:2]):
             for wanted in (members[:3], members, members[:3], members[2:]):  # the last step removes the leader
@@ -253,7 +253,7 @@ class Auto(AutoCase):
         self.use_file(cluster, cluster.members)
         first = cluster.start().members[0]
         before = voters_of(first)
-        for text, problem in ("", "names no member"), (f"m1={first.peer_url} typo=http://127.0.0.1:1", "typo doesn't answer"):
+        for text, problem in ("", "names no member"), (f"m1={first.peer_url} typo=http://127.0.0.1:1", "typo doesn't respond"):
             pathlib.Path(cluster.folder, "members").write_text(text)
             self.eventually(lambda: ctl(first, "doctor").stdout, lambda report: problem in report)
             self.assertEqual(voters_of(first), before)

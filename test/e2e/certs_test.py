@@ -93,18 +93,18 @@ class Certs(unittest.TestCase):
         root = Authority()
         self.addCleanup(root.folder.cleanup)
         below, _ = root.issue("intermediate")
-        for flags, expected in (([], "note .*protected: nothing; open: client port .no TLS, on this machine only"),
-                                (["--listen-peer-urls=http://0.0.0.0:0"], r"warning .*open: .*peer port \(no TLS\)"),
-                                (["--listen-peer-urls=http://[::]:0"], r"warning .*open: .*peer port \(no TLS\)"),
-                                (["--listen-peer-urls=http://[::1]:0"], "note .*peer port .no TLS, on this machine only"),
+        for flags, expected in (([], "note .*Client TLS: off .local connections only"),
+                                (["--listen-peer-urls=http://0.0.0.0:0"], "warning .*Peer TLS: off;"),
+                                (["--listen-peer-urls=http://[::]:0"], "warning .*Peer TLS: off;"),
+                                (["--listen-peer-urls=http://[::1]:0"], "note .*Peer TLS: off .local connections only"),
                                 ([*peer, *client, f"--peer-trusted-ca-file={own}/ca.crt", f"--trusted-ca-file={own}/ca.crt"],
-                                 "warning .*open: .*trusts the clients' CA"),
+                                 "warning .*trusts the client CA"),
                                 ([*peer, *client, f"--peer-trusted-ca-file={root.certificate}", f"--trusted-ca-file={below}",
                                   "--listen-peer-urls=https://0.0.0.0:0,http://127.0.0.1:1"],
-                                 "warning .*open: .*trusts the clients' CA"),
+                                 "warning .*trusts the client CA"),
                                 ([*peer, "--peer-cert-allowed-cn=m1"], "warning .*allowed names and revocations have no effect"),
-                                ([*peer, "--peer-client-cert-auth"], "warning .*any certificate of the system's CAs"),
-                                ([*peer, f"--peer-trusted-ca-file={own}/peer-ca.crt"], r"note .*protected: peer port \(mutual TLS\);")):
+                                ([*peer, "--peer-client-cert-auth"], "warning .*any certificate from the system CAs"),
+                                ([*peer, f"--peer-trusted-ca-file={own}/peer-ca.crt"], "note .*Peer TLS: mutual;")):
             self.assertRegex(run("holdfast", "check", f"--data-dir={self.folder}/data", *flags)[1], expected)
 
     def test_all_files_of_a_member_are_private(self):
@@ -126,7 +126,7 @@ class Certs(unittest.TestCase):
         server = harness.Server(harness.HOLDFAST, "--bcrypt-cost=4")
         self.addCleanup(server.close)
         server.start()
-        harness_wait(lambda: "keys (auth is off" in server.log(), 20, server.log)
+        harness_wait(lambda: "Authentication: off" in server.log(), 20, server.log)
         self.assertIn("must not be empty", run("holdfastctl", "--endpoints", server.url, "user", "add", "root:")[1])
         for command in (["user", "add", "root:pw"], ["user", "add", "ann:"], ["user", "grant-role", "root", "root"],
                         ["user", "grant-role", "ann", "root"], ["auth", "enable"]):

@@ -66,7 +66,7 @@ class InBrowser(BrowserCase):
         self.watch(member, "/app/jobs/1")
         self.eventually(lambda: post(member, "kv/put", key=encoded("/app/jobs/1")), lambda answer: "header" in answer)
         self.open(member, "overview", "Healthy", "3 of 3", "Keys 1 ", "/app/jobs/", f"{other.name} Up", other.hex_id())
-        self.eventually(self.text, lambda text: re.search(r"Disk sync, mean( m\d [\d.]+ \S?s){3} .* leads in term", text) or member.put("/app/jobs/1", "v"))
+        self.eventually(self.text, lambda text: re.search(r"Mean fsync latency( m\d [\d.]+ \S?s){3} .* became the leader in term", text) or member.put("/app/jobs/1", "v"))
         self.value("document.querySelector('.plot').focus()")
         self.press(Keys.LEFT)
         self.see(" s ago")
@@ -82,8 +82,8 @@ class InBrowser(BrowserCase):
                         lambda answer: "alarms" in answer)
         for victim in set(cluster.members) - {member}:
             victim.kill()
-        self.open(member, "overview", "Critical", "has other data than the others", f"{other.name} is disconnected", "no-majority",
-                  "1 of 3", f"{other.name} No answer down since", "CORRUPT was raised")
+        self.open(member, "overview", "Critical", "has diverged", f"{other.name} is disconnected", "no-majority",
+                  "1 of 3", f"{other.name} Unreachable down since", "CORRUPT alarm was raised")
         self.check_layout("alarms")
         member.kill()
         self.see("What you see may be out of date")
@@ -113,7 +113,10 @@ class InBrowser(BrowserCase):
         self.assertNotEqual(ctl(member, "put", "/app/a/large", "v" * 2000).returncode, 0)
         self.open(member, "overview", "Critical", '"/app/a/" uses', "prefix-full")
         self.check_layout("findings")
-        self.open(member, "space", "Quotas", "/app/*/", "0.5", "Refuses writes")
+        self.click("Runbook: prefix-full")
+        self.assertNotRegex(self.see("Impact", "Diagnose", "holdfastctl quota list", "Verify"), r"[`*]|\]\(")
+        self.check_layout("runbook")
+        self.open(member, "space", "Quotas", "/app/*/", "0.5", "Rejecting writes")
         self.check_layout("quotas")
 
     def test_space_and_values(self):
@@ -142,7 +145,7 @@ class InBrowser(BrowserCase):
 
     def test_its_doctor_has_no_note_about_the_data_that_it_skips(self):
         member = self.new_cluster(3).start().members[0]
-        self.open(self.local_console(f"--endpoints={member.url}"), "overview", "Only holdfastctl doctor also compares")
+        self.open(self.local_console(f"--endpoints={member.url}"), "overview", "To compare the members' data")
         self.assertNotIn("weren't compared", self.text())
 
     def test_holdfastctl_serves_it_with_a_certificate(self):
@@ -224,8 +227,8 @@ class InBrowser(BrowserCase):
         self.see("authentication failed")
         self.check_layout("login")
         self.press("w", Keys.ENTER)
-        self.assertNotIn("private", self.see("Healthy", "Only users with the role root"))
-        for page, text in ("watch", "Permission denied"), ("access", "alice app"), ("keys", "You may read only"):
+        self.assertNotIn("private", self.see("Healthy", "Only users with the root"))
+        for page, text in ("watch", "Permission denied"), ("access", "alice app"), ("keys", "You can read only"):
             self.assertNotIn("private", self.open(member, page, text))
         self.click("/alice/…")
         self.see("note")

@@ -90,7 +90,7 @@ class RandomFaults(MonitorCase):
         self.assertTrue(any("Start the new member" in line for line in process.stdout))
         cluster.members.append(new)
         new.start(state="existing")
-        self.assertTrue(any("m3 and m2 don't reach each other" in line for line in process.stdout))
+        self.assertTrue(any("m3 and m2 can't reach each other" in line for line in process.stdout))
         router.heal()
         self.assertIn("removed from cluster", process.communicate()[0])
         new.put("key", "v")

@@ -27,7 +27,7 @@ class DoctorTest(unittest.TestCase):
         cluster = self.cluster()
         cluster.members[0].put("key", "value")
         # The disk of a busy machine may be slow for a while.
-        healthy = "Checked 3 members and found no problem.\nSecurity of "
+        healthy = "Checked 3 members and found no problems.\n\nSecurity (m1, m2, m3)\n  Client TLS      off"
         harness_wait(lambda: self.run_program(cluster, "doctor").stdout.startswith(healthy),
                      120, lambda: self.run_program(cluster, "doctor"))
 
@@ -39,9 +39,10 @@ class DoctorTest(unittest.TestCase):
         self.assertEqual(result.returncode, 1)
         findings = json.loads(result.stdout)["findings"]
         self.assertEqual([f["id"] for f in findings if f["severity"] == "critical"], ["member-down"])
+        self.assertEqual(findings[0]["runbook"], "runbooks.md#member-down")
         with tarfile.open(bundle) as archive:
             names = archive.getnames()
-            self.assertIn("report.txt", names)
+            self.assertIn(b"Runbook: holdfastctl doctor --explain=member-down", archive.extractfile("report.txt").read())
             metrics = [archive.extractfile(name).read() for name in names if name.endswith("/metrics.txt")]
         self.assertEqual(sum(b"etcd_server_has_leader 1" in page for page in metrics), 2)
 
@@ -71,7 +72,7 @@ class DoctorTest(unittest.TestCase):
         new.start(state="existing")
         harness_wait(lambda: all(each.get("name") for each in old.json("member", "list")["members"]), 60, new.log)
         new.kill()  # its promotion would stop the cluster
-        harness_wait(lambda: "doesn't answer" in self.run_program(cluster, *command[:-1]).stderr, 60, old.log)
+        harness_wait(lambda: "doesn't respond" in self.run_program(cluster, *command[:-1]).stderr, 60, old.log)
         new.start(state="existing")
         harness_wait(lambda: "not confirmed" in self.run_program(cluster, *command[:-1]).stderr, 60, new.log)
         last = subprocess.run([PROGRAM, f"--endpoints={old.url}", *command], capture_output=True, text=True, timeout=120)

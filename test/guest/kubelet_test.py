@@ -210,7 +210,7 @@ class Chart(NodeCase):
                                   "defrag --cluster": "(?s)(Finished defragmenting.*){3}",
                                   "scrub": "no corruption found",
                                   "du": r"\(total\)",
-                                  "doctor --bundle=/tmp/bundle.tar.gz": r"Security of (holdfast-\d\W+){3}.*backup \(encrypted\)"}.items():
+                                  "doctor --bundle=/tmp/bundle.tar.gz": r"(?s)Security \((holdfast-\d\W+){3}.*Backup +encrypted"}.items():
             self.assertRegex(self.ctl_in_pod(*command.split()), expected)
         self.assertEqual(self.query("get", "/mistake").get("count"), 1)
         NODE.guest.run("tar -tf /var/lib/kubelet/pods/*/volumes/*empty-dir/*/bundle.tar.gz")
@@ -303,8 +303,8 @@ class FromBitnami(NodeCase):
     def test_upgrade_in_place(self):
         """The old pods run etcd with the names, labels and paths of Bitnami's chart, but without its scripts."""
         harness.require(harness.ETCD_37, harness.NO_ETCD)
-        NODE.add_image("bitnami/etcd", "3.7.4", {"/bin/etcd": pathlib.Path(harness.ETCD_37).read_bytes()}, ["etcd"])
-        self.helm("install", "db", guest.ROOT / "test/e2e/charts/etcd", "--set=image=docker.io/library/bitnami/etcd:3.7.4",
+        NODE.add_image("bitnami/etcd", "3.7.5", {"/bin/etcd": pathlib.Path(harness.ETCD_37).read_bytes()}, ["etcd"])
+        self.helm("install", "db", guest.ROOT / "test/e2e/charts/etcd", "--set=image=docker.io/library/bitnami/etcd:3.7.5",
                   f"--set-json=env={json.dumps(SLOW_CPU)}")
         upgrade = "upgrade", "db", CHART, "--reset-values", extra_environment()
         with self.writing(), self.replacing_pods(3):

@@ -21,7 +21,7 @@ import {
   table,
 } from './ui.js';
 
-const ONLY_ROOT = 'Only users with the role root or holdfast:monitor see prefixes and clients.';
+const ONLY_ROOT = 'Only users with the root or holdfast:monitor role can see prefixes and clients.';
 const doctor = new Doctor();
 
 const nameOf = member => member.name ?? hexId(member.id);
@@ -54,7 +54,7 @@ function tiles(status, overview, values) {
     tile(
       'Members',
       `${members.filter(isUp).length} of ${members.length}`,
-      spare < 0 ? 'no majority' : `tolerates ${plural(spare, 'failure')}`,
+      spare < 0 ? 'no quorum' : `tolerates ${plural(spare, 'failure')}`,
     ),
     tile('Leader', leader ? nameOf(leader) : 'none', `term ${count(status.raftTerm)}`),
     tile('Keys', count(values.etcd_debugging_mvcc_keys_total), `revision ${count(status.header.revision)}`),
@@ -62,7 +62,7 @@ function tiles(status, overview, values) {
     tile(
       'Watchers',
       count(values.etcd_debugging_mvcc_watcher_total),
-      `here, ${count(values.etcd_debugging_mvcc_slow_watcher_total)} behind`,
+      `${count(values.etcd_debugging_mvcc_slow_watcher_total)} slow (this member)`,
     ),
     tile('Leases', count(overview.leases), 'in the cluster'),
     backupAge !== undefined &&
@@ -70,15 +70,15 @@ function tiles(status, overview, values) {
         'Backup',
         values.holdfast_backup_restorable ? `${duration(Math.round(backupAge))} old` : 'none yet',
         backupAge > 10 * values.holdfast_backup_interval_seconds
-          ? badge('warning', 'Behind: run holdfastctl doctor')
-          : 'newest restorable moment',
+          ? badge('warning', 'Behind schedule')
+          : 'latest restore point',
       ),
   );
 }
 
 function memberTable(status, members) {
   const role = m => (m.id === status.leader ? 'Leader' : m.is_learner ? 'Learner' : 'Follower');
-  const states = {ANSWERS: ['good', 'Up'], SILENT: ['bad', 'No answer']};
+  const states = {ANSWERS: ['good', 'Up'], SILENT: ['bad', 'Unreachable']};
   const version = m => (m.is_holdfast ? `Holdfast, API ${m.version}` : m.version ? `etcd ${m.version}` : '–');
   return table(
     'Members',
@@ -122,7 +122,7 @@ function trafficTable(top, by, {order = 'requests', limit, onSort}) {
       : [
           column('Grants/s', 'lease_grants', perSecond(rate)),
           column('Renewals/s', 'lease_renewals', perSecond(rate)),
-          {title: 'For example', cell: row => h('code', row.example)},
+          {title: 'Recent connection', cell: row => h('code', row.example)},
         ];
   return table(
     by,
@@ -139,11 +139,11 @@ function trafficTable(top, by, {order = 'requests', limit, onSort}) {
       column('Median', 'p50_us', latency, 'wide-only'),
       column('p99', 'p99_us', latency),
       column('Watchers', 'watchers', count, 'wide-only'),
-      column('Behind', 'slow_watchers', count, 'wide-only'),
+      column('Slow', 'slow_watchers', count, 'wide-only'),
       ...ownColumns,
     ],
     rows,
-    'No requests in the last seconds.',
+    'No recent requests.',
   );
 }
 
@@ -165,10 +165,10 @@ export function overviewPage(view) {
   const plotCards = h(
     'div.stack',
     {hidden: true},
-    localSession ? doctor.element : h('p.muted', 'To add the checks that need an outside view, run ', h('code', 'holdfastctl console'), '.'),
-    h('h2', 'All members, in the last hour'),
+    localSession ? doctor.element : h('p.muted', 'For additional client-side checks, run ', h('code', 'holdfastctl console'), '.'),
+    h('h2', 'All members: last hour'),
     lastHour.element,
-    h('h2', 'This member, in the last five minutes'),
+    h('h2', 'This member: last five minutes'),
     h(
       'div.pair',
       plots.map(plot => plot.element),
@@ -190,7 +190,7 @@ export function overviewPage(view) {
     const {members, history = [], metrics, findings = []} = overview;
     const values = Object.fromEntries([...metrics.matchAll(/^(\w+) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]));
     const self = members.find(member => member.id === status.header.member_id) ?? {id: status.header.member_id};
-    const text = `Cluster ${hexId(status.header.cluster_id)}, as the member ${nameOf(self)} sees it.`;
+    const text = `Cluster ${hexId(status.header.cluster_id)}, as seen by ${nameOf(self)}.`;
     fill(
       head,
       heading('Overview', text, healthBadge(findings, status, members)),

@@ -124,14 +124,14 @@ async function keyList(view, select) {
     next = page.next;
     return next !== null;
   });
-  return list.hasChildNodes() ? [list, more] : empty('There are no such keys.');
+  return list.hasChildNodes() ? [list, more] : empty('No matching keys.');
 }
 
 async function readableKeys() {
   const {roles = []} = await call('auth/user/get', {name: userName()});
   const answers = await Promise.all(roles.map(role => call('auth/role/get', {role})));
   const readable = answers.flatMap(({perm = []}) => perm).filter(({permType}) => permType !== 'WRITE');
-  const text = readable.length > 0 ? 'You may read only these keys:' : 'You may read no keys.';
+  const text = readable.length > 0 ? 'You can read only these keys:' : 'You have no read permissions.';
   return [h('p.muted', text), readable.map(permittedRange)];
 }
 
@@ -175,7 +175,7 @@ export async function keysPage(view) {
   };
   fill(
     view.content,
-    heading('Keys', 'Values and their history, as this member has them.'),
+    heading('Keys', 'Browse the values and history stored on this member.'),
     form(
       'form.row',
       values => go(address('keys', {prefix: unescapeKey(values.prefix)})),
@@ -240,7 +240,7 @@ export async function watchPage(view) {
   let [received, drawn, paused] = [0, -1, false];
   const togglePause = event => {
     paused = !paused;
-    event.target.textContent = paused ? 'Continue' : 'Pause';
+    event.target.textContent = paused ? 'Resume' : 'Pause';
   };
   const submit = values =>
     go(address('watch', {[key ? 'key' : 'prefix']: unescapeKey(values.keys), revision: values.revision}));
@@ -281,11 +281,11 @@ export async function leasesPage(view) {
   const {id} = view.parameters;
   fill(
     view.content,
-    heading('Leases', 'When a lease runs out, its keys are deleted.'),
+    heading('Leases', 'When a lease expires, its keys are deleted.'),
     form(
       'form.row',
       values => go(address('leases', values)),
-      field('ID in hexadecimal', {name: 'id', value: id, pattern: '-?[0-9a-fA-F]{1,16}', placeholder: 'All leases'}),
+      field('Lease ID (hexadecimal)', {name: 'id', value: id, pattern: '-?[0-9a-fA-F]{1,16}', placeholder: 'All leases'}),
       h('button.primary', 'Refresh'),
     ),
   );
@@ -302,7 +302,7 @@ export async function leasesPage(view) {
     ),
   ];
   const remaining = ({TTL = 0, grantedTTL}) =>
-    grantedTTL ? [`${duration(TTL)} of ${duration(grantedTTL)}`, bar(TTL / grantedTTL)] : badge('plain', 'ended');
+    grantedTTL ? [`${duration(TTL)} of ${duration(grantedTTL)}`, bar(TTL / grantedTTL)] : badge('plain', 'expired or revoked');
   const columns = [
     {title: 'ID', cell: lease => leaseLink(lease.ID ?? 0)},
     {title: 'Remaining', cell: remaining},
@@ -356,9 +356,9 @@ export async function accessPage(view) {
   ]);
   const head =
     status && !status.enabled
-      ? ['Whoever can connect may read and change everything.', badge('warning', 'Authentication is off')]
+      ? ['Any client that can connect can read and write every key.', badge('warning', 'Authentication is off')]
       : [
-          allUsers ? 'Users, their roles, and what the roles permit.' : 'Only the role root sees other users.',
+          allUsers ? 'Users, roles and permissions.' : 'Listing other users requires the root role.',
           badge('good', 'Authentication is on'),
         ];
   fill(view.content, heading('Access', ...head), h('div.split', card('Users', userTable), card('Roles', roleTable)));

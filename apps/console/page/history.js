@@ -1,5 +1,6 @@
 // The parts of the overview that cover all members: plots of the last hour, events, and the doctor's findings.
 import {call} from './api.js';
+import {runbookLink} from './runbook.js';
 import {badge, card, count, duration, empty, fill, h, latency, notice, Plot, rate, table, timeAgo} from './ui.js';
 
 const TONES = ['accent', 'second', 'warning', 'good', 'bad', 'plain'];
@@ -8,10 +9,10 @@ const DOCTOR_INTERVAL_MS = 60000;
 // A value of undefined is a gap.
 const ifKnown = value => value && Number(value);
 const PLOTS = [
-  ['Disk sync, mean', latency, sample => ifKnown(sample.sync_us)],
-  ['Round trip from this member', latency, sample => ifKnown(sample.round_trip_us)],
+  ['Mean fsync latency', latency, sample => ifKnown(sample.sync_us)],
+  ['Round-trip time from this member', latency, sample => ifKnown(sample.round_trip_us)],
   ['Requests per second', rate, sample => sample.has_load && (sample.requests_per_minute ?? 0) / 60],
-  ['Latency, worst 99th percentile', latency, sample => ifKnown(sample.p99_us)],
+  ['Peak p99 request latency', latency, sample => ifKnown(sample.p99_us)],
   ['Entries behind', count, sample => sample.has_load && Number(sample.entries_behind ?? 0)],
 ];
 const EVENT_COLUMNS = [
@@ -40,21 +41,21 @@ export class LastHour {
       const lines = members.map(({id, name}, n) => ({name, tone: TONES[n % TONES.length], value: at => value(at[id] ?? {})}));
       this.#plots[i].show(samples, lines);
     });
-    fill(this.#events, table('Events', EVENT_COLUMNS, events.reverse(), 'Nothing has happened in the last hour.'));
+    fill(this.#events, table('Events', EVENT_COLUMNS, events.reverse(), 'No events in the last hour.'));
   }
 }
 
 const SEVERITY_TONES = {critical: 'bad', warning: 'warning'};
 
 export function findingNotice({severity, id, problem, meaning, advice}) {
-  const parts = `${meaning} ${advice} \`${id}\``.split('`').map((part, i) => (i % 2 === 1 ? h('code', part) : part));
-  return notice(SEVERITY_TONES[severity] ?? 'plain', problem, parts);
+  const parts = `${meaning} ${advice}`.split('`').map((part, i) => (i % 2 === 1 ? h('code', part) : part));
+  return notice(SEVERITY_TONES[severity] ?? 'plain', problem, [parts, ' ', runbookLink(id)]);
 }
 
 // Runs the doctor once a minute, through `holdfastctl console`.
 export class Doctor {
   #next = 0;
-  element = h('div.stack', card('Doctor', empty('Examining the members…')));
+  element = h('div.stack', card('Doctor', empty('Checking the members…')));
   hasProblems = false;
 
   async refresh() {
@@ -67,12 +68,12 @@ export class Doctor {
       this.hasProblems = !isRefused && findings.some(finding => finding.severity in SEVERITY_TONES); // or it would never end
       content = [
         findings.map(findingNotice),
-        h('p.muted', findings.length === 0 && 'No problem was found. ', "Only holdfastctl doctor also compares the members' data."),
+        h('p.muted', findings.length === 0 && 'No problems found. ', "To compare the members' data as well, run holdfastctl doctor."),
       ];
     } catch (error) {
-      content = notice('warning', "The doctor couldn't run", error.message);
+      content = notice('warning', "Doctor couldn't run", error.message);
     }
-    fill(this.element, card(`Doctor, at ${timeAgo(0)}`, content));
+    fill(this.element, card(`Doctor (last run at ${timeAgo(0)})`, content));
     if (!isRefused) this.#next = Date.now() + DOCTOR_INTERVAL_MS;
   }
 }

@@ -2,6 +2,7 @@
 import {ApiError, localSession, logIn, logOut, userName} from './api.js';
 import {overviewPage, trafficPage} from './cluster.js';
 import {accessPage, keysPage, leasesPage, watchPage} from './data.js';
+import {runbookPage} from './runbook.js';
 import {spacePage} from './space.js';
 import {address, field, fill, form, h, heading, notice} from './ui.js';
 
@@ -14,6 +15,7 @@ const PAGES = [
   {name: 'leases', title: 'Leases', show: leasesPage},
   {name: 'access', title: 'Access', show: accessPage},
 ];
+const RUNBOOK = {name: 'runbook', title: 'Runbook', show: runbookPage}; // findings link to it
 
 const main = document.querySelector('main');
 const logoutButton = document.querySelector('#logout');
@@ -58,17 +60,17 @@ class View {
 }
 
 function errorNotice(error) {
-  if (error.denied) return notice('warning', 'Permission denied', `${userName() ?? 'You'} may not see this.`);
+  if (error.denied) return notice('warning', 'Permission denied', `${userName() ?? 'This user'} has no permission to view this data.`);
   if (error instanceof ApiError) return notice('bad', 'The request failed', error.message);
   console.warn(error);
-  return notice('bad', "The member doesn't answer", 'What you see may be out of date.', 'holdfastctl doctor');
+  return notice('bad', "The member isn't responding", 'What you see may be out of date.', 'holdfastctl doctor');
 }
 
 let view;
 
 function showPage() {
   const [name, query] = location.hash.slice(1).split('?');
-  const page = PAGES.find(candidate => candidate.name === name) ?? PAGES[0];
+  const page = [...PAGES, RUNBOOK].find(candidate => candidate.name === name) ?? PAGES[0];
   document.title = `${page.title} · Holdfast`;
   fill(
     document.querySelector('nav'),
@@ -85,7 +87,7 @@ function showPage() {
 
 function showLogin() {
   view.close();
-  const reason = userName() ? 'Your session has ended.' : 'This cluster has authentication on.';
+  const reason = userName() ? 'Your session has expired.' : 'This cluster requires authentication.';
   const errors = h('div.stack', {role: 'alert'});
   const submit = ({user, password}) => logIn(user, password).then(showPage, error => fill(errors, errorNotice(error)));
   logOut();

@@ -54,11 +54,11 @@ function treemap(rows, width, height) {
 
 function limitOf(row) {
   if (!row.is_limited) return h('span.muted', '–');
-  return [`${size(row.limit_bytes)}${row.only_warns ? ', warns' : ''}`, bar(bytesOf(row) / (row.limit_bytes ?? 0))];
+  return [`${size(row.limit_bytes)}${row.only_warns ? ' (warn only)' : ''}`, bar(bytesOf(row) / (row.limit_bytes ?? 0))];
 }
 
 function quotaState(rule) {
-  if (rule.refuses) return badge('bad', 'Refuses writes');
+  if (rule.refuses) return badge('bad', 'Rejecting writes');
   if (rule.is_nearly_full) return badge('warning', 'Nearly full');
   return rule.problem ?? (rule.is_reserved ? 'reserved' : '');
 }
@@ -68,7 +68,7 @@ const QUOTA_COLUMNS = [
   {title: 'Fullest prefix', classes: 'wrap wide-only', cell: rule => h('code', escapeKey(atob(rule.fullest_prefix ?? '')))},
   {title: 'Used', classes: 'number', cell: rule => size(rule.bytes)},
   {title: 'Limit', classes: 'number', cell: rule => limitOf({...rule, is_limited: !(rule.limit_bytes < 0), live_bytes: rule.bytes})},
-  {title: 'Refused', classes: 'number', cell: rule => count(rule.refusals)},
+  {title: 'Rejected', classes: 'number', cell: rule => count(rule.refusals)},
   {title: 'Weight', classes: 'number wide-only', cell: rule => String(rule.weight)},
   {title: 'State', classes: 'wrap', cell: quotaState},
 ];
@@ -77,7 +77,7 @@ export async function spacePage(view) {
   const {prefix = ''} = view.parameters;
   fill(
     view.content,
-    heading('Space', 'What fills the database. History is what a compaction would free.'),
+    heading('Space', 'Database usage by prefix. History is the space that compaction would free.'),
     form(
       'form.row',
       values => go(address('space', {prefix: unescapeKey(values.prefix)})),
@@ -104,7 +104,7 @@ export async function spacePage(view) {
     {title: 'Revisions', classes: 'number', cell: row => count(row.revisions)},
   ];
   const columns = [
-    {title: 'Folder or key', classes: 'wrap', cell: row => h('a.mono', {href: row.href}, row.label)},
+    {title: 'Prefix or key', classes: 'wrap', cell: row => h('a.mono', {href: row.href}, row.label)},
     ...numbers,
     {title: 'Keys', classes: 'number', cell: row => count(row.keys)},
     {title: 'Limit', classes: 'number', cell: limitOf},
@@ -122,9 +122,9 @@ export async function spacePage(view) {
         total.is_limited && h('span', 'Limit ', limitOf(total)),
       ),
       rows.length > 0 && h('div.treemap', {'aria-hidden': true}, treemap(rows, view.content.clientWidth, MAP_HEIGHT)),
-      table('Folders', columns, rows, 'There are no such keys.'),
+      table('Prefixes', columns, rows, 'No matching keys.'),
     ),
-    card('Quotas', table('Quotas', QUOTA_COLUMNS, rules, 'This member has no rule within this prefix.')),
-    card('Keys with most revisions', table('Keys', keyColumns, most_revised, 'No key has more than one.')),
+    card('Quotas', table('Quotas', QUOTA_COLUMNS, rules, 'No quota rules under this prefix on this member.')),
+    card('Keys with the most revisions', table('Keys', keyColumns, most_revised, 'No key has more than one revision.')),
   );
 }
