@@ -1,11 +1,22 @@
 # The documentation site: `make docs`. HACKING.md says how to add a page.
 site_name: Holdfast
 site_dir: build/site
-use_directory_urls: false  # so that it can be read without a web server; only the search needs one
+use_directory_urls: false  # so that it can be read without a web server; search and copy buttons need one
 strict: true
 theme:
-  name: readthedocs
-  highlightjs: false  # it would be loaded from another site
+  name: material  # 8.2 on Debian 12, 9.6 on Debian 13
+  logo: repository/apps/console/page/icon.svg
+  favicon: repository/apps/console/page/icon.svg
+  font: false  # fonts would be loaded from another site
+  palette: {primary: custom, accent: custom}
+  features: [content.code.copy, navigation.footer]
+plugins:
+  - search: {separator: '[\s\-,:()\[\]="/]+'}  # by default, Material 9 doesn't find a word in parentheses
+markdown_extensions:
+  - admonition
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: {permalink: true, toc_depth: 3}
 extra_css: [site.css]
 hooks: [tools/mkdocs_hooks.py]
 nav:
@@ -77,3 +88,4 @@ nav:
       - client.md
       - benchmarks.md
       - conformance.md
+  - Release notes: "repository/CHANGELOG.md"  # see the hooks
