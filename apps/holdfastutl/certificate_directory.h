@@ -1,4 +1,4 @@
-// CertificateDirectory manages a cluster's CAs and the certificates that they have issued (docs/tls.md):
+// CertificateDirectory manages a cluster's CAs and the certificates that they have issued (docs/certificates.md):
 //   ca/clients-N.pem, ca/peers-N.pem     certificate and key of each CA; N grows with each rotation
 //   ca/issued/, ca/revoked/              a copy of each certificate, as SERIAL.crt
 //   members/NAME/                        server.crt, server.key, ca.crt, peer.crt, peer.key, peer-ca.crt, revoked.crl

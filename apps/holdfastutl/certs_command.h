@@ -1,4 +1,4 @@
-// Declares the command `certs`, which creates and renews a cluster's certificates (docs/tls.md).
+// Declares the command `certs`, which creates and renews a cluster's certificates (docs/certificates.md).
 #pragma once
 
 #include "apps/offline/console.h"
