@@ -43,7 +43,7 @@ This package contains the commands of etcd as links to those of Holdfast.
 cd %{_sourcedir}/files
 install -D -m 644 -t %{buildroot}%{_unitdir} $(find . -name '*.service')
 install -D -m 644 -t %{buildroot}/usr/share/licenses/holdfast ../LICENSE usr/share/doc/holdfast/LICENSES-OF-LIBRARIES.gz
-install -D -m 644 -t %{buildroot}/usr/share/doc/holdfast usr/share/doc/holdfast/*.md*
+install -D -m 644 -t %{buildroot}/usr/share/doc/holdfast usr/share/doc/holdfast/*.md* usr/share/doc/holdfast/*.yaml usr/share/doc/holdfast/*.json
 install -D -m 644 -t %{buildroot}/usr/share/zsh/site-functions usr/share/zsh/vendor-completions/*
 cp -r --parents etc usr/bin usr/lib/sysusers.d usr/share/man usr/share/bash-completion usr/share/fish %{buildroot}
 for suffix in '' ctl utl; do ln -s holdfast$suffix %{buildroot}/usr/bin/etcd$suffix; done

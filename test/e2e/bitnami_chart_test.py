@@ -12,12 +12,13 @@ import unittest
 import yaml
 
 import harness
+import kubernetes_release
 import network
 from cluster_harness import harness_wait
 from reference_etcd import ROOT
 from control_plane import ControlPlane
 
-KUBERNETES = ROOT / "build/kubernetes-1.34/bin"
+KUBERNETES = kubernetes_release.PROGRAMS
 HELM = ROOT / "build/helm/bin/helm"
 CHART = ROOT / "contrib/helm/holdfast"
 OLD_CHART = ROOT / "test/e2e/charts/etcd"
@@ -131,6 +132,12 @@ class Values(unittest.TestCase):
             self.assertEqual(rule["expr"].replace(f"{{{selector}}}", "").replace(f"{selector},", ""), original["expr"])
             rest = re.sub(rf"\w+\{{{re.escape(selector)}[^{{}}]*\}}|(by|on) \([\w, ]*\)|\w+\(", "", rule["expr"])
             self.assertNotRegex(rest, r"[_{]|\bup\b")
+
+    def test_alerts_link_to_the_configured_runbooks(self):
+        objects, _ = render("metrics.prometheusRule.enabled=true,metrics.prometheusRule.runbookUrl=https://example.com/r.html")
+        urls = {rule["alert"]: rule["annotations"]["runbook_url"] for rule in objects["PrometheusRule"]["spec"]["groups"][0]["rules"]}
+        self.assertEqual(urls["EtcdNoLeader"], "https://example.com/r.html#etcdnoleader")
+        self.assertEqual(urls["HoldfastFinding"], "https://example.com/r.html#{{ $labels.id }}")
 
     def test_parents_like_apisix_and_milvus(self):
         parent = make_parent(self, CHART, "holdfast")

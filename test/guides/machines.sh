@@ -9,12 +9,14 @@ umask 022
 # The mounts below may hide the source tree and the binaries.
 mkdir bin source mnt
 mount --rbind "$SOURCE" source
-for program in "$PROGRAMS"/holdfast{,ctl,utl,-bench} "$ETCD_PROGRAMS"/etcd{,ctl,utl} "$SOURCE"/test/guides/bin/*; do
+for program in "$PROGRAMS"/holdfast{,ctl,utl,-bench} "$ETCD_PROGRAMS"/etcd{,ctl,utl} "$SOURCE"/{test/guides/bin/*,apps/*/holdfast-migrate}; do
   install "$program" bin
 done
 ln -s ssh bin/scp
 ln -s systemctl bin/journalctl
 mount -t overlay overlay -o lowerdir="$PWD/bin":/usr/bin /usr/bin
+install -D -m 644 -t doc/holdfast "$SOURCE"/contrib/monitoring/* "$SOURCE"/docs/runbooks.md
+mount --bind doc /usr/share/doc
 chmod 755 .
 mount --rbind . /srv
 cd /srv

@@ -1,11 +1,7 @@
-# Alerts for Prometheus. They work with members of Holdfast and of etcd. Each scrape job must contain one cluster:
+# Prometheus alerting rules for Holdfast and etcd members. Use one scrape job per cluster. See docs/monitoring.md.
 #
-#   rule_files: [alerts.yaml]
-#   scrape_configs:
-#     - job_name: etcd
-#       static_configs: [{targets: ["10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379"]}]
-#
-# `promtool check rules alerts.yaml` checks the file after a change.
+# Each runbook_url points to the page that the package installs. If you host the documentation, replace the part before the "#".
+# `holdfastctl doctor --explain=NAME` prints the same runbook.
 groups:
   - name: etcd
     rules:
@@ -16,7 +12,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.id }} {{ $labels.member }}"
-          description: Run `holdfastctl doctor` for the evidence and the remedy.
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#{{ $labels.id }}"
+          description: Run `holdfastctl doctor` for the details and a suggested fix.
 
       - alert: HoldfastFinding
         # The ID repaired-* lasts until a restart, and has an alert of its own. Members that run etcd are always unknown.
@@ -27,7 +24,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.id }} {{ $labels.member }}"
-          description: Run `holdfastctl doctor` for the evidence and the remedy.
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#{{ $labels.id }}"
+          description: Run `holdfastctl doctor` for the details and a suggested fix.
 
       # --- the cluster can't accept writes, or soon won't ---
       - alert: EtcdNoLeader
@@ -35,7 +33,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no member knows a leader, so all writes and linearizable reads fail"
+          summary: "{{ $labels.job }}: the cluster has no leader, so all writes and linearizable reads fail"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdnoleader"
           description: A majority of the members must be running and able to reach each other. Start the members that are down, and check the network on the peer port (2380).
 
       - alert: EtcdMemberHasNoLeader
@@ -44,6 +43,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} can't reach the leader"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdmemberhasnoleader"
           description: The other members have a leader. Check the network between this member and the others, and their peer certificates.
 
       - alert: EtcdMemberDown
@@ -52,14 +52,16 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} doesn't answer"
-          description: Start the member again. If its disk is lost, remove it with `etcdctl member remove`, and add a new one.
+          summary: "{{ $labels.job }}: {{ $labels.instance }} is down or can't be scraped"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdmemberdown"
+          description: Start the member. If its data is lost, replace the member.
 
       - alert: EtcdMemberRestartsOften
         expr: changes(process_start_time_seconds[1h]) > 4 and on (job, instance) max_over_time(etcd_server_has_leader[1h])
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} has restarted {{ $value }} times in an hour"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdmemberrestartsoften"
           description: Read the end of its previous server log. Look for the OOM killer, and for failing liveness probes.
 
       - alert: EtcdMajorityAtRisk
@@ -69,17 +71,19 @@ groups:
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: if one more member fails, the cluster stops"
+          summary: "{{ $labels.job }}: the cluster can't tolerate another member failure"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdmajorityatrisk"
           description: Start the members that are down before you do anything else to this cluster.
 
       - alert: EtcdAlarm
         expr: max by (job, alarm_type) (etcd_debugging_server_alarms) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: the alarm {{ $labels.alarm_type }} is active, so writes fail"
+          summary: "{{ $labels.job }}: the {{ $labels.alarm_type }} alarm is active, so writes fail"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdalarm"
           description: >-
-            NOSPACE: the database is full. Compact it, run `etcdctl defrag`, then `etcdctl alarm disarm`.
-            CORRUPT: the members' data differ. `etcdctl alarm list` names the member to replace.
+            NOSPACE: the database or a disk is full. Free space, or raise the quota.
+            CORRUPT: the members have diverged. Run `holdfastctl doctor` before you replace any member.
 
       - alert: EtcdDatabaseNearlyFull
         # etcd counts the whole file, Holdfast what is in use.
@@ -87,7 +91,8 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the database of {{ $labels.instance }} fills {{ $value | humanizePercentage }} of its quota"
+          summary: "{{ $labels.job }}: the database of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcddatabasenearlyfull"
           description: Delete keys, compact old revisions (`--auto-compaction-retention`), or raise `--quota-backend-bytes`.
 
       # --- the cluster is slow or unstable ---
@@ -99,7 +104,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanize }} changes of the leader in 15 minutes"
+          summary: "{{ $labels.job }}: {{ $value | humanize }} leader changes in 15 minutes"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdleaderchangesoften"
           description: The usual causes are slow disks and an overloaded network or CPU. Each change stops writes for about a second.
 
       - alert: EtcdSlowDisk
@@ -107,15 +113,17 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: one in 100 syncs of the log takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
-          description: Every write waits for such a sync. Give the data directory a disk of its own, preferably an SSD.
+          summary: "{{ $labels.job }}: p99 WAL fsync latency is {{ $value | humanizeDuration }} on {{ $labels.instance }}"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdslowdisk"
+          description: Every write waits for an fsync. Move the data directory to a dedicated SSD.
 
       - alert: EtcdSlowPeer
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])) > 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: messages from {{ $labels.instance }} to member {{ $labels.To }} take {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.job }}: p99 round-trip time from {{ $labels.instance }} to member {{ $labels.To }} is {{ $value | humanizeDuration }}"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdslowpeer"
           description: If the members are far apart, raise `--heartbeat-interval` and `--election-timeout`.
 
       - alert: EtcdProposalsFail
@@ -124,7 +132,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize }} writes failed in 15 minutes on {{ $labels.instance }}"
-          description: Writes fail while there is no leader or no majority. Look for elections in the members' logs.
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdproposalsfail"
+          description: Writes fail while there is no leader or no quorum. Look for elections in the server logs.
 
       - alert: EtcdRequestsFail
         expr: >-
@@ -133,8 +142,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the {{ $labels.grpc_method }} calls to {{ $labels.instance }} fail"
-          description: The member's log has the errors. An invalid request of a client isn't counted here.
+          summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the {{ $labels.grpc_method }} requests to {{ $labels.instance }} fail"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdrequestsfail"
+          description: Check the server log. Invalid client requests aren't counted.
 
       - alert: EtcdFewFileDescriptors
         expr: process_open_fds / process_max_fds > 0.8 and on (job, instance) etcd_server_has_leader
@@ -142,14 +152,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors"
-          description: Without a free descriptor, the member can't accept connections. Raise the limit (`LimitNOFILE` in the unit), or look for a client that opens too many connections.
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdfewfiledescriptors"
+          description: Without a free descriptor, the member can't accept connections. Raise the limit (`LimitNOFILE` in the systemd unit), or look for a client that opens too many connections.
 
       - alert: EtcdSlowWatchers
         expr: etcd_debugging_mvcc_slow_watcher_total > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} watchers of {{ $labels.instance }} stay behind"
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has {{ $value }} slow watchers"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#etcdslowwatchers"
           description: Their clients see changes late. `holdfastctl top --cluster --sort=slow` names them.
 
       - alert: HoldfastFailedLogins
@@ -157,8 +169,9 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value | humanize }} failed logins a minute on {{ $labels.instance }}"
-          description: Somebody guesses passwords, or a client has an old one. The log has the user names and addresses ("invalid authentication was requested").
+          summary: "{{ $labels.job }}: {{ $value | humanize }} failed logins per minute on {{ $labels.instance }}"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastfailedlogins"
+          description: A client has an outdated password, or someone is guessing passwords. The server log has the user names and addresses ("invalid authentication was requested").
 
       - alert: HoldfastCorruption
         expr: holdfast_wal_corrupt > 0 or holdfast_backend_damaged_structure > 0 or holdfast_backend_damaged_records > 0
@@ -166,6 +179,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} has corruption that it hasn't been able to repair"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastcorruption"
           description: Keep the member running, and start any members that are down. `holdfastctl doctor` says what is corrupt.
 
       - alert: HoldfastCorruptionRepaired
@@ -174,6 +188,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: {{ $labels.instance }} has repaired corruption ({{ $labels.kind }}) in the last hour"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastcorruptionrepaired"
           description: Its disk or memory may be failing. Check them with `dmesg` and `smartctl -a`.
 
       - alert: HoldfastScrubOverdue
@@ -181,30 +196,34 @@ groups:
         for: 6h  # a new member needs time for its first scrub
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} has completed no scrub for twice its --scrub-interval"
-          description: Corruption may go unnoticed. Run `holdfastctl scrub` on this member, which reports what stops the scrub.
+          summary: "{{ $labels.job }}: {{ $labels.instance }} hasn't completed a scrub within twice its --scrub-interval"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastscruboverdue"
+          description: Corruption may go unnoticed. Run `holdfastctl scrub` against this member to see the error.
 
       - alert: HoldfastBackupOld
         expr: holdfast_backup_age_seconds > 10 * holdfast_backup_interval_seconds
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} knows no backup of the last {{ $value | humanizeDuration }}"
-          description: A disaster may lose the writes of that time. `holdfastctl doctor` has the error of the upload.
+          summary: "{{ $labels.job }}: {{ $labels.instance }} has seen no new restore point for {{ $value | humanizeDuration }}"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastbackupold"
+          description: Newer writes can't be restored. `holdfastctl doctor` shows the upload error.
 
       - alert: HoldfastPrefixNearlyFull
         expr: max by (job, rule) (holdfast_prefix_quota_used_bytes / holdfast_prefix_quota_limit_bytes) > 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: a prefix of the rule {{ $labels.rule }} fills {{ $value | humanizePercentage }} of its limit"
+          summary: "{{ $labels.job }}: a prefix under the rule {{ $labels.rule }} uses {{ $value | humanizePercentage }} of its limit"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastprefixnearlyfull"
           description: At the limit, its writes fail, unless the rule only warns. `holdfastctl doctor` names the prefix, and `holdfastctl du` shows what is in it.
 
       - alert: HoldfastPrefixRefusesWrites
         expr: sum by (job, rule) (rate(holdfast_prefix_quota_refusals_total[5m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the rule {{ $labels.rule }} refuses writes"
+          summary: "{{ $labels.job }}: the rule {{ $labels.rule }} is rejecting writes"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastprefixrefuseswrites"
           description: Stop the writer or raise the limit. History counts until it is compacted. `holdfastctl doctor` names the prefix.
 
       - alert: HoldfastPrefixRulesInvalid
@@ -212,5 +231,6 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.instance }} can't use its --prefix-quotas-file"
-          description: Its last valid rules stay, but it wouldn't start again. `holdfastctl doctor` names the line.
+          summary: "{{ $labels.job }}: {{ $labels.instance }} can't load its --prefix-quotas-file"
+          runbook_url: "file:///usr/share/doc/holdfast/runbooks.md#holdfastprefixrulesinvalid"
+          description: The last valid rules remain in effect, but the member would fail to restart. `holdfastctl doctor` names the line.

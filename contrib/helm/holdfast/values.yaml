@@ -191,6 +191,7 @@ metrics:
     namespace: ""
     additionalLabels: {}
     selector: ""  # label matchers for the members' metrics, such as job="etcd"; the default uses `namespace` and `pod`
+    runbookUrl: ""  # the URL of your copy of docs/runbooks.md, for each alert's runbook_url
     rules: []  # additional rules, which may contain Helm templates
   serviceMonitor:
     enabled: false

@@ -3,11 +3,15 @@
 {{- if .enabled }}
 {{- /* Each metric gets a selector, or every release would alert about all clusters. */}}
 {{- $selector := .selector | default (printf "namespace=%q,pod=~\"%s-[0-9]+\"" $.Release.Namespace $name) }}
+{{- $runbooks := .runbookUrl }}
 {{- $groups := ($.Files.Get "alerts.yaml" | fromYaml).groups }}
 {{- range $groups }}
 {{- range .rules }}
 {{- $expression := regexReplaceAll `\b(up|(etcd|holdfast|process|grpc_server)_\w+)\b` .expr (printf "${1}{%s}" $selector) }}
 {{- $_ := set . "expr" (replace "}{" "," $expression) }}
+{{- if $runbooks }}
+{{- $_ := set .annotations "runbook_url" (regexReplaceAllLiteral "^[^#]+" .annotations.runbook_url $runbooks) }}
+{{- end }}
 {{- $_ := set .labels "namespace" $.Release.Namespace }}
 {{- end }}
 {{- end }}
