@@ -77,13 +77,13 @@ class Site(unittest.TestCase):
             self.assertEqual(re.findall(r'<(?:script|link|img|iframe)[^>]*="(?:https?:)?//.*|<\w+ class="mermaid"', html), [], name)
 
     def test_links_and_anchors_exist(self):
-        broken = set()
+        broken = {}
         for name, html in self.pages.items():
             for path, anchor in re.findall(r'<\w[^<>]* (?:href|src)="(?![a-z]+:)([^"#]*)#?([^"]*)"', html):
                 target = os.path.normpath(os.path.join(os.path.dirname(name), path)) if path else name
                 if not self.exists(target, anchor):
-                    broken.add(f"{name}: {target}#{anchor}")
-        self.assertFalse(bool(broken), "\n".join(["", *sorted(broken)]))
+                    broken[target, anchor] = f"{name}: {target}#{anchor}"
+        self.assertFalse(bool(broken), "\n".join(["", *sorted(broken.values())]))
 
     def test_links_in_code_exist(self):
         broken, directories = [], ("apps", "cmake", "contrib", "dev", "examples", "src", "test", "tools")
@@ -157,7 +157,7 @@ class Pages(unittest.TestCase):
             self.assertEqual(status.findall(entry), status.findall(record), name)
 
     def test_no_command_is_hidden_from_this_test(self):
-        for page in set(re.findall(r"- (\S+\.md)", (ROOT / "mkdocs.yml").read_text())) - NO_GUIDES:
+        for page in {path.name for path in DOCS.glob("*.md")} - NO_GUIDES:
             text = re.sub(r"(?ms)^```(sh|cpp|cmake|go|java|python|yaml|json|text)\n.*?^```", "", (DOCS / page).read_text())
             self.assertEqual(re.findall(r"\n\n {4,}\S.*|```.*", text), [], f"{page}: use ```sh, ```cpp or ```text")
 
