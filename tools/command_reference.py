@@ -27,7 +27,9 @@ def sections(program, words):
 
 def reference(program):
     head = (f"# {os.path.basename(program)}\n\n"
-            "<!-- Made from the program's help. After a change there, run the test e2e_docs with HOLDFAST_REWRITE=1. -->\n")
+            "<!-- Generated from --help. To update it, run the e2e_docs test with HOLDFAST_REWRITE=1. -->\n\n"
+            f"This page shows the output of `{os.path.basename(program)} COMMAND --help` for every command. "
+            "A subcommand also accepts the flags of its parent command.\n")
     return "\n".join([head, *sections(program, [])])
 
 

@@ -55,40 +55,43 @@ struct GivenFlags {
 std::vector<cli::Flag> flags(BenchOptions& o, GivenFlags& g) {
   constexpr uint64_t kKeyBytesMin = 16;  // enough for the digits of any key space
   constexpr uint64_t kValueBytesMax = 16 << 20;
-  return {{"endpoint", &g.endpoint, "`ADDRESS:PORT` on which the server listens; cluster: several, with commas"},
-          {"connections", &g.connections, 1, 10'000, "`N` connections"},
-          {"streams", &g.streams, 1, 10'000, "`N` calls under way on each connection"},
-          {"threads", &g.threads, 1, 256, "`N` threads of this program"},
-          {"requests", &g.requests, 1, UINT64_MAX, "end after `N` calls"},
-          {"duration", &g.duration, "end after this `TIME` (5s without --requests)"},
-          {"rate", &o.rate, 1, 100'000'000, "`N` calls a second; latency then counts from when a call was due"},
-          {"warm-up", &o.warm_up, "don't count the calls of the first `TIME`"},
-          {"timeout", &o.timeout, "a call without an answer fails after this `TIME`"},
-          {"watchers", &o.watchers, 0, 100'000'000, "watch: `N` watchers, over all streams"},
-          {"hold", &g.hold, "watch: keep the watchers for this `TIME`, without puts"},
-          {"listen", &o.listen, "watch: no puts either; end when every watched key is deleted"},
-          {"check", &o.check, "watch: fail if a watcher doesn't get every event once and in order"},
-          {"nodes", &o.nodes, 1, 10'000'000, "cluster: `N` nodes; the database takes about 25 KB for each"},
-          {"compaction-interval", &o.compaction_interval, "cluster: `TIME` between compactions of all keys' history"},
-          {"attach", &o.attach, "put: key N belongs to lease N + 1, as lease-grant --sequential made them"},
-          {"key-space", &o.key_space, 1, 10'000'000'000, "`N` different keys"},
-          {"key-size", &g.key_bytes, kKeyBytesMin, 64 << 10, "length of a key in `BYTES`"},
-          {"value-size", &g.value_bytes, 0, kValueBytesMax, "length of a value in `BYTES`"},
-          {"value-size-max", &g.value_bytes_max, 0, kValueBytesMax, "random lengths, from --value-size up to `BYTES`"},
-          {"ttl", &g.ttl, 1, 9'000'000'000, "lease-grant: `SECONDS` that the leases live"},
-          {"value-random", &o.random_percent, 0, 100,
-           "`PERCENT` of each value that is new, so that a backup can't compress it"},
-          {"sequential", &g.sequential, "keys in order instead of at random; lease-grant: ids from 1"},
-          {"seed", &o.seed, "`N` chooses the random keys"},
-          {"serializable", &g.serializable, "range: what this member has, without asking the others"},
-          {"cacert", &g.tls.ca, "TLS: trust servers with certificates of the CA in `FILE`"},
-          {"cert", &g.tls.certificate, "TLS: `FILE` with this client's certificate"},
-          {"key", &g.tls.key, "TLS: `FILE` with this client's key"},
-          {"insecure-skip-tls-verify", &g.tls.skip_verification, "TLS: trust any server"},
-          {"folder", &o.directory, "sync: `PATH` in which the file is written"},
-          {"svg", &o.svg_file, "plot the latency over time into `FILE`"},
-          {"json", &g.json, "print one JSON object"},
-          {"help", &g.help, "print this text", 'h'}};
+  return {
+      {"endpoint", &g.endpoint, "server `ADDRESS:PORT`; the cluster operation accepts a comma-separated list"},
+      {"connections", &g.connections, 1, 10'000, "`N` connections"},
+      {"streams", &g.streams, 1, 10'000, "keep `N` requests in flight on each connection"},
+      {"threads", &g.threads, 1, 256, "generate the load with `N` threads"},
+      {"requests", &g.requests, 1, UINT64_MAX, "stop after `N` requests"},
+      {"duration", &g.duration, "stop after this `TIME` (default 5s, unless --requests is set)"},
+      {"rate", &o.rate, 1, 100'000'000,
+       "send `N` requests per second; latency is measured from when each request was due"},
+      {"warm-up", &o.warm_up, "exclude this initial `TIME` from the results"},
+      {"timeout", &o.timeout, "fail a request that gets no response within this `TIME`"},
+      {"watchers", &o.watchers, 0, 100'000'000, "watch: create `N` watchers in total"},
+      {"hold", &g.hold, "watch: keep the watchers for this `TIME`, without puts"},
+      {"listen", &o.listen, "watch: send no puts, and exit when every watched key has been deleted"},
+      {"check", &o.check, "watch: fail if a watcher doesn't get every event once and in order"},
+      {"nodes", &o.nodes, 1, 10'000'000, "cluster: simulate `N` nodes, each of which adds about 25 KB to the database"},
+      {"compaction-interval", &o.compaction_interval, "cluster: `TIME` between compactions of all keys' history"},
+      {"attach", &o.attach, "put: attach key N to lease N + 1, as created by lease-grant --sequential"},
+      {"key-space", &o.key_space, 1, 10'000'000'000, "use `N` distinct keys"},
+      {"key-size", &g.key_bytes, kKeyBytesMin, 64 << 10, "key size in `BYTES`"},
+      {"value-size", &g.value_bytes, 0, kValueBytesMax, "value size in `BYTES`"},
+      {"value-size-max", &g.value_bytes_max, 0, kValueBytesMax,
+       "use random value sizes between --value-size and `BYTES`"},
+      {"ttl", &g.ttl, 1, 9'000'000'000, "lease-grant: lease TTL in `SECONDS`"},
+      {"value-random", &o.random_percent, 0, 100,
+       "`PERCENT` of each value that is random, and therefore incompressible"},
+      {"sequential", &g.sequential, "use keys in order instead of at random; lease-grant: number the leases from 1"},
+      {"seed", &o.seed, "seed `N` for choosing random keys"},
+      {"serializable", &g.serializable, "range: use serializable reads, which don't contact other members"},
+      {"cacert", &g.tls.ca, "CA `FILE` for verifying the server's TLS certificate"},
+      {"cert", &g.tls.certificate, "client TLS certificate `FILE`"},
+      {"key", &g.tls.key, "private key `FILE` for --cert"},
+      {"insecure-skip-tls-verify", &g.tls.skip_verification, "don't verify the server's TLS certificate"},
+      {"folder", &o.directory, "sync: `DIRECTORY` for the test file"},
+      {"svg", &o.svg_file, "plot the latency over time into `FILE`"},
+      {"json", &g.json, "print the results as JSON"},
+      {"help", &g.help, "show this help", 'h'}};
 }
 
 void take_over(const GivenFlags& g, const cli::Flags& flags, BenchOptions& o) {
@@ -126,11 +129,11 @@ absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   if (!words.ok()) return words.status();
   line.help = given.help || (!words->empty() && words->front() == "help");
   if (line.help) return line;
-  if (words->empty()) return invalid_argument("which operation?");
+  if (words->empty()) return invalid_argument("specify an operation, such as put");
   if (words->size() > 1)
-    return invalid_argument(fmt::format("one operation at a time, but there is \"{}\" too", (*words)[1]));
+    return invalid_argument(fmt::format("expected one operation, but also got \"{}\"", (*words)[1]));
   const auto* named = std::ranges::find(kOperations, words->front(), &std::pair<std::string_view, Operation>::first);
-  if (named == std::end(kOperations)) return invalid_argument(fmt::format("no operation \"{}\"", words->front()));
+  if (named == std::end(kOperations)) return invalid_argument(fmt::format("unknown operation \"{}\"", words->front()));
   const Operation operation = line.options.operation = named->second;
   take_over(given, cli::pointers_to(declared), line.options);
   line.options.endpoints = absl::StrSplit(given.endpoint, ',');
@@ -138,40 +141,60 @@ absl::StatusOr<CommandLine> parse(const std::vector<std::string>& arguments) {
   if (operation != Operation::cluster && line.options.endpoints.size() > 1)
     return invalid_argument(fmt::format("{} takes one endpoint", name_of(operation)));
   if (operation == Operation::cluster && (line.options.requests || line.options.rate > 0))
-    return invalid_argument("cluster has neither --rate nor --requests; use --nodes and --duration");
+    return invalid_argument("cluster doesn't support --rate or --requests; use --nodes and --duration");
   if (line.options.compaction_interval < std::chrono::seconds(1))
     return invalid_argument("--compaction-interval must be at least 1s");
   if (line.options.tls && line.options.tls->certificate.empty() != line.options.tls->key.empty())
-    return invalid_argument("--cert and --key go together");
+    return invalid_argument("--cert and --key must be used together");
   const bool has_own_loop =
       operation == Operation::watch || operation == Operation::sync || operation == Operation::lease_keep_alive;
   if (has_own_loop && (line.options.rate > 0 || !line.options.svg_file.empty()))
-    return invalid_argument(fmt::format("{} has neither --rate nor --svg", name_of(operation)));
+    return invalid_argument(fmt::format("{} doesn't support --rate or --svg", name_of(operation)));
   return line;
 }
 
 std::string usage() {
   std::string text =
-      "holdfast-bench OPERATION [FLAGS]: load for a server that speaks etcd's API, and what came of it.\n\n"
-      "  put       write keys\n"
-      "  range     read one key\n"
-      "  list      read 500 keys\n"
-      "  kubernetes        the calls and watches of a kube-apiserver; try --connections=200 --streams=1\n"
-      "  cluster   a Kubernetes of --nodes nodes; it compacts, and leaves its keys in bench/cluster/\n"
-      "  txn-put   write keys, each in a transaction\n"
-      "  health    ask for the health: a call that does nothing\n"
-      "  status    ask for the member's status\n"
-      "  watch     put keys that are watched, and count the events\n"
-      "  lease-grant       grant leases\n"
-      "  lease-keep-alive  keep leases 1 to --key-space alive, which were granted before\n"
-      "  sync      no server: write --value-size bytes and fdatasync, one after the other\n\n";
+      R"(Generate load for a Holdfast or etcd server, and report throughput and latency.
+Most operations write keys, so don't run them against a production cluster.
+
+Usage:
+  holdfast-bench OPERATION [flags]
+  holdfast-bench --version
+
+Examples:
+  # Measure write throughput with 100 clients.
+  holdfast-bench put --endpoint=127.0.0.1:2379 --connections=100 --streams=1 --duration=30s
+  # Measure read latency at a fixed rate.
+  holdfast-bench range --rate=1000
+  holdfast-bench kubernetes --connections=200 --streams=1
+  # Measure a disk's fsync latency.
+  holdfast-bench sync --folder=/var/lib/holdfast
+
+Operations:
+  put               Write keys
+  txn-put           Write keys, each in a transaction
+  range             Read one key per request
+  list              Read 500 keys per request
+  watch             Write watched keys, and count the events
+  lease-grant       Grant leases
+  lease-keep-alive  Renew existing leases with the IDs 1 to --key-space
+  kubernetes        Imitate the requests and watches of kube-apiserver
+  cluster           Imitate a Kubernetes cluster of --nodes nodes. This compacts the history
+                    of all keys, and leaves its own keys under bench/cluster/
+  health            Send health checks, which measure the overhead of a request
+  status            Request the member's status
+  sync              Repeatedly write --value-size bytes and call fdatasync; needs no server
+
+Flags:
+)";
   BenchOptions options;
   GivenFlags given;
   std::vector<cli::Flag> declared = flags(options, given);
   text += cli::describe_flags(cli::pointers_to(declared));
   text +=
-      "\nCtrl-C ends the calls and prints the results so far (not for watch and sync).\n"
-      "Exit status: 0, 1 if a call failed, 2 if the command line is wrong.\n";
+      "\nCtrl-C stops the load and prints the results so far, except for watch and sync.\n"
+      "The exit status is 0 on success, 1 if a request failed, and 2 for invalid arguments.\n";
   return text;
 }
 

@@ -174,7 +174,7 @@ class ClusterLoad {
   void step() {
     const env::Instant now = thread_.now();
     result_.took = std::max(now - counted_from_, env::Duration());
-    if (in_flight_ >= kInFlightMax) result_.add_failure("the servers don't keep up");
+    if (in_flight_ >= kInFlightMax) result_.add_failure("the servers can't keep up");
     if (result_.took >= options_.duration || interrupted_ || in_flight_ >= kInFlightMax)
       return drain(now + options_.timeout);
     for (Resource& resource : resources_)

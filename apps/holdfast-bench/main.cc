@@ -7,6 +7,7 @@
 #include "apps/holdfast-bench/load.h"
 #include "apps/holdfast-bench/watch.h"
 #include "base/errors.h"
+#include "config/build_info.h"
 #include "fmt/format.h"
 #include "os/crash_report.h"
 #include "os/posix_file_system.h"
@@ -36,6 +37,10 @@ int main(int argc, char** argv) {
   using namespace holdfast;
   os::report_crashes();
   std::signal(SIGPIPE, SIG_IGN);
+  if (argc == 2 && std::string_view(argv[1]) == "--version") {
+    fmt::print("{}", config::tool_version_text("holdfast-bench"));
+    return 0;
+  }
   auto line = bench::parse(std::vector<std::string>(argv + 1, argv + argc));
   if (!line.ok()) {
     fmt::print(stderr, "holdfast-bench: {}\nSee holdfast-bench --help.\n", message(line.status()));

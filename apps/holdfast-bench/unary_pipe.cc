@@ -154,7 +154,7 @@ void UnaryPipeProtocol::on_frame(const Frame& frame) {
       return;
     case NGHTTP2_RST_STREAM:
       // May follow a complete response and is ignored then.
-      if (find(frame.stream) != nullptr) fail("a call was reset");
+      if (find(frame.stream) != nullptr) fail("a request was reset");
       return;
     default:
       return fail(fmt::format("a frame of type {}", frame.type));
@@ -164,7 +164,7 @@ void UnaryPipeProtocol::on_frame(const Frame& frame) {
 void UnaryPipeProtocol::on_data(const Frame& frame) {
   owed_ += static_cast<uint32_t>(frame.payload.size());
   if (Call* call = find(frame.stream)) call->message_bytes += static_cast<uint32_t>(frame.payload.size());
-  if (frame.flags & NGHTTP2_FLAG_END_STREAM) fail("an answer without trailers");
+  if (frame.flags & NGHTTP2_FLAG_END_STREAM) fail("a response without trailers");
 }
 
 void UnaryPipeProtocol::on_headers(const Frame& frame) {
@@ -193,10 +193,10 @@ void UnaryPipeProtocol::on_headers(const Frame& frame) {
     if (left == 0 && !(flags & NGHTTP2_HD_INFLATE_EMIT)) break;
   }
   if (!(frame.flags & NGHTTP2_FLAG_END_STREAM)) return;
-  if (status != "0") return fail(fmt::format("a call failed with status {}: {}", status, percent_decode(text)));
+  if (status != "0") return fail(fmt::format("a request failed with status {}: {}", status, percent_decode(text)));
   Call* call = find(frame.stream);
-  if (call == nullptr) return fail("an answer to no call");
-  if (call->message_bytes < grpc::MessageReader::kPrefixBytes) return fail("an answer without a message");
+  if (call == nullptr) return fail("a response without a request");
+  if (call->message_bytes < grpc::MessageReader::kPrefixBytes) return fail("a response without a message");
   call->open = false;
   --under_way_;
   if (events_) events_->on_unary_response(call->began);

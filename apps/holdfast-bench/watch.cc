@@ -65,7 +65,7 @@ std::optional<std::string> EventCheck::note_event(int64_t watch, std::string_vie
   }
   Watched& watched = watched_[watch];
   if (revision <= watched.revision)
-    return fmt::format("watcher {} was told revision {} after {}", watch, revision, watched.revision);
+    return fmt::format("watcher {} received revision {} after {}", watch, revision, watched.revision);
   watched.revision = revision;
   if (deleted) {
     ++ended_;
@@ -73,7 +73,7 @@ std::optional<std::string> EventCheck::note_event(int64_t watch, std::string_vie
     return std::nullopt;
   }
   if (watched.events != 0 && version != watched.version + 1)
-    return fmt::format("watcher {} was told version {} after {}", watch, version, watched.version);
+    return fmt::format("watcher {} received version {} after {}", watch, version, watched.version);
   watched.version = version;
   ++watched.events;
   return std::nullopt;
@@ -287,7 +287,7 @@ void check_counts(WatchLoad& shared, const std::vector<std::unique_ptr<Watchers>
   const uint64_t each = *options.requests / options.key_space;
   if (all.watchers != options.watchers || all.least != each || all.most != each)
     shared.fail(
-        fmt::format("{} watchers were told {} to {} events instead of {}", all.watchers, all.least, all.most, each));
+        fmt::format("{} watchers received {} to {} events instead of {}", all.watchers, all.least, all.most, each));
 }
 
 }  // namespace

@@ -160,7 +160,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
   config::warn_if_unoptimized(log);
   // Before the server's threads exist, because they need descriptors.
   if (const absl::Status status = check_resources(outcome.config); !status.ok()) {
-    log.fatal("discovery failed", {{"error", message(status)}});
+    log.fatal("failed to start", {{"error", message(status)}});
     log.flush();
     return report_failure(make_permanent(status));
   }
@@ -183,7 +183,7 @@ int serve(const config::Outcome& outcome, const std::function<config::Outcome()>
   };
   if (absl::Status status = server.start(interrupted); !status.ok()) {
     status = start_error(status, outcome.config);
-    log.fatal("discovery failed", {{"error", message(status)}});  // etcd's message for any failure
+    log.fatal("failed to start", {{"error", message(status)}});  // etcd says "discovery failed"
     log.flush();
     save_coverage();
     if (interrupted()) pthread_sigmask(SIG_UNBLOCK, &signals, nullptr);  // the pending signal kills the process here
@@ -225,16 +225,20 @@ int main(int argc, char** argv) {
     std::fputs(config::library_versions_text(), stdout);
     return 0;
   }
+  if (arguments.size() > 1 && arguments.back() == "--version" &&
+      (arguments[0] == "gateway" || arguments[0] == "grpc-proxy"))
+    arguments = {"--version"};
   if (!arguments.empty() && arguments[0] == "gateway") return app::run_gateway(arguments);
   const bool only_check = !arguments.empty() && arguments[0] == "check";
   if (only_check) arguments.erase(arguments.begin());
+  const bool is_running = only_check && std::erase(arguments, "--running") > 0;
   // Blocked before any thread exists, so that all threads inherit it and only sigwait() receives the signals.
   sigset_t signals;
   sigemptyset(&signals);
   sigaddset(&signals, SIGINT);
   sigaddset(&signals, SIGTERM);
   if (!only_check) pthread_sigmask(SIG_BLOCK, &signals, nullptr);
-  if (argc > 1 && std::string_view(argv[1]) == "grpc-proxy") return app::run_grpc_proxy(arguments, signals);
+  if (!only_check && !arguments.empty() && arguments[0] == "grpc-proxy") return app::run_grpc_proxy(arguments, signals);
 
   os::PosixFileSystem files;
   config::ProcessEnvironment process_environment;
@@ -253,8 +257,10 @@ int main(int argc, char** argv) {
     return config::read_configuration(arguments, process_environment);
   };
   const config::Outcome outcome = read_configuration();
-  if (only_check && outcome.to_stdout.empty()) return app::check_start(outcome);  // unless it is --help or --version
-  std::fputs(outcome.to_stdout.c_str(), stdout);
+  if (only_check && outcome.to_stdout.empty())
+    return app::check_start(outcome, is_running);  // unless it is --help or --version
+  const bool is_check_help = only_check && outcome.to_stdout == config::help_text();
+  std::fputs(is_check_help ? config::check_help_text().c_str() : outcome.to_stdout.c_str(), stdout);
   std::fputs(outcome.to_stderr.c_str(), stderr);
   if (outcome.next == config::Outcome::Next::leave) return app::leave(outcome, is_file_unreadable);
   return app::serve(outcome, read_configuration, signals);

@@ -37,7 +37,7 @@ void check_key_file(const std::string& path, env::FileSystem& files, CheckReport
   constexpr size_t kDistinctCharactersMin = 8;  // 32 random hex digits nearly always have more
   for (const std::string& key : backup::load_keys(files, path).value_or(backup::UserKeys()))
     if (std::set(key.begin(), key.end()).size() < kDistinctCharactersMin)
-      report.warning(fmt::format("the key in {} is easy to guess; `openssl rand -hex 32` makes a key", path));
+      report.warning(fmt::format("the key in {} is easy to guess; generate one with `openssl rand -hex 32`", path));
   if (struct stat info{}; ::stat(path.c_str(), &info) == 0 && (info.st_mode & S_IROTH) != 0)
     report.warning(fmt::format("all users can read the key in {}; set its mode to 600", path));
 }
@@ -172,7 +172,7 @@ void MemberBackup::stop(backup::Uploader& uploader) {
   });
   // A call to an unreachable network file system blocks until the process exits.
   if (joined.wait_for(std::chrono::seconds(10)) != std::future_status::ready)
-    environment_.process.die("the backup's store doesn't answer; ending without it");
+    environment_.process.die("the backup store isn't responding; exiting without a final upload");
 }
 
 }  // namespace holdfast::app

@@ -47,7 +47,7 @@ class InboundConnectionLog final : public http::HttpHandler, public Logger {
       MutexLock lock(mutex_);
       members_.emplace(*id);
     }
-    peer::reply_plain_error(*exchange, 503, "this member is being checked, and doesn't run");
+    peer::reply_plain_error(*exchange, 503, "this member isn't running; `holdfast check` is using its port");
   }
   bool enabled(LogLevel level) const override { return level >= LogLevel::warn; }
   void write(LogLevel, std::string_view, const std::vector<LogField>& fields, const char*, int) override {
@@ -90,13 +90,14 @@ absl::Status shake_hands(const tls::TlsServerOptions& server_options, const tls:
   constexpr int kRoundTripsMax = 4;
   for (int i = 0; i < kRoundTripsMax; ++i) {
     if (!pass(client, server) && !server.error().empty())
-      return failed_precondition("rejects the certificate with which this member calls: " + server.error());
+      return failed_precondition("rejects this member's peer client certificate: " + server.error());
     if (!pass(server, client))
-      return failed_precondition("rejects the certificate with which this member answers: " + client.error());
+      return failed_precondition("rejects this member's peer server certificate: " + client.error());
   }
   const auto names = address.empty() ? std::nullopt : server.names_to_check(address);
   if (names && tls::matches_without_dns(*names) == false)
-    return failed_precondition(fmt::format("rejects calls from {}, which the certificate doesn't name", address));
+    return failed_precondition(
+        fmt::format("rejects connections from {}, an address that isn't in the certificate", address));
   return absl::OkStatus();
 }
 
@@ -140,8 +141,8 @@ class PeerCheck {
     };
     for (const MemberRecord& peer : peers_)
       if (self != task_.members.end() && has_own_url(peer) && !has_own_url(*self))
-        report_.problem(fmt::format("the data directory belongs to {}, but the settings are those of {}",
-                                    name_of(*self), name_of(peer)));
+        report_.problem(fmt::format("the data directory belongs to {}, but the settings are for {}", name_of(*self),
+                                    name_of(peer)));
   }
 
   void check_initial_cluster() {
@@ -203,9 +204,9 @@ class PeerCheck {
   void report_silence(const MemberRecord& peer, const absl::Status& error, bool others_suffice) {
     const bool has_no_name = task_.has_run && has_text(error, "lookup ");
     if (means_absent(error) && !has_no_name)
-      return report_.unchecked(fmt::format("{} doesn't answer: {}", name_of(peer), message(error)));
-    const std::string text =
-        fmt::format("can't talk to {} at {}: {}", name_of(peer), absl::StrJoin(peer.peer_urls, ", "), message(error));
+      return report_.unchecked(fmt::format("{} doesn't respond: {}", name_of(peer), message(error)));
+    const std::string text = fmt::format("can't communicate with {} at {}: {}", name_of(peer),
+                                         absl::StrJoin(peer.peer_urls, ", "), message(error));
     others_suffice && !has_text(error, "tls: ") && !has_text(error, "x509: ") ? report_.warning(text)
                                                                               : report_.problem(text);
   }
@@ -233,11 +234,11 @@ class PeerCheck {
       return false;
     if (const auto release = api::parse_release(version.server);
         release && !version.is_holdfast && !api::is_safe_in_mixed_clusters(*release))
-      report_.warning(fmt::format(
-          "{} runs etcd {}, which applies some requests differently from later releases. Holdfast follows it, but keep "
-          "the move short, or upgrade to at least {} first",
-          name_of(peer), version.server, api::safe_releases()));
-    report_.good(fmt::format("{} runs {}, and accepts calls from this member", name_of(peer),
+      report_.warning(
+          fmt::format("{} runs etcd {}, which applies some requests differently from later releases. Holdfast matches "
+                      "its behaviour, but keep the migration short, or upgrade to at least {} first",
+                      name_of(peer), version.server, api::safe_releases()));
+    report_.good(fmt::format("{} runs {}, and accepts connections from this member", name_of(peer),
                              version.is_holdfast ? "Holdfast" : "etcd " + version.server));
     return true;
   }
@@ -259,8 +260,8 @@ class PeerCheck {
     };
     if (ids(list.members) != ids(task_.members))
       report_.warning(
-          fmt::format("{} lists other members or learners than this member's data. That is expected only if "
-                      "they were changed since this member stopped",
+          fmt::format("{} and this member's data disagree about the members or learners. This is expected only if the "
+                      "membership has changed since this member stopped",
                       name_of(peer)));
     return true;
   }
@@ -286,7 +287,7 @@ class PeerCheck {
       const auto address = peer::parse_address(url);
       const bool is_local = address && net::Listener(io_, {.address = address->name}, quiet_).bind().ok();
       const std::string finding =
-          fmt::format("peers call this member at {}, which doesn't lead to --listen-peer-urls: {}", url, text);
+          fmt::format("peers connect to this member at {}, which doesn't reach --listen-peer-urls: {}", url, text);
       // check_own_handshakes() explains errors of certificates.
       if (!tls_.auto_tls && address && address->tls && !means_absent(status) && text.find("first record") == text.npos)
         continue;
@@ -314,7 +315,7 @@ class PeerCheck {
     InboundConnectionLog arrivals;
     std::vector<std::unique_ptr<net::Listener>> listeners;
     if (!listen(arrivals, listeners)) {
-      report_.unchecked("whether the peers can call this member");
+      report_.unchecked("whether the peers can connect to this member");
       return false;
     }
     if (running.empty()) call_own_urls();
@@ -324,12 +325,12 @@ class PeerCheck {
     const std::string rejections = arrivals.rejections();
     for (const MemberRecord& peer : running) {
       if (has_arrived(peer))
-        report_.good(fmt::format("{} can call this member", name_of(peer)));
+        report_.good(fmt::format("{} can connect to this member", name_of(peer)));
       else
-        report_.problem(fmt::format("{} can't call this member at {}: {}", name_of(peer),
-                                    absl::StrJoin(listed_urls_, ", "),
-                                    rejections.empty() ? "no call arrived; check --listen-peer-urls and the firewall"
-                                                       : "handshakes failed with " + rejections));
+        report_.problem(
+            fmt::format("{} can't connect to this member at {}: {}", name_of(peer), absl::StrJoin(listed_urls_, ", "),
+                        rejections.empty() ? "no connection arrived; check --listen-peer-urls and the firewall"
+                                           : "handshakes failed with " + rejections));
     }
     return running.size() == peers_.size() && std::ranges::all_of(running, has_arrived);
   }
@@ -349,7 +350,7 @@ class PeerCheck {
       const absl::Status status = shake_hands(server, client, tls::is_ip_address(address->name) ? address->name : "");
       const std::string text = fmt::format("a peer with this member's settings {}", message(status));
       if (status.ok())
-        report_.good(fmt::format("a peer with this member's settings can call {}, and be called", url));
+        report_.good(fmt::format("a peer with this member's settings can connect to {} and accept connections", url));
       else if (peers_work || peers_.empty())
         report_.warning(text);
       else

@@ -47,7 +47,7 @@ bool require_root(const http::HttpReply& reply, const server::Authenticator& use
     auditor->on_refused({"/debug/pprof/", caller.value_or(auth::Caller()).username, &reply.exchange(), status});
   if (!status.ok())
     refuse_profile(reply, absl::IsPermissionDenied(status) ? 403 : 401,
-                   fmt::format("{}: profiles need a user with the role root", message(status)));
+                   fmt::format("{}: profiles need a user with the root role", message(status)));
   return status.ok();
 }
 

@@ -38,6 +38,7 @@
 #include "startup/copy_check.h"
 #include "startup/data_repair.h"
 #include "tls/tls.h"
+#include "wal/replay.h"
 
 namespace holdfast::app {
 
@@ -68,7 +69,8 @@ absl::Status check_writable(const std::string& path) {
 
 class StartCheck {
  public:
-  StartCheck(const config::ServerConfig& config, CheckReport& report) : config_(config), report_(report) {
+  StartCheck(const config::ServerConfig& config, bool is_running, CheckReport& report)
+      : config_(config), is_running_(is_running), report_(report) {
     io_.start();
   }
 
@@ -91,10 +93,27 @@ class StartCheck {
       check_backup_stores(config_, files_, clock_, report_);
     }
     report_.begin("data");
-    return check_data();
+    return is_running_ ? describe_running_member() : check_data();
   }
 
  private:
+  // A busy etcd overwrites its database while it is read, so this only identifies the member. holdfast-migrate parses
+  // the notes.
+  std::string describe_running_member() {
+    if (settings_.force_new_cluster)
+      report_.problem("--force-new-cluster is set, so a restart would remove all other members; remove that setting");
+    env::NullMetrics metrics;
+    NullLogger quiet;
+    if (const auto identity = wal::read_metadata({files_, clock_, quiet, metrics}, settings_.wal_path()); identity.ok())
+      report_.note(fmt::format("identity={}/{}", identity->cluster_id.value, identity->node_id.value));
+    report_.note("name=" + settings_.name);
+    report_.note("data-dir=" + settings_.data_dir);
+    report_.note("wal-dir=" + settings_.wal_path());
+    if (!config_.advertise_client_urls.empty()) report_.note("endpoint=" + config_.advertise_client_urls[0].text());
+    if (!config_.config_file.empty()) report_.note("config-file=" + config_.config_file);
+    return "accept these settings. The data and the peers weren't checked";
+  }
+
   bool check_settings() {
     auto settings = validate_settings(config_, files_, clock_, report_);
     if (!report_.expect(settings.status())) return false;
@@ -109,7 +128,7 @@ class StartCheck {
     for (const std::string& output : config_.log_outputs)
       if (output != "default" && output != "stderr" && output != "stdout" && output != "systemd/journal")
         report_.expect(check_writable(output));
-    if (!report_.failed()) report_.good(fmt::format("valid for the member {}", settings_.name));
+    if (!report_.failed()) report_.good(fmt::format("valid for member {}", settings_.name));
     return true;
   }
 
@@ -128,8 +147,10 @@ class StartCheck {
       const bool is_shared = std::exchange(options.reuse_port, false);
       listeners_.push_back(std::make_unique<net::Listener>(io_, options, report_));
       status = listeners_.back()->bind();
+      if (is_running_ && message(status).ends_with("already in use"))
+        return report_.unchecked(fmt::format("{} is in use", address));
       if (is_shared && message(status).ends_with("already in use"))
-        return report_.warning(fmt::format("{} is in use; --socket-reuse-port may allow to share it", address));
+        return report_.warning(fmt::format("{} is in use; --socket-reuse-port may allow sharing it", address));
     } else {
       status = check_writable(options.unix_path);
     }
@@ -159,7 +180,7 @@ class StartCheck {
     int days = 0, seconds = 0;
     ASN1_TIME_diff(&days, &seconds, nullptr, X509_get0_notAfter(certificate.get()));
     if (days < 0 || seconds < 0)
-      report_.problem(fmt::format("{} has expired, so nobody would accept it", path));
+      report_.problem(fmt::format("{} has expired, so it would be rejected; renew it", path));
     else if (X509_cmp_current_time(X509_get0_notBefore(certificate.get())) > 0)
       report_.problem(fmt::format("{} isn't valid yet; check this machine's clock", path));
     else if (days < kCertificateDaysMin)
@@ -180,10 +201,10 @@ class StartCheck {
     if (!expect_access(times.status(), wanted)) return;
     const env::Duration slow = (*times)[(times->size() - 1) * 99 / 100];
     const std::string speed =
-        fmt::format("a sync in {} takes {:.2f} ms, and 99 % take at most {:.2f} ms", directory,
+        fmt::format("fsync in {} takes {:.2f} ms (99th percentile: {:.2f} ms)", directory,
                     env::in_seconds((*times)[times->size() / 2]) * 1e3, env::in_seconds(slow) * 1e3);
     if (slow > kSlowSync)
-      report_.warning(speed + "; each write waits for one, so use a faster disk");
+      report_.warning(speed + "; every write waits for an fsync, so use a faster disk");
     else
       report_.good(speed);
     check_space(directory, wanted == settings_.data_dir ? api::Quota(config_.quota_backend_bytes).limit_bytes() : 0);
@@ -195,7 +216,7 @@ class StartCheck {
     const auto available = static_cast<int64_t>(space->available_bytes);
     const std::string text = fmt::format("{} are free in {}", human_bytes(available), directory);
     if (space->available_bytes < settings_.wal_segment_bytes)
-      report_.problem(text + ", too little for the next file of the log");
+      report_.problem(text + ", not enough for the next WAL segment");
     else if (available < quota_bytes)
       report_.warning(fmt::format("{}, less than the quota of {}", text, human_bytes(quota_bytes)));
     else
@@ -222,9 +243,9 @@ class StartCheck {
     if (directory->has_log) return check_restart();
     if (settings_.is_auto() && (!directory->backend.empty() || directory->has_etcd_database))
       return check_replacement(
-          absl::DataLossError(fmt::format("there is no log in {}; check --wal-dir", settings_.wal_path())));
+          absl::DataLossError(fmt::format("there is no WAL in {}; check --wal-dir", settings_.wal_path())));
     if (!directory->backend.empty() || directory->has_etcd_database)
-      report_.problem(fmt::format("{} has a database, but there is no log in {}; check --wal-dir", settings_.data_dir,
+      report_.problem(fmt::format("{} has a database, but there is no WAL in {}; check --wal-dir", settings_.data_dir,
                                   settings_.wal_path()));
     else
       report_.good(fmt::format("no member has run in {} yet", settings_.data_dir));
@@ -234,7 +255,7 @@ class StartCheck {
 
   std::string check_replacement(const absl::Status& unusable) {
     report_.warning(
-        fmt::format("the data would be set aside when its cluster has added this member anew: {}", message(unusable)));
+        fmt::format("the data would be set aside once the cluster has added this member again: {}", message(unusable)));
     report_.begin("cluster");
     env::NullMetrics metrics;
     NullLogger quiet;
@@ -270,8 +291,9 @@ class StartCheck {
     const bool is_running =
         std::ranges::any_of(statuses, [](const auto& each) { return each.second.ok() && each.second->is_running(); });
     if (is_running && !prospect.is_own_cluster) report_.problem(prospect.waits_for);
-    if (prospect.origin) return fmt::format("found a cluster of {}", membership::to_string(settings_.initial_cluster));
-    return fmt::format("wait for a cluster to found or to join. At present, {}", prospect.waits_for);
+    if (prospect.origin)
+      return fmt::format("bootstrap a cluster of {}", membership::to_string(settings_.initial_cluster));
+    return fmt::format("wait to bootstrap or join a cluster. Currently, {}", prospect.waits_for);
   }
 
   std::string check_restart() {
@@ -315,7 +337,7 @@ class StartCheck {
     const absl::Status& corruption = !data->both.ok() ? data->both : data->database;
     if (data->log.ok() && backend::is_corruption(corruption) && !data->is_etcd && !data->is_in_use && has_others()) {
       report_.warning(message(corruption));
-      return "repair its database from another member of Holdfast";
+      return "repair its database from another Holdfast member";
     }
     for (const absl::Status& status : {data->log, data->database, data->both})
       expect_access(status, settings_.data_dir);
@@ -327,7 +349,7 @@ class StartCheck {
       report_.problem(fmt::format("{} is in use by another process; stop it first", settings_.data_dir));
     if (!data->can_start()) return "";
     if (data->is_etcd) report_.expect(datadir::check_space_for_takeover(files_, settings_, data->takeover_bytes));
-    report_.good(fmt::format("the log in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
+    report_.good(fmt::format("the WAL in {} ends at entry {}, and the database at entry {}", settings_.data_dir,
                              data->last.value, data->applied.value));
     report_version(*data);
     if (const auto finding = check_stored_peer_url(config_, data->identity.node_id, data->members))
@@ -359,14 +381,15 @@ class StartCheck {
     const std::string version = data.cluster_version->major_minor();
     const auto limit = membership::parse_version(settings_.max_cluster_version);
     if (limit && *limit < *data.cluster_version)
-      report_.warning(fmt::format("the cluster's version is {} already, above --max-cluster-version", version));
+      report_.warning(fmt::format("the cluster version is already {}, which is above --max-cluster-version", version));
     else if (limit == data.cluster_version)
-      report_.good(fmt::format("the cluster's version stays {0}, so this member can return to etcd {0}", version));
+      report_.good(
+          fmt::format("the cluster version stays at {0}, so you can roll this member back to etcd {0}", version));
     else if (*data.cluster_version < membership::own_version().without_patch() &&
              !membership::is_too_old_for_a_peer(*data.cluster_version))
       report_.warning(
-          fmt::format("the cluster's version is {0}, and rises when the last etcd has left; --max-cluster-version={0} "
-                      "keeps the way back open",
+          fmt::format("the cluster version is {0}, and rises when the last etcd member leaves; set "
+                      "--max-cluster-version={0} to keep rollback possible",
                       version));
   }
 
@@ -410,6 +433,7 @@ class StartCheck {
   }
 
   const config::ServerConfig& config_;
+  const bool is_running_;
   CheckReport& report_;
   const config::TlsFiles client_tls_ = planned_files(config_.client_tls), peer_tls_ = planned_files(config_.peer_tls);
   cluster::MemberConfig settings_;
@@ -421,7 +445,7 @@ class StartCheck {
 
 }  // namespace
 
-int check_start(const config::Outcome& outcome) {
+int check_start(const config::Outcome& outcome, bool is_running) {
   const bool valid = outcome.next == config::Outcome::Next::run;
   CheckReport report;
   report.begin("settings");
@@ -432,7 +456,7 @@ int check_start(const config::Outcome& outcome) {
   }
   // The usage follows the first line.
   if (!valid && !report.failed()) report.problem(outcome.to_stderr.substr(0, outcome.to_stderr.find('\n')));
-  const std::string action = valid ? StartCheck(outcome.config, report).run() : "";
+  const std::string action = valid ? StartCheck(outcome.config, is_running, report).run() : "";
   fmt::print("\nA start would {}.\n", report.failed() ? "fail, or the member couldn't serve" : action);
   return report.failed() ? EXIT_FAILURE : EXIT_SUCCESS;
 }

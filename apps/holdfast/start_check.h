@@ -8,7 +8,7 @@
 namespace holdfast::app {
 
 // `outcome` is the result of config::read_configuration(). Returns the exit code: 0 if startup would succeed, even with
-// warnings, and 1 otherwise.
-int check_start(const config::Outcome& outcome);
+// warnings, and 1 otherwise. With `is_running` (--running), it accepts busy ports, and skips the data and the peers.
+int check_start(const config::Outcome& outcome, bool is_running);
 
 }  // namespace holdfast::app

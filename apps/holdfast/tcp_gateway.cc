@@ -168,21 +168,23 @@ int run_gateway(const std::vector<std::string>& arguments) {
   Settings settings;
   cli::Program program;
   program.root.usage = "holdfast";
+  program.examples = "gateway start --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379";
   program.root.commands = {
       {.usage = "gateway <subcommand>",
        .summary = "Forward TCP connections to the members of a cluster",
        .commands = {
            {.usage = "start",
             .summary = "Start the gateway",
-            .flags =
-                {{"listen-addr", &settings.listen_address, "`ADDRESS` to listen on"},
-                 {"endpoints", &settings.endpoints, "client addresses of the members, with commas between them"},
-                 {"discovery-srv", &settings.discovery.domain, "`DOMAIN` whose SRV records have the endpoints"},
-                 {"discovery-srv-name", &settings.discovery.service, "suffix of the service's name in these records"},
-                 {"insecure-discovery", &settings.discovery.insecure, "accept endpoints without a valid certificate"},
-                 {"trusted-ca-file", &settings.discovery.trusted_ca_file,
-                  "`FILE` with the CAs that verify discovered endpoints"},
-                 {"retry-delay", &settings.retry_delay, "time after which an endpoint that failed is tried again"}},
+            .flags = {{"listen-addr", &settings.listen_address, "`ADDRESS` to listen on"},
+                      {"endpoints", &settings.endpoints, "comma-separated client endpoints of the members"},
+                      {"discovery-srv", &settings.discovery.domain,
+                       "discover the endpoints from the DNS SRV records of this `DOMAIN`"},
+                      {"discovery-srv-name", &settings.discovery.service, "service name suffix for --discovery-srv"},
+                      {"insecure-discovery", &settings.discovery.insecure,
+                       "accept endpoints without a valid certificate"},
+                      {"trusted-ca-file", &settings.discovery.trusted_ca_file,
+                       "CA `FILE` for verifying discovered endpoints"},
+                      {"retry-delay", &settings.retry_delay, "how long to wait before retrying a failed endpoint"}},
             .run = [&](const cli::Arguments&) { start(settings, arguments); }}}}};
   return cli::run(program, arguments);
 }

@@ -124,8 +124,9 @@ std::string new_password(const UserOptions& options, const std::string& user) {
 
 // An unset variable in `user add root:$PASSWORD` would open the cluster to everybody.
 void refuse_empty_password_of_root(const std::string& user, const std::string& password) {
-  refuse_unless(user != kRoot || !password.empty(),
-                "the password of root must not be empty; --no-password adds a user for certificates only");
+  refuse_unless(
+      user != kRoot || !password.empty(),
+      "the root password must not be empty; use --no-password for a user who logs in only with a certificate");
 }
 
 void add_user(CommandContext& session, const UserOptions& options, const cli::Arguments& arguments) {
@@ -340,9 +341,10 @@ cli::Command auth_command(CommandContext& session) {
   command.group = kAuthGroup;
   command.commands = {
       {.usage = "enable",
-       .summary = "Enable authentication; the user root must exist",
+       .summary = "Enable authentication; the root user must exist",
        .flags = {{"root-password-file", password_file.get(),
-                  "first create root with the password in `FILE`; if authentication is on, only check that password"}},
+                  "first create the root user with the password in `FILE`; if authentication is already enabled, only "
+                  "verify the password"}},
        .run = [&session,
                password_file](const cli::Arguments& arguments) { enable(session, *password_file, arguments); }},
       {.usage = "disable",
@@ -361,14 +363,14 @@ cli::Command user_command(CommandContext& session) {
                               "ask for the password on the terminal; if false, read it from standard input");
   cli::Command command;
   command.usage = "user <subcommand>";
-  command.summary = "Add, show, change and delete users";
+  command.summary = "Manage users";
   command.group = kAuthGroup;
   command.commands = {
       {.usage = "add <user name or user:password> [options]",
        .summary = "Add a user",
        .flags = {interactive,
                  {"new-user-password", &options->password, "password of the new user"},
-                 {"no-password", &options->no_password, "the user can only log in with a certificate"}},
+                 {"no-password", &options->no_password, "create a user who can log in only with a certificate"}},
        .run = [&session, options](const cli::Arguments& arguments) { add_user(session, *options, arguments); }},
       {.usage = "delete <user name>",
        .summary = "Delete a user",
@@ -388,11 +390,11 @@ cli::Command user_command(CommandContext& session) {
        .run = [&session, options](const cli::Arguments& arguments) { change_password(session, *options, arguments); },
        .complete = complete_user(session, false)},
       {.usage = "grant-role <user name> <role name>",
-       .summary = "Give a role to a user",
+       .summary = "Grant a role to a user",
        .run = [&session](const cli::Arguments& arguments) { grant_role(session, arguments); },
        .complete = complete_user(session, true)},
       {.usage = "revoke-role <user name> <role name>",
-       .summary = "Take a role from a user",
+       .summary = "Revoke a role from a user",
        .run = [&session](const cli::Arguments& arguments) { revoke_role(session, arguments); },
        .complete = complete_user(session, true)},
   };
@@ -402,11 +404,11 @@ cli::Command user_command(CommandContext& session) {
 cli::Command role_command(CommandContext& session) {
   const auto options = std::make_shared<RangeFlags>();  // shared by the flags and the functions
   const std::vector<cli::Flag> range = {
-      {"prefix", &options->prefix, "the permission is for all keys that begin with the key"},
-      {"from-key", &options->from_key, "the permission is for the key and all keys after it"}};
+      {"prefix", &options->prefix, "apply to all keys with this prefix"},
+      {"from-key", &options->from_key, "apply to this key and all keys that sort after it"}};
   cli::Command command;
   command.usage = "role <subcommand>";
-  command.summary = "Add, show, change and delete roles";
+  command.summary = "Manage roles and their permissions";
   command.group = kAuthGroup;
   command.commands = {
       {.usage = "add <role name>",
@@ -428,12 +430,12 @@ cli::Command role_command(CommandContext& session) {
        .summary = "List all roles",
        .run = [&session](const cli::Arguments& arguments) { show_roles(session, arguments); }},
       {.usage = "grant-permission [options] <role name> <permission type> <key> [endkey]",
-       .summary = "Allow a role to read, write or readwrite a key or a range of keys",
+       .summary = "Grant a role read, write or readwrite access to a key or range",
        .flags = range,
        .run = [&session, options](const cli::Arguments& arguments) { grant_permission(session, *options, arguments); },
        .complete = complete_role(session)},
       {.usage = "revoke-permission <role name> <key> [endkey]",
-       .summary = "Take a permission from a role",
+       .summary = "Revoke a permission from a role",
        .flags = range,
        .run = [&session, options](const cli::Arguments& arguments) { revoke_permission(session, *options, arguments); },
        .complete = complete_role(session)},

@@ -34,7 +34,8 @@ std::string run_backup_action(CommandContext& session, holdfastpb::BackupRequest
     wait_for(std::chrono::milliseconds(250));
     state = session.value(session.client().call(holdfastpb::BackupRequest(), session.short_call(endpoint)));
     if (state.request() != id)
-      throw cli::Exit{cli::kExitError, "the member has restarted or taken another command, so the result is unknown"};
+      throw cli::Exit{cli::kExitError,
+                      "the member has restarted or received another command, so the result is unknown"};
   }
   if (!state.error().empty()) throw cli::Exit{cli::kExitError, state.error()};
   return state.timeline();
@@ -82,9 +83,9 @@ cli::Command backup_command(CommandContext& session) {
   command.commands = {
       {.usage = "adopt",
        .summary = "Make this cluster the owner of the repository at its --backup-url",
-       .description = "Make this cluster the owner of the repository at its --backup-url, or create one there. Needs "
-                      "the root role.",
-       .flags = {{"yes", yes.get(), "don't ask"}},
+       .description = "Make this cluster the owner of the backup repository at its --backup-url, creating the "
+                      "repository if necessary. Requires the root role.",
+       .flags = {{"yes", yes.get(), "skip the confirmation prompt"}},
        .run = utl::without_arguments([&session, yes] {
          write(
              "This cluster's data becomes the latest state of the backup. Any other cluster stops writing there, and\n"
@@ -94,13 +95,13 @@ cli::Command backup_command(CommandContext& session) {
                            run_backup_action(session, holdfastpb::BackupRequest::ADOPT)));
        })},
       {.usage = "snapshot",
-       .summary = "Upload a snapshot now, and read it back",
+       .summary = "Upload a snapshot now and verify it",
        .run = utl::without_arguments([&session] {
          write(fmt::format("Uploaded and verified a snapshot in the timeline {}.\n",
                            run_backup_action(session, holdfastpb::BackupRequest::SNAPSHOT)));
        })},
       {.usage = "verify",
-       .summary = "Restore the backup in $TMPDIR, and compare its hash with the cluster's",
+       .summary = "Run a trial restore in $TMPDIR and compare its hash with the cluster's",
        .flags = access->store_flags(),
        .run = utl::without_arguments([&session, access] { compare_with_backup(session, *access); })}};
   return command;

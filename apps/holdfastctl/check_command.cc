@@ -263,10 +263,10 @@ void check_data_scale(CommandContext& session, const CheckOptions& options) {
 }
 
 std::vector<cli::Flag> check_flags(CheckOptions& o) {
-  std::vector<cli::Flag> flags = {{"load", &o.load, "load to create: s, m, l or xl"},
-                                  {"prefix", &o.prefix, "begin of the keys to write, which are deleted at the end"},
-                                  {"auto-compact", &o.compact, "compact the history at the end"},
-                                  {"auto-defrag", &o.defragment, "defragment the databases at the end"}};
+  std::vector<cli::Flag> flags = {{"load", &o.load, "workload size: s, m, l or xl"},
+                                  {"prefix", &o.prefix, "prefix for the test keys, which are deleted afterwards"},
+                                  {"auto-compact", &o.compact, "compact the history of all keys after the test"},
+                                  {"auto-defrag", &o.defragment, "defragment the databases after the test"}};
   flags[0].choices = {"s", "m", "l", "xl"};
   return flags;
 }
@@ -280,18 +280,18 @@ cli::Command check_command(CommandContext& session) {
   scale->prefix = "/etcdctl-check-datascale/";
   cli::Command command;
   command.usage = "check <subcommand>";
-  command.summary = "Measure the performance and the memory of the cluster";
+  command.summary = "Test the cluster's performance and memory usage";
   command.group = kUtilityGroup;
   command.commands = {
       {.usage = "perf [options]",
-       .summary = "Check for 60 seconds that the cluster handles a load well",
+       .summary = "Run a 60-second write throughput test",
        .description =
-           "Write for 60 seconds with a fixed rate, and check throughput, slowest request and standard deviation:\n"
+           "Write for 60 seconds at a fixed rate, and check throughput, maximum latency and standard deviation:\n"
            "150 writes per second from 50 clients (s), 1000 from 200 (m), 8000 from 500 (l), 15000 from 1000 (xl).",
        .flags = check_flags(*performance),
        .run = [&session, performance](const cli::Arguments&) { check_performance(session, *performance); }},
       {.usage = "datascale [options]",
-       .summary = "Show how much memory the first endpoint needs for many keys",
+       .summary = "Measure the memory that the first endpoint needs for a data set",
        .description = "Write keys of 1 KiB, and show by how much the memory of the first endpoint grows:\n"
                       "10,000 keys (s), 100,000 (m), 1 million (l) or 3 million (xl).",
        .flags = check_flags(*scale),

@@ -78,7 +78,7 @@ class KeyGuard {
       if (is_watching_ && !response.events().empty()) *is_deleted_ = true;
     }
     if (!is_watching_) poll();
-    if (*is_deleted_) loss_ = "its key was deleted, or its lease has ended";
+    if (*is_deleted_) loss_ = "its key was deleted, or its lease expired or was revoked";
     if (const absl::Status lease = session_.check(); loss_.empty() && !lease.ok()) loss_ = message(lease);
     return loss_;
   }
@@ -192,14 +192,14 @@ cli::Command lock_command(CommandContext& session) {
   const auto ttl = std::make_shared<int64_t>(10);  // shared by the flag and the function
   cli::Command command;
   command.usage = "lock <lockname> [exec-command arg1 arg2 ...]";
-  command.summary = "Hold a lock, alone or while a program runs";
-  command.description = R"(Wait for a lock, and hold it until the command is interrupted, or while a program runs. The
-program gets the variables ETCD_LOCK_KEY and ETCD_LOCK_REV. If the lock is lost, it is ended, and the command fails.
-That may take until three seconds after the next holder has begun:
+  command.summary = "Acquire a distributed lock, and optionally run a command while holding it";
+  command.description = R"(Acquire a lock, and hold it until you interrupt the command, or until exec-command exits.
+exec-command receives the environment variables ETCD_LOCK_KEY and ETCD_LOCK_REV.
 
-  lock nightly-backup -- backup --full)";
+If the lock is lost, exec-command is terminated and this command fails. exec-command can keep running for up to
+three seconds after the next holder has acquired the lock.)";
   command.group = kConcurrencyGroup;
-  command.flags = {{"ttl", ttl.get(), "seconds until the lock is free again after this process has died"}};
+  command.flags = {{"ttl", ttl.get(), "seconds until the lock is released if this process dies"}};
   command.run = [&session, ttl](const cli::Arguments& arguments) { lock(session, *ttl, arguments); };
   return command;
 }
@@ -208,9 +208,9 @@ cli::Command elect_command(CommandContext& session) {
   const auto listen = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "elect <election-name> [proposal]";
-  command.summary = "Take part in the election of a leader, or observe it";
+  command.summary = "Campaign in a leader election, or observe one";
   command.group = kConcurrencyGroup;
-  command.flags = {{"listen", listen.get(), "print the proposal of each leader", 'l'}};
+  command.flags = {{"listen", listen.get(), "observe the election, and print each leader's proposal", 'l'}};
   command.run = [&session, listen](const cli::Arguments& arguments) {
     if (arguments.empty() || arguments.size() > 2)
       refuse_arguments("elect takes one election name argument and an optional proposal argument");

@@ -197,7 +197,7 @@ class ConsoleProxy final : public http::HttpHandler {
   ConsoleProxy proxy(session, secret);
   const absl::Status reached = proxy.call(holdfastpb::OverviewRequest()).status();
   if (absl::IsUnimplemented(reached))
-    throw cli::Exit{cli::kExitError, "the console needs the endpoint of a member of Holdfast"};
+    throw cli::Exit{cli::kExitError, "the console needs the endpoint of a Holdfast member"};
   if (!reached.ok()) session.fail(reached);
 
   const os::SystemClock clock;
@@ -208,8 +208,9 @@ class ConsoleProxy final : public http::HttpHandler {
   if (const absl::Status status = listener.start(grpc::choose_protocol({.http = &proxy})); !status.ok())
     throw cli::Exit{cli::kExitError, std::string(message(status)), "Choose another --port."};
   write(fmt::format("http://127.0.0.1:{}/{}{}\n", listener.port(), secret, app::kConsolePath));
-  fmt::print(stderr,
-             "Open this address in a browser. Whoever knows it can read what you can. Ctrl-C ends the console.\n");
+  fmt::print(
+      stderr,
+      "Open this address in a browser. Anyone who knows it has your read access. Press Ctrl-C to stop the console.\n");
   while (true) wait_for(std::chrono::hours(1));
 }
 
@@ -218,12 +219,12 @@ class ConsoleProxy final : public http::HttpHandler {
 cli::Command console_command(CommandContext& session) {
   const auto port = std::make_shared<uint64_t>(0);
   return {.usage = "console [options]",
-          .summary = "Serve the web console on localhost, with your certificates and login",
+          .summary = "Serve the web console on localhost, using your credentials",
           .description =
-              R"(Serve the web console on 127.0.0.1, and print its secret address. It only reads, and also shows the
-findings of doctor. On another machine, choose a --port and forward it: ssh -L 8080:127.0.0.1:8080.)",
+              "Serve the read-only web console on 127.0.0.1, and print its secret URL. The console uses your "
+              "credentials, and includes doctor's findings.",
           .group = kClusterGroup,
-          .flags = {{"port", port.get(), 0, UINT16_MAX, "`PORT` to listen on (default: a free one)"}},
+          .flags = {{"port", port.get(), 0, UINT16_MAX, "`PORT` to listen on (default: any free port)"}},
           .run = [&session, port](const cli::Arguments& arguments) {
             if (!arguments.empty()) refuse_arguments("console takes no arguments");
             serve_console(session, static_cast<uint16_t>(*port));

@@ -211,7 +211,7 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
     fmt::print(stderr, "The {} differ: {}.\n", part, doctor::list_groups(groups));
   if (!state.passwords.empty())
     fmt::print(stderr,
-               "The hashes of passwords aren't the same on {}. Unless they were set under etcd 3.4, set them again.\n",
+               "The password hashes differ on {}. Set the passwords again, unless they were set under etcd 3.4.\n",
                doctor::list_groups(state.passwords));
   for (const std::string& part : state.unsettled)
     fmt::print(stderr, "The {} changed while they were compared; try again.\n", part);
@@ -219,7 +219,7 @@ void require_equal(CommandContext& session, const std::vector<std::string>& endp
   for (const auto& [endpoint, status] : state.left_out) {
     is_complete = is_complete && absl::IsUnimplemented(status);
     fmt::print(stderr, "Only the keys of {} were compared: {}.\n", endpoint,
-               absl::IsUnimplemented(status) ? "it is a member of etcd" : error_text(status));
+               absl::IsUnimplemented(status) ? "it is an etcd member" : error_text(status));
   }
   if (!state.different.empty()) throw cli::Exit{cli::kExitError, "the members differ", ""};
   if (!is_complete) throw cli::Exit{cli::kExitError, "the comparison is incomplete", ""};
@@ -306,9 +306,9 @@ cli::Command endpoint_command(CommandContext& session) {
   const auto options = std::make_shared<EndpointOptions>();  // shared by the flags and the functions
   cli::Command command;
   command.usage = "endpoint <subcommand>";
-  command.summary = "Show the health, the status or the hash of members";
+  command.summary = "Show the health, status or hash of each endpoint";
   command.group = kClusterGroup;
-  command.family_flags = {{"cluster", &options->cluster, "ask all members of the cluster instead of --endpoints"}};
+  command.family_flags = {{"cluster", &options->cluster, "query all members of the cluster instead of --endpoints"}};
   command.commands = {
       {.usage = "health",
        .summary = "Check that each endpoint can serve requests",
@@ -320,8 +320,8 @@ storage version, database size, size in use, percentage not in use, quota, is le
 raft term, raft index, raft applied index, errors, downgrade target version, downgrade enabled.)",
        .run = [&session, options](const cli::Arguments&) { status(session, options->cluster); }},
       {.usage = "hashkv",
-       .summary = "Show the hash of the keys of each endpoint, which must be equal at the same revision",
-       .flags = {{"rev", &options->revision, "leave out later revisions; 0 means the newest"},
+       .summary = "Show each endpoint's key-value hash, to check that the members are consistent",
+       .flags = {{"rev", &options->revision, "hash the data up to this revision; 0 means the latest"},
                  {"compare", &options->compare,
                   "compare the keys, and also users, roles, leases, members and alarms; fail if they differ"}},
        .run = [&session, options](const cli::Arguments&) { hash(session, *options); }},

@@ -21,7 +21,7 @@ backup::RestoreTarget parse_since(const std::string& text, const utl::BackupAcce
   if (const int64_t revision = cli::parse_int(text, 10).value_or(0); revision > 0)
     return {.revision = Revision(revision)};
   if (const std::optional<int64_t> time = access.parse_time_or_age(text)) return {.time = time};
-  refuse_arguments("--since must be a revision, a time such as 2026-12-25T10:00:00Z, or how long ago, such as 15m");
+  refuse_arguments("--since must be a revision, a time such as 2026-12-25T10:00:00Z, or an age, such as 15m");
 }
 
 class KeyHistory {
@@ -138,7 +138,7 @@ class KeyHistory {
     const std::vector<Ancestor> lineage = lineage_of(catalog, access.timeline.empty() ? current : access.timeline);
     if (lineage.empty())
       throw cli::Exit{cli::kExitError, "no timeline of this backup is known to be the cluster's",
-                      "Name one from `holdfastutl backup list` with --timeline."};
+                      "Choose a timeline from `holdfastutl backup list` with --timeline."};
     for (auto each = lineage.rbegin(); each != lineage.rend(); ++each)
       if (!each->timeline->error.ok())
         warn(*each->timeline, message(each->timeline->error));
@@ -208,14 +208,14 @@ cli::Command history_command(CommandContext& session) {
       .usage = "history <key>",
       .summary = "Show when keys were created, changed or deleted",
       .description =
-          "Show when keys were created, changed or deleted, and the --to-revision with which `undo` reverts each\n"
-          "change. Compacted revisions are replayed from --backup-url, in $TMPDIR. With --write-out=json, each\n"
-          "line is a JSON object.",
+          "Show when keys were created, changed or deleted. Each change is listed with the --to-revision value that "
+          "makes `undo` revert it. Compacted revisions are replayed from --backup-url in $TMPDIR. With "
+          "--write-out=json, each line is a JSON object.",
       .group = kKeyValueGroup,
-      .flags = {{"prefix", &options->is_prefix, "show all keys that begin with the key"},
-                {"since", &options->since,
-                 "`START` of the search: a revision, a time with its zone, or how long ago, such as 2h"},
-                {"cluster", &options->cluster, "also ask the other members for times, at their advertised URLs"},
+      .flags = {{"prefix", &options->is_prefix, "show all keys with this prefix"},
+                {"since", &options->since, "`START` of the search: a revision, an RFC 3339 time, or an age such as 2h"},
+                {"cluster", &options->cluster,
+                 "also get revision timestamps from the other members, at their advertised URLs"},
                 {"only-deleted", &options->only_deleted, "show only deletions"}},
       .run = [&session, options](const cli::Arguments& arguments) {
         if (arguments.size() != 1) refuse_arguments("history needs one key");

@@ -73,7 +73,7 @@ cli::Command get_command(CommandContext& session) {
   command.flags = get_flags(*options);
   const auto decode = std::make_shared<DecodeOptions>();
   command.flags.emplace_back("decode", &decode->decodes,
-                             "make JSON and the values of Kubernetes readable, and hide secrets");
+                             "show JSON and Kubernetes values in readable form, with secrets hidden");
   command.flags.emplace_back("show-secrets", &decode->shows_secrets, "with --decode, print secrets too");
   command.run = [&session, options, decode](const cli::Arguments& arguments) {
     get(session, *options, *decode, arguments);
@@ -87,13 +87,7 @@ cli::Command put_command(CommandContext& session) {
   cli::Command command;
   command.usage = "put [options] <key> <value> (<value> can also be given from stdin)";
   command.summary = "Store a value under a key";
-  command.description = R"(Store a value under a key. Without <value>, it is read from standard input:
-
-  put motd </etc/motd
-
-A value that begins with '-' would be taken for a flag. Put '--' before it:
-
-  put temperature -- -5)";
+  command.description = "Store a value under a key. If <value> is omitted, it is read from standard input.";
   command.group = kKeyValueGroup;
   command.flags = put_flags(*options);
   command.run = [&session, options](const cli::Arguments& arguments) {
@@ -111,7 +105,7 @@ cli::Command delete_command(CommandContext& session) {
   command.usage = "del [options] <key> [range_end]";
   command.summary = "Delete a key or a range of keys";
   command.description =
-      "Delete a key, or all keys from <key> up to, but not including [range_end], and print how many there were.";
+      "Delete a key, or all keys from <key> up to but not including [range_end], and print the number of deleted keys.";
   command.group = kKeyValueGroup;
   command.flags = delete_flags(*options);
   command.run = [&session, options](const cli::Arguments& arguments) {
@@ -126,11 +120,11 @@ cli::Command du_command(CommandContext& session) {
   const auto options = std::make_shared<utl::DuOptions>();
   cli::Command command;
   command.usage = "du [options] [prefix]";
-  command.summary = "Show which prefixes fill the database";
+  command.summary = "Show database usage by key prefix";
   command.description =
-      R"(Show the largest folders and keys under a prefix, and the keys with most revisions. A revision counts
-its key, its value and 64 bytes. History is what a compaction would free. With authentication,
-this needs the permission to read the whole prefix.)";
+      "Show the largest prefixes and keys under a prefix, and the keys with the most revisions. Each revision counts "
+      "as its key, its value and 64 bytes of overhead. HISTORY is the space that a compaction would free. If "
+      "authentication is enabled, you need read permission for the whole prefix.";
   command.group = kClusterGroup;
   command.flags = options->flags();
   command.run = [&session, options](const cli::Arguments& arguments) {
@@ -142,7 +136,7 @@ this needs the permission to read the whole prefix.)";
     for (const std::string& endpoint : session.endpoints(false))
       if (absl::IsUnimplemented(usage.status())) usage = session.client().call(request, session.short_call(endpoint));
     if (absl::IsUnimplemented(usage.status()))
-      throw cli::Exit{cli::kExitError, "only members of Holdfast 0.2 or later count by prefix",
+      throw cli::Exit{cli::kExitError, "usage by prefix requires a member that runs Holdfast 0.2 or later",
                       "Save a snapshot, and run `holdfastutl du` on it."};
     write((format == Format::json ? utl::usage_json : utl::usage_text)(session.value(std::move(usage))));
   };
@@ -154,7 +148,7 @@ cli::Command compaction_command(CommandContext& session) {
   const auto physical = std::make_shared<bool>(false);
   cli::Command command;
   command.usage = "compaction [options] <revision>";
-  command.summary = "Forget the history of the keys before a revision";
+  command.summary = "Discard the key history before a revision";
   command.group = kKeyValueGroup;
   command.flags = {{"physical", physical.get(), "wait until all members have removed the old revisions"}};
   command.run = [&session, physical](const cli::Arguments& arguments) {
@@ -201,15 +195,15 @@ cli::Command txn_command(CommandContext& session) {
   const auto interactive = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "txn [options]";
-  command.summary = "Make several requests in one transaction";
-  command.description = R"(Read a transaction from standard input, and execute it as a whole. It has three parts,
+  command.summary = "Run several requests in one atomic transaction";
+  command.description = R"(Read a transaction from standard input, and execute it atomically. It has three parts,
 and each ends with an empty line:
 
   1. comparisons: TARGET("key") OPERATOR "value"
      TARGET is value, version, create (revision), mod (revision) or lease.
      OPERATOR is =, !=, > or <.
   2. requests to execute if all comparisons are true: get, put and del with their flags
-  3. requests to execute if one is false
+  3. requests to execute if any comparison is false
 
 For example, this creates a key that doesn't exist yet, and otherwise shows it:
 
@@ -220,7 +214,7 @@ For example, this creates a key that doesn't exist yet, and otherwise shows it:
   get leader
 )";
   command.group = kKeyValueGroup;
-  command.flags = {{"interactive", interactive.get(), "say what to type next", 'i'}};
+  command.flags = {{"interactive", interactive.get(), "prompt for each part of the transaction", 'i'}};
   command.run = [&session, interactive](const cli::Arguments& arguments) {
     if (!arguments.empty()) refuse_arguments("txn command does not accept argument");
     session.client();  // checks the options, and reads the password before the input

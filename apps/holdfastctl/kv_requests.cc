@@ -86,21 +86,21 @@ bool is_serializable(const std::string& consistency) {
 
 std::vector<cli::Flag> get_flags(GetOptions& o) {
   std::vector<cli::Flag> flags = {
-      {"consistency", &o.consistency, "l (linearizable), or s (serializable): read from one member, may be old"},
+      {"consistency", &o.consistency, "l (linearizable) or s (serializable: read from one member, possibly stale)"},
       {"order", &o.order, "order of the results: ASCEND or DESCEND"},
       {"sort-by", &o.sort_by, "what to sort by: CREATE, KEY, MODIFY, VALUE or VERSION"},
-      {"limit", &o.limit, "largest number of results; 0 means no limit"},
-      {"prefix", &o.range.prefix, "get all keys that begin with the key"},
+      {"limit", &o.limit, "maximum number of results; 0 means no limit"},
+      {"prefix", &o.range.prefix, "get all keys with this prefix"},
       {"from-key", &o.range.from_key, "get the key and all keys after it"},
-      {"rev", &o.revision, "read at this revision; 0 means the newest"},
-      {"keys-only", &o.keys_only, "leave out the values"},
+      {"rev", &o.revision, "read at this revision; 0 means the latest"},
+      {"keys-only", &o.keys_only, "omit the values"},
       {"count-only", &o.count_only, "get only the number of keys; needs --write-out=fields"},
       {"print-value-only", &o.values_only, "print only the values; needs --write-out=simple"},
-      {"min-create-rev", &o.min_create_revision, "leave out keys created before this revision"},
-      {"max-create-rev", &o.max_create_revision, "leave out keys created after this revision"},
-      {"min-mod-rev", &o.min_mod_revision, "leave out keys changed before this revision"},
-      {"max-mod-rev", &o.max_mod_revision, "leave out keys changed after this revision"},
-      {"stream", &o.stream, "receive the result in parts, which needs less memory on the server"},
+      {"min-create-rev", &o.min_create_revision, "omit keys created before this revision"},
+      {"max-create-rev", &o.max_create_revision, "omit keys created after this revision"},
+      {"min-mod-rev", &o.min_mod_revision, "omit keys last modified before this revision"},
+      {"max-mod-rev", &o.max_mod_revision, "omit keys last modified after this revision"},
+      {"stream", &o.stream, "stream the result in chunks, which uses less server memory"},
   };
   for (cli::Flag& flag : flags) {
     if (flag.name == "consistency") flag.choices = {"l", "s"};
@@ -164,10 +164,10 @@ pb::PutRequest put_request(const PutOptions& options, const cli::Arguments& argu
 }
 
 std::vector<cli::Flag> delete_flags(DeleteOptions& o) {
-  return {{"prefix", &o.range.prefix, "delete all keys that begin with the key"},
+  return {{"prefix", &o.range.prefix, "delete all keys with this prefix"},
           {"prev-kv", &o.previous, "also print the deleted keys and values"},
           {"from-key", &o.range.from_key, "delete the key and all keys after it"},
-          {"range", &o.range_confirmed, "delete a range at once, instead of after a warning and 2 seconds"}};
+          {"range", &o.range_confirmed, "delete a range without the warning and 2-second delay"}};
 }
 
 pb::DeleteRangeRequest delete_request(const DeleteOptions& options, const cli::Arguments& arguments) {

@@ -20,7 +20,7 @@ void grant(CommandContext& session, const cli::Arguments& arguments) {
   const auto seconds = cli::parse_int(arguments[0], 10);
   if (!seconds.ok())
     refuse_arguments(fmt::format("bad TTL ({})", message(seconds.status())),
-                     "Give the number of seconds without a unit.");
+                     "Specify the TTL in seconds, without a unit.");
   require_format<pb::LeaseGrantResponse>(session.format());
   pb::LeaseGrantRequest request;
   request.set_ttl(*seconds);
@@ -98,18 +98,18 @@ cli::Command lease_command(CommandContext& session) {
   const auto complete = [&session](const cli::Arguments&, const std::string&) { return list_leases(session); };
   cli::Command command;
   command.usage = "lease <subcommand>";
-  command.summary = "Create, renew and revoke leases, which delete keys after a time";
+  command.summary = "Manage leases, which delete their keys when they expire";
   command.group = kKeyValueGroup;
   command.commands = {
       {.usage = "grant <ttl>",
-       .summary = "Create a lease that lives for <ttl> seconds unless it is renewed",
+       .summary = "Create a lease that expires after <ttl> seconds unless it is renewed",
        .run = [&session](const cli::Arguments& arguments) { grant(session, arguments); }},
       {.usage = "revoke <leaseID>",
        .summary = "Delete a lease and the keys attached to it",
        .run = [&session](const cli::Arguments& arguments) { revoke(session, arguments); },
        .complete = complete},
       {.usage = "timetolive <leaseID> [options]",
-       .summary = "Show how long a lease will live",
+       .summary = "Show the remaining TTL of a lease",
        .flags = {{"keys", keys.get(), "also show the keys attached to the lease"}},
        .run = [&session, keys](const cli::Arguments& arguments) { time_to_live(session, arguments, *keys); },
        .complete = complete},

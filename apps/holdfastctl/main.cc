@@ -2,6 +2,7 @@
 #include <string>
 
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/ctl_examples.h"
 #include "apps/holdfastctl/session.h"
 #include "os/crash_report.h"
 
@@ -11,12 +12,13 @@ int main(int argc, char** argv) {
   const std::string path = argv[0];
   ctl::CommandContext session(path.substr(path.rfind('/') + 1));
   cli::Program program;
+  program.examples = ctl::kExamples;
   program.groups = {ctl::kKeyValueGroup, ctl::kClusterGroup, ctl::kConcurrencyGroup, ctl::kAuthGroup,
                     ctl::kUtilityGroup};
-  program.help_footer = "Use \"" + session.program() + " options\" for the flags that all commands have.\n";
+  program.help_footer = "Use \"" + session.program() + " options\" to list the global flags, such as --endpoints.\n";
   cli::Command& root = program.root;
   root.usage = session.program();
-  root.summary = "Command line client for Holdfast and etcd";
+  root.summary = "Command-line client for Holdfast and etcd";
   root.family_flags = session.global_flags();
   root.commands = {
       ctl::get_command(session),         ctl::put_command(session),        ctl::delete_command(session),

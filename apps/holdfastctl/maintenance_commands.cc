@@ -72,7 +72,7 @@ void defragment(CommandContext& session, bool cluster) {
     if (const std::string reason = client::connection_error(done); !reason.empty())
       fmt::print(stderr, "Can't connect: {}\n", reason);
     else if (absl::IsDeadlineExceeded(done))
-      fmt::print(stderr, "The member goes on with it. A large database needs a higher --command-timeout.\n");
+      fmt::print(stderr, "The member continues to defragment. For a large database, raise --command-timeout.\n");
   }
   if (failures > 0) throw cli::Exit{cli::kExitError, "", ""};
 }
@@ -80,7 +80,7 @@ void defragment(CommandContext& session, bool cluster) {
 void move_leader(CommandContext& session, const cli::Arguments& arguments) {
   if (arguments.size() != 1) refuse_arguments("move-leader command needs 1 argument");
   const auto target = cli::parse_uint(arguments[0], 16);
-  if (!target.ok()) refuse_arguments(std::string(message(target.status())), "The command `member list` shows the IDs.");
+  if (!target.ok()) refuse_arguments(std::string(message(target.status())), "Run `member list` to see the IDs.");
   require_format<pb::MoveLeaderResponse>(session.format());
   client::CallOptions options = session.short_call();
   const std::vector<std::string> endpoints = session.options().endpoints;
@@ -104,7 +104,7 @@ void move_leader(CommandContext& session, const cli::Arguments& arguments) {
         moved, [&] { return fmt::format("Leadership transferred from {:x} to {:x}\n", status.leader(), *target); });
   }
   refuse_arguments(fmt::format("no leader endpoint given at [{}]", fmt::join(endpoints, " ")),
-                   "Give the endpoints of all members with --endpoints.");
+                   "List all members in --endpoints.");
 }
 
 void downgrade(CommandContext& session, pb::DowngradeRequest::DowngradeAction action, const std::string& version,
@@ -146,9 +146,9 @@ cli::Command defrag_command(CommandContext& session) {
   const auto cluster = std::make_shared<bool>(false);  // shared by the flag and the function
   cli::Command command;
   command.usage = "defrag";
-  command.summary = "Return the unused space of the members' databases to the file system";
+  command.summary = "Return unused database space to the file system";
   command.description =
-      "Return the unused space in the database of each endpoint to the file system, one after the other.";
+      "Defragment the database of each endpoint, one at a time, to return unused space to the file system.";
   command.group = kClusterGroup;
   command.flags = {{"cluster", cluster.get(), "defragment all members of the cluster instead of --endpoints"}};
   command.run = [&session, cluster](const cli::Arguments&) { defragment(session, *cluster); };
@@ -158,7 +158,7 @@ cli::Command defrag_command(CommandContext& session) {
 cli::Command move_leader_command(CommandContext& session) {
   cli::Command command;
   command.usage = "move-leader <transferee-member-id>";
-  command.summary = "Make another member the leader";
+  command.summary = "Transfer leadership to another member";
   command.group = kClusterGroup;
   command.run = [&session](const cli::Arguments& arguments) { move_leader(session, arguments); };
   command.complete = [&session](const cli::Arguments&, const std::string&) { return list_members(session); };
@@ -312,7 +312,7 @@ std::string download(CommandContext& session, const std::function<void(std::stri
   }
   if (!stream.status().ok()) session.fail(stream.status(), cli::kExitInterrupted);
   if (bytes % kPageBytes != kHashBytes) fail(fmt::format("sha256 checksum not found [bytes: {}]", bytes));
-  if (!hash.matches()) fail("the snapshot was damaged on the way: its sha256 checksum is wrong", "Try again.");
+  if (!hash.matches()) fail("the snapshot was corrupted in transit: its sha256 checksum is wrong", "Try again.");
   return version;
 }
 
@@ -321,7 +321,7 @@ void save_to_stream(CommandContext& session, const std::string& path) {
   if (out < 0) fail(fmt::format("could not open {} ({})", path, std::strerror(errno)));
   if (cli::was_closed(STDOUT_FILENO) && (path == "-" || path.starts_with("/dev/") || path.starts_with("/proc/")))
     fail("the standard output is closed");
-  if (isatty(out) == 1) fail("a snapshot isn't written to a terminal", "Name a file, or use a pipe.");
+  if (isatty(out) == 1) fail("refusing to write a snapshot to a terminal", "Specify a file, or use a pipe.");
   download(session, [out](std::string_view bytes) {
     while (!bytes.empty()) {
       const ssize_t written = ::write(out, bytes.data(), bytes.size());
@@ -331,8 +331,7 @@ void save_to_stream(CommandContext& session, const std::string& path) {
   });
   if (fsync(out) != 0 && errno != EINVAL && errno != EROFS)
     fail(fmt::format("could not fsync snapshot: {}", std::strerror(errno)));
-  fmt::print(stderr,
-             "Snapshot written. Its checksum is right; its records weren't checked, which `snapshot status` does.\n");
+  fmt::print(stderr, "Snapshot written. Its checksum is valid; run `snapshot status` to verify its records too.\n");
 }
 
 void save(CommandContext& session, const cli::Arguments& arguments) {
@@ -369,18 +368,14 @@ void show_snapshot(CommandContext& session, const cli::Arguments& arguments) {
 cli::Command snapshot_command(CommandContext& session) {
   cli::Command command;
   command.usage = "snapshot <subcommand>";
-  command.summary = "Save the database of a member to a file, check such a file, or restore from it";
-  command.examples = fmt::format(R"(  {0} snapshot save backup.db
-  {0} snapshot save --endpoints=10.0.0.1:2379 "backup_$(date +%F).db")",
-                                 session.program());
+  command.summary = "Save, verify or restore a snapshot";
   command.group = kClusterGroup;
   command.commands = {
       {.usage = "save <filename>",
-       .summary = "Save the database of a member to a file",
-       .description = "Save the database of a member to a file, from which `snapshot restore` of "
-                      "holdfastutl or etcdutl\nmakes a new cluster. The file has its final name only "
-                      "when it is complete and checked.\nWith the name -, the snapshot goes to standard output.",
-       .examples = command.examples,
+       .summary = "Save a snapshot of a member's database to a file",
+       .description =
+           "Save a snapshot of one member's database. You can restore it with holdfastutl or etcdutl. The file gets "
+           "its final name only after it is complete and verified. Use - as the file name to write to standard output.",
        .run = [&session](const cli::Arguments& arguments) { save(session, arguments); }},
       utl::restore_command(),
       {.usage = "status <filename>",

@@ -193,23 +193,23 @@ cli::Command make_mirror_command(CommandContext& session) {
   MirrorOptions& o = *options;
   cli::Command command;
   command.usage = "make-mirror [options] <destination>";
-  command.summary = "Copy keys to another cluster, and then each change";
+  command.summary = "Continuously mirror keys to another cluster";
   command.description =
-      "Copy all keys to the cluster at <destination>, and then each change until the command is "
-      "interrupted.\nPrints the number of copied changes every 30 seconds.";
+      "Copy all keys to the cluster at <destination>, and then mirror every change until the command is interrupted.\n"
+      "Prints the number of copied changes every 30 seconds.";
   command.group = kUtilityGroup;
   command.flags = {
-      {"prefix", &o.prefix, "copy only keys that begin with this"},
+      {"prefix", &o.prefix, "mirror only keys with this prefix"},
       {"rev", &o.revision, "copy only the changes from this revision on"},
-      {"max-txn-ops", &o.txn_ops_max, "largest number of changes in one transaction"},
-      {"dest-prefix", &o.destination_prefix, "replace --prefix by this in the destination"},
+      {"max-txn-ops", &o.txn_ops_max, "maximum number of operations per transaction"},
+      {"dest-prefix", &o.destination_prefix, "prefix that replaces --prefix in the destination"},
       {"no-dest-prefix", &o.no_destination_prefix, "remove --prefix in the destination"},
-      {"dest-cert", &o.certificate, "`FILE` with the client's TLS certificate for the destination"},
-      {"dest-key", &o.key, "`FILE` with the key of that certificate"},
-      {"dest-cacert", &o.ca, "`FILE` with the certificates of the CAs that sign the destination's certificates"},
+      {"dest-cert", &o.certificate, "client TLS certificate `FILE` for the destination"},
+      {"dest-key", &o.key, "private key `FILE` for --dest-cert"},
+      {"dest-cacert", &o.ca, "CA `FILE` for verifying the destination"},
       {"dest-insecure-transport", &o.insecure_transport, "connect without TLS if no certificate is given"},
-      {"dest-user", &o.user, "`NAME[:PASSWORD]` to log in with at the destination; asks for a missing password"},
-      {"dest-password", &o.password, "password of that user"},
+      {"dest-user", &o.user, "`NAME[:PASSWORD]` for the destination; prompts if the password is omitted"},
+      {"dest-password", &o.password, "password for --dest-user"},
   };
   command.run = [&session, options](const cli::Arguments& arguments) { make_mirror(session, *options, arguments); };
   return command;

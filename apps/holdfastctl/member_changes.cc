@@ -74,7 +74,7 @@ void promote_when_ready(CommandContext& session, MemberId old, const pb::Member&
     // Two runs with the same new member would remove two old ones.
     if (is(status, EtcdError::member_not_learner))
       throw cli::Exit{cli::kExitError, fmt::format("somebody else has promoted {}", name),
-                      "Check `member list`, and remove the old member yourself if it is still to go."};
+                      "Check `member list`, and remove the old member yourself if necessary."};
     may_have_succeeded = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
     const bool temporary = is(status, EtcdError::learner_not_ready) || is_temporary(status);
     if (!temporary) session.fail(status);
@@ -112,8 +112,9 @@ void require_quorum_without(CommandContext& session, const pb::Member& old, bool
         report.error.ok() && std::ranges::count(report.members, MemberId(old.id()), &doctor::MemberReport::id) > 0;
     if (objection.empty() || (may_be_removed && !is_listed)) return;
     if (attempt == kSurveys)
-      throw cli::Exit{cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
-                      "Run the doctor. Then run this command again, with --endpoints for all members that run."};
+      throw cli::Exit{
+          cli::kExitError, fmt::format("member {:x} can't be removed, because {}", old.id(), objection),
+          "Run `holdfastctl doctor`. Then run this command again, with all running members in --endpoints."};
     wait_for(std::chrono::seconds(1));
   }
 }
@@ -185,7 +186,7 @@ std::string describe(const pb::Member& member) {
 template <class Condition>
 std::optional<pb::Member> only_member_with(const Members& members, std::string_view what, Condition condition) {
   if (std::ranges::count_if(members, condition) > 1)
-    refuse_arguments(fmt::format("several members have {}", what), "The command `member list` shows the IDs.");
+    refuse_arguments(fmt::format("several members have {}", what), "Run `member list` to see the IDs.");
   const auto found = std::ranges::find_if(members, condition);
   return found == members.end() ? std::nullopt : std::optional(*found);
 }
@@ -200,10 +201,11 @@ pb::MemberListResponse current_members(CommandContext& session) {
 std::string advice_to_finish(CommandContext& session, const pb::Member& old, MemberId successor) {
   const std::string objection = doctor::removal_rejection_reason(survey(session), MemberId(old.id()), successor);
   if (!objection.empty())
-    return fmt::format("Check the names. Don't remove {} now, because {}. Run the doctor.", describe(old), objection);
+    return fmt::format("Check the names. Don't remove {} now, because {}. Run `holdfastctl doctor`.", describe(old),
+                       objection);
   return fmt::format(
       "Check the names. Only if an interrupted run has added it, finish with `{} member remove {:x}`, which removes {} "
-      "for good.",
+      "permanently.",
       session.program(), old.id(), describe(old));
 }
 
@@ -226,17 +228,18 @@ void find_members(CommandContext& session, const std::optional<cluster::MemberSt
   const bool may_be_removed =
       old_text == plan.name || (old_id != 0 && (!view || view->removed.contains(MemberId(old_id))));
   if (!plan.old && !may_be_removed)
-    throw cli::Exit{
-        cli::kExitError, std::string(text(EtcdError::member_not_found)),
-        "The command `member list` shows the members. To continue an earlier run, give the old member's ID."};
+    throw cli::Exit{cli::kExitError, std::string(text(EtcdError::member_not_found)),
+                    "Run `member list` to see the members. To continue an earlier run, give the old member's ID."};
   if (at_url && !plan.keeps_address) {
     if (!at_url->name().empty() && at_url->name() != plan.name)
       refuse_arguments(fmt::format("this peer URL belongs to the member {}", at_url->name()));
     if (!at_url->islearner())
       throw cli::Exit{
           cli::kExitError, fmt::format("{} is a voting member already; nothing was changed", describe(*at_url)),
-          plan.old ? advice_to_finish(session, *plan.old, MemberId(at_url->id()))
-                   : fmt::format("There is no member {}. If an earlier run has removed it, all is done.", old_text)};
+          plan.old
+              ? advice_to_finish(session, *plan.old, MemberId(at_url->id()))
+              : fmt::format("There is no member {}. If an earlier run has removed it, the replacement is complete.",
+                            old_text)};
     plan.added = at_url;
   }
   if (!plan.old && !plan.added)
@@ -252,8 +255,8 @@ void find_members(CommandContext& session, const std::optional<cluster::MemberSt
 
 Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, const std::string& peer_urls) {
   if (arguments.size() != 2)
-    refuse_arguments("the name or ID of the old member and the name of the new one are needed",
-                     "The command `member list` shows the members.");
+    refuse_arguments("member replace needs the old member's name or ID, and the new member's name",
+                     "Run `member list` to see the members.");
   Replacement plan{.old_text = arguments[0], .name = arguments[1]};
   *plan.add.mutable_peerurls() = peer_urls_of(peer_urls);
   plan.add.set_islearner(true);
@@ -262,9 +265,10 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
   const auto peers = session.client().call(holdfastpb::PeersRequest(), session.short_call());
   const auto view = peers.ok() ? cluster::parse_member_status(peers->status()) : std::nullopt;
   if (view && view->is_auto)
-    throw cli::Exit{
-        cli::kExitError, "this cluster has --initial-cluster-state=auto, and replaces members by itself",
-        "Start the member with an empty data directory. For another address, change the list of wanted members."};
+    throw cli::Exit{cli::kExitError,
+                    "this cluster has --initial-cluster-state=auto, and replaces members automatically",
+                    "Start the member with an empty data directory. To change its address, edit the desired member "
+                    "list (--members-file)."};
   find_members(session, view, plan);
   const uint64_t leader =
       session.client().call(pb::StatusRequest(), session.short_call()).value_or(pb::StatusResponse()).leader();
@@ -277,12 +281,12 @@ Replacement make_plan(CommandContext& session, const cli::Arguments& arguments, 
   // The leader would promote it based on stale replication progress.
   if (plan.added && !plan.added->name().empty() && !runs(*plan.added))
     refuse_arguments(
-        fmt::format("the learner {} doesn't answer", describe(*plan.added)),
+        fmt::format("the learner {} doesn't respond", describe(*plan.added)),
         fmt::format("Start it. If its data is lost, give its ID as the old member: {:x}.", plan.added->id()));
   if (plan.keeps_address && plan.old_runs)
-    refuse_arguments(
-        "the old member still runs at this peer URL",
-        "If an earlier run has finished, this is the new member, and all is done. Otherwise stop it first.");
+    refuse_arguments("the old member still runs at this peer URL",
+                     "If an earlier run has finished, this is the new member, and the replacement is complete. "
+                     "Otherwise stop it first.");
   return plan;
 }
 
@@ -290,7 +294,7 @@ std::string plan_text(const Replacement& plan) {
   std::vector<std::string> steps;
   const std::string removal = plan.old
                                   ? fmt::format("Remove {}, which {}. It can never return with its data.",
-                                                describe(*plan.old), plan.old_runs ? "is running" : "doesn't answer")
+                                                describe(*plan.old), plan.old_runs ? "is running" : "doesn't respond")
                                   : "";
   if (!plan.old) steps.push_back(fmt::format("Remove nobody, because there is no old member {}.", plan.old_text));
   if (plan.keeps_address) steps.push_back(removal);
@@ -319,18 +323,18 @@ void check_outcome(CommandContext& session, const Replacement& plan, const pb::M
   auto now = session.client().call(list, session.short_call(url));
   if (!now.ok()) now = session.client().call(list, session.short_call());
   const pb::MemberListResponse members =
-      session.value(std::move(now), cli::kExitError, "all steps were taken, but the members can't be listed: {}");
+      session.value(std::move(now), cli::kExitError, "all steps are complete, but the members can't be listed: {}");
   const auto votes = [&](const pb::Member& member) { return member.id() == added.id() && !member.islearner(); };
   const auto is_old = [&](const pb::Member& member) { return plan.old && member.id() == plan.old->id(); };
   if (std::ranges::none_of(members.members(), votes) || std::ranges::any_of(members.members(), is_old))
     throw cli::Exit{cli::kExitError, "somebody else has changed the members meanwhile",
-                    "The command `member list` shows them."};
+                    "Run `member list` to see them."};
 }
 
 }  // namespace
 
 google::protobuf::RepeatedPtrField<std::string> peer_urls_of(const std::string& flag) {
-  if (flag.empty()) refuse_arguments("member peer urls not provided", "Give them with --peer-urls=URL[,URL...].");
+  if (flag.empty()) refuse_arguments("member peer urls not provided", "Specify them with --peer-urls=URL[,URL...].");
   const auto parsed = parse_urls(flag);
   if (!parsed.ok()) throw cli::Exit{cli::kExitError, std::string(message(parsed.status())), ""};
   const std::vector<std::string> urls = absl::StrSplit(flag, ',');
@@ -382,7 +386,8 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
     write(change_text(member.id(), "added as learner to", header));
   }
   if (member.name().empty())
-    write(variables_for(members, member.id(), plan.name, peer_urls) + "\nStart the new member with these variables.\n");
+    write(variables_for(members, member.id(), plan.name, peer_urls) +
+          "\nStart the new member with these environment variables.\n");
   write(fmt::format("Waiting until {} has started and received the data.\n", plan.name));
   promote_when_ready(session, MemberId(plan.old ? plan.old->id() : 0), member, plan.name);
   write(change_text(member.id(), "promoted in", header));

@@ -24,7 +24,7 @@ struct MemberOptions {
 };
 
 uint64_t only_member(const cli::Arguments& arguments) {
-  if (arguments.size() != 1) refuse_arguments("member ID is not provided", "The command `member list` shows the IDs.");
+  if (arguments.size() != 1) refuse_arguments("member ID is not provided", "Run `member list` to see the IDs.");
   return parse_member(arguments[0]);
 }
 
@@ -92,14 +92,14 @@ cli::Command member_command(CommandContext& session) {
   const auto options = std::make_shared<MemberOptions>();  // shared by the flags and the functions
   const auto complete = [&session](const cli::Arguments&, const std::string&) { return list_members(session); };
   const cli::Flag peer_urls("peer-urls", &options->peer_urls,
-                            "`URLS` at which other members reach this one, with commas between them");
+                            "comma-separated peer `URLS` at which other members reach the member");
   cli::Command command;
   command.usage = "member <subcommand>";
-  command.summary = "List, add, change and remove members";
+  command.summary = "Manage cluster membership";
   command.group = kClusterGroup;
   command.commands = {
       {.usage = "add <memberName> [options]",
-       .summary = "Add a member, and show the variables with which it must start",
+       .summary = "Add a member, and print the environment variables to start it with",
        .flags = {peer_urls, {"learner", &options->learner, "add a learner, which doesn't vote until it is promoted"}},
        .run = [&session, options](const cli::Arguments& arguments) { add(session, *options, arguments); }},
       {.usage = "remove <memberID>",
@@ -116,20 +116,21 @@ cli::Command member_command(CommandContext& session) {
        .description = R"(List the members. The format "simple" has these columns:
 ID, status, name, peer URLs, client URLs, is learner.)",
        .flags = {{"consistency", &options->consistency,
-                  "l (linearizable), or s (serializable): ask one member, may be old"}},
+                  "l (linearizable) or s (serializable: read from one member, possibly stale)"}},
        .run = [&session, options](const cli::Arguments&) { print_members(session, *options); }},
       {.usage = "replace <oldMember> <newMemberName> [options]",
-       .summary = "Replace a member: add a learner, wait until it has the data, promote it, and remove the old member",
+       .summary = "Replace a member with a new one",
        .description =
-           "Replace the member with this name or ID. The command shows its plan, and asks before it changes anything.",
-       .flags = {peer_urls, {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
+           "Replace the member with this name or ID: add a learner, wait until it has caught up, promote it, and "
+           "remove the old member. The command shows its plan and asks for confirmation before it changes anything.",
+       .flags = {peer_urls, {"yes", &options->yes, "skip the confirmation prompt", 'y'}},
        .run =
            [&session, options](const cli::Arguments& arguments) {
              replace_member(session, arguments, options->peer_urls, options->yes);
            },
        .complete = complete},
       {.usage = "promote <memberID>",
-       .summary = "Let a learner vote",
+       .summary = "Promote a learner to a voting member",
        .run = [&session](const cli::Arguments& arguments) { promote(session, arguments); },
        .complete = complete},
   };

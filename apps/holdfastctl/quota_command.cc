@@ -40,7 +40,7 @@ void list_quotas(CommandContext& session, const cli::Arguments& arguments) {
   if (format == Format::fields || format == Format::protobuf) refuse_format(format);
   auto response = session.client().call(holdfastpb::InspectRequest(), session.short_call());
   if (absl::IsUnimplemented(response.status()))
-    throw cli::Exit{cli::kExitError, "etcd has no prefix quotas", "Name a member that runs Holdfast in --endpoints."};
+    throw cli::Exit{cli::kExitError, "etcd has no prefix quotas", "Set --endpoints to a Holdfast member."};
   const holdfastpb::InspectResponse member = session.value(std::move(response));
   std::vector<std::string> rules;
   rules.reserve(member.rules_size());
@@ -49,7 +49,7 @@ void list_quotas(CommandContext& session, const cli::Arguments& arguments) {
   if (format == Format::json)
     write(fmt::format("[{}]\n", fmt::join(rules, ",")));
   else if (rules.empty())
-    write("The member has no rules; see its flag --prefix-quotas-file.\n");
+    write("The member has no quota rules. Define them in its --prefix-quotas-file.\n");
   else
     write(fmt::format("   USED   LIMIT REFUSED WEIGHT  RULE\n{}", fmt::join(rules, "")));
   if (!member.rules_error().empty())
@@ -62,10 +62,10 @@ void list_quotas(CommandContext& session, const cli::Arguments& arguments) {
 cli::Command quota_command(CommandContext& session) {
   cli::Command command;
   command.usage = "quota <subcommand>";
-  command.summary = "Show the quotas of prefixes";
+  command.summary = "Show per-prefix quotas";
   command.group = kClusterGroup;
   command.commands = {{.usage = "list",
-                       .summary = "List one member's rules, their usage, and the writes that it has refused",
+                       .summary = "List one member's quota rules, with their usage and refused writes",
                        .run = [&session](const cli::Arguments& arguments) { list_quotas(session, arguments); }}};
   return command;
 }

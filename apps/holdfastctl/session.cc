@@ -17,6 +17,7 @@
 #include "base/text.h"
 #include "base/url.h"
 #include "client/client.h"
+#include "doctor/diagnosis.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 #include "limits/prefix_rules.h"
@@ -41,9 +42,9 @@ constexpr Advice kAdvice[] = {
      "`{0} compaction`, `{0} defrag` and "
      "`{0} alarm disarm`."},
     {EtcdError::corrupt, "`{0} endpoint hashkv --cluster` shows which member differs."},
-    {EtcdError::compacted, "`{0} get KEY -w fields` shows the current revision."},
-    {EtcdError::no_leader, "`{0} endpoint status --cluster` shows which members run."},
-    {EtcdError::unhealthy, "`{0} endpoint status --cluster` shows which members run."},
+    {EtcdError::compacted, "Run `{0} get KEY -w fields` to see the current revision."},
+    {EtcdError::no_leader, "`{0} endpoint status --cluster` shows which members are running."},
+    {EtcdError::unhealthy, "`{0} endpoint status --cluster` shows which members are running."},
     {EtcdError::member_not_found, "`{0} member list` shows the members and their IDs."},
     {EtcdError::lease_not_found, "`{0} lease list` shows the leases."},
     {EtcdError::learner_not_ready, "Try again when the learner has received the data."},
@@ -53,8 +54,8 @@ constexpr Advice kAdvice[] = {
 // Returns one or more lines, or "" if the error's text says enough.
 std::string advice(const absl::Status& status, const std::string& program, const std::vector<std::string>& endpoints) {
   if (const std::string reason = client::connection_error(status); !reason.empty())
-    return fmt::format("Can't connect to {}: {}\nCheck --endpoints, and whether the server runs.",
-                       fmt::join(endpoints, ","), reason);
+    return fmt::format("Can't connect to {}: {}\n{}", fmt::join(endpoints, ","), reason,
+                       doctor::advice_for_tls(reason).value_or("Check --endpoints, and that the server is running."));
   if (status == limits::live_data_full_error()) return fmt::format("`{} du` shows what fills the database.", program);
   if (limits::is_quota_refusal(status))
     return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);
@@ -143,27 +144,27 @@ std::string variable_for(const std::string& flag) {
 std::vector<cli::Flag> CommandContext::global_flags() {
   GlobalOptions& o = options_;
   std::vector<cli::Flag> flags = {
-      {"endpoints", &o.endpoints, "client addresses of the members, with commas between them"},
+      {"endpoints", &o.endpoints, "comma-separated client endpoints of the members"},
       {"write-out", &o.format, "output format: simple, fields, json, protobuf or table", 'w'},
       {"hex", &o.hex, "print bytes and IDs in hexadecimal"},
       {"debug", &o.debug, "show the settings and the connection errors"},
-      {"dial-timeout", &o.dial_timeout, "time to connect to one endpoint"},
-      {"command-timeout", &o.command_timeout, "time for a short command"},
-      {"keepalive-time", &o.keep_alive_time, "interval of the pings while a command waits"},
-      {"keepalive-timeout", &o.keep_alive_timeout, "time to wait for the answer to a ping"},
-      {"max-request-bytes", &o.request_bytes_max, "largest request to send; 0 means 2 MiB"},
-      {"max-recv-bytes", &o.response_bytes_max, "largest answer to accept; 0 means 2 GiB"},
+      {"dial-timeout", &o.dial_timeout, "timeout for connecting to an endpoint"},
+      {"command-timeout", &o.command_timeout, "timeout for short-running commands"},
+      {"keepalive-time", &o.keep_alive_time, "interval between keepalive pings"},
+      {"keepalive-timeout", &o.keep_alive_timeout, "how long to wait for a ping to be acknowledged"},
+      {"max-request-bytes", &o.request_bytes_max, "maximum request size; 0 means 2 MiB"},
+      {"max-recv-bytes", &o.response_bytes_max, "maximum response size; 0 means 2 GiB"},
       {"insecure-transport", &o.insecure_transport, "connect without TLS if no certificate is given"},
       {"insecure-discovery", &o.insecure_discovery, "accept SRV records of endpoints without TLS"},
       {"insecure-skip-tls-verify", &o.skip_verification, "don't verify the server's certificate; only for tests"},
-      {"cert", &o.certificate, "`FILE` with the client's TLS certificate"},
-      {"key", &o.key, "`FILE` with the key of that certificate"},
-      {"cacert", &o.ca, "`FILE` with the certificates of the CAs that sign server certificates"},
-      {"user", &o.user, "`NAME[:PASSWORD]` to log in with; asks for a missing password"},
-      {"password", &o.password, "password of the user"},
-      {"auth-jwt-token", &o.token, "JSON web token to use instead of a user"},
-      {"discovery-srv", &o.discovery_domain, "`DOMAIN` whose SRV records have the endpoints", 'd'},
-      {"discovery-srv-name", &o.discovery_service, "suffix of the service's name in these records"},
+      {"cert", &o.certificate, "client TLS certificate `FILE`"},
+      {"key", &o.key, "private key `FILE` for --cert"},
+      {"cacert", &o.ca, "CA `FILE` for verifying server certificates"},
+      {"user", &o.user, "`NAME[:PASSWORD]` to log in with; prompts if the password is omitted"},
+      {"password", &o.password, "password for --user"},
+      {"auth-jwt-token", &o.token, "JWT to authenticate with, instead of --user"},
+      {"discovery-srv", &o.discovery_domain, "discover the endpoints from the DNS SRV records of this `DOMAIN`", 'd'},
+      {"discovery-srv-name", &o.discovery_service, "service name suffix for --discovery-srv"},
   };
   for (cli::Flag& flag : flags) {
     flag.hidden = true;
@@ -185,7 +186,7 @@ void CommandContext::read_environment() {
                       fmt::format("conflicting environment variable is shadowed by corresponding "
                                   "command-line flag: {} and --{}",
                                   variable, flag->name),
-                      "Unset the variable, or leave out the flag."};
+                      "Unset the environment variable, or omit the flag."};
     if (const absl::Status set = flag->set(value); !set.ok())
       throw cli::Exit{cli::kExitBadArguments, fmt::format("{} (from {})", message(set), variable), ""};
   }
@@ -333,7 +334,7 @@ std::string prompt_password(const std::string& prompt) {
   show("\n");
   if (password.empty() && std::feof(stdin))
     throw cli::Exit{cli::kExitError, "can't ask for the password: standard input has ended",
-                    "Give it there, with --password, or as --user=NAME:PASSWORD."};
+                    "Pass the password on standard input, with --password, or as --user=NAME:PASSWORD."};
   return std::string(absl::StripAsciiWhitespace(password));
 }
 
@@ -348,7 +349,7 @@ uint64_t parse_member(std::string_view text) {
   if (id.ok()) return *id;
   throw cli::Exit{cli::kExitBadArguments,
                   fmt::format("bad member ID arg ({}), expecting ID in Hex", message(id.status())),
-                  "The command `member list` shows the IDs."};
+                  "Run `member list` to see the IDs."};
 }
 
 }  // namespace holdfast::ctl

@@ -144,7 +144,8 @@ TopFrame request_frame(CommandContext& session, const std::vector<std::string>& 
 
 std::string top_error(const std::string& endpoint, const absl::Status& status) {
   return endpoint + ": " +
-         (absl::IsUnimplemented(status) ? "only members of Holdfast count by prefix and client" : error_text(status));
+         (absl::IsUnimplemented(status) ? "only Holdfast members report traffic by prefix and client"
+                                        : error_text(status));
 }
 
 std::string top_cell(double value, TopUnit unit) {
@@ -367,7 +368,7 @@ class TopScreen {
     const size_t height = size.ws_row - 4, first = selected_row() / height * height;
     const size_t width = size.ws_col - 9 * std::size(kPrefixTitles);
     std::string text = fmt::format(
-        "The largest folders and keys, sorted by {}\n{:.{}}\n{}{:>9}\n", kPrefixTitles[prefix_order_],
+        "The largest prefixes and keys, sorted by {}\n{:.{}}\n{}{:>9}\n", kPrefixTitles[prefix_order_],
         prefix_error_.ok() ? "" : error_text(prefix_error_), size.ws_col,
         fitted(path_.back().ends_with('/') ? path_.back() : "(all keys)", width), fmt::join(kPrefixTitles, ""));
     for (size_t row = first; row < std::min(first + height, names_.size()); ++row) {
@@ -450,15 +451,16 @@ cli::Command top_command(CommandContext& session) {
   return {
       .usage = "top [options]",
       .summary = "Show requests, latency, watchers and leases by prefix and by client",
-      .description = R"(Show the busiest key prefixes and clients of the endpoints, added up. In a terminal, the
-tables are updated until you press q. s and S change the order, the arrows choose a prefix,
-and Enter shows the folders and keys in it. With authentication, this needs the role root.)",
+      .description =
+          "Show the busiest key prefixes and clients, summed over the endpoints. In a terminal, the tables refresh "
+          "until you press q. Press s or S to change the sort order, the arrow keys to select a prefix, and Enter to "
+          "open it. If authentication is enabled, you need the root role.",
       .group = kClusterGroup,
       .flags = {{"cluster", &options->cluster, "use all endpoints from the cluster member list"},
-                {"count", &options->count, "end after `N` updates (default: never in a terminal, otherwise 1)", 'n'},
+                {"count", &options->count, "exit after `N` updates (default: never in a terminal, otherwise 1)", 'n'},
                 {"interval", &options->interval, "time between updates"},
                 {"limit", &options->limit, "show at most `N` prefixes and clients"},
-                {"wide", &options->wide, "print all columns and whole names, and take no keys"},
+                {"wide", &options->wide, "print all columns and full names, without interactive controls"},
                 std::move(sort)},
       .run = [&session, options](const cli::Arguments& arguments) {
         if (!arguments.empty()) refuse_arguments("top takes no arguments");

@@ -53,7 +53,7 @@ struct UndoOptions {
       refuse_arguments("undo needs either --namespace, or any of --exact-key, --prefix and --pattern");
     if (ranges.contains(""))
       refuse_arguments("a key or prefix can't be empty, and a pattern can't begin with a wildcard");
-    if (deletes_new && only_deleted) refuse_arguments("give either --delete-new or --only-deleted");
+    if (deletes_new && only_deleted) refuse_arguments("specify either --delete-new or --only-deleted");
     if (!name_space.empty() && (deletes_new || detaches))
       refuse_arguments("--namespace can't be combined with --delete-new or --detach-leases");
   }
@@ -80,7 +80,7 @@ class PageCursor {
 };
 
 std::string doubtful_time_text(const holdfastpb::RevisionAtResponse& known) {
-  std::string why = "no endpoint knows its revision at that time";
+  std::string why = "no endpoint knows which revision was current at that time";
   if (known.earliest() != 0) why += fmt::format("; revision {} was seen before it", known.earliest());
   if (known.latest() != 0) why += fmt::format("; revision {} was seen after it", known.latest());
   return why;
@@ -117,7 +117,8 @@ class KeysAtRevision {
   void move_to(const backup::RestoreTarget& target, UndoOptions& options) {
     utl::BackupAccess& access = options.backup;
     restored_ = {};
-    std::string why = access.timeline.empty() ? doubtful_time_text(known_) : "--timeline names a part of a backup";
+    std::string why =
+        access.timeline.empty() ? doubtful_time_text(known_) : "--timeline selects a timeline of a backup";
     if (access.timeline.empty() && target.revision) {
       revision_ = target.revision->value;
       const absl::Status status = probe(revision_).status();
@@ -127,7 +128,7 @@ class KeysAtRevision {
     }
     if (access.url.empty())
       throw cli::Exit{cli::kExitError, why,
-                      fmt::format("Name the cluster's backup with --backup-url{}{}.",
+                      fmt::format("Specify the cluster's backup with --backup-url{}{}.",
                                   target.time && !options.cluster ? ", ask all members with --cluster" : "",
                                   target.time ? ", or find a --to-revision with `holdfastctl history`" : "")};
     restore(access, target, known_.backup_timeline());
@@ -190,7 +191,7 @@ class KeysAtRevision {
       throw cli::Exit{cli::kExitError, fmt::format("that restore point is in the timeline {}, {}", name, why),
                       fmt::format("To use it anyway, add --timeline={}.", name)};
     };
-    if (own == lineage.end() && access.timeline.empty()) refuse("which isn't known to be this cluster's past");
+    if (own == lineage.end() && access.timeline.empty()) refuse("which isn't known to belong to this cluster");
     restored_ = access.restore_temporarily(timeline, target);
     if (own != lineage.end() && restored_.restore_point.revision > own->last)
       refuse("after this cluster branched from it");
@@ -442,26 +443,29 @@ cli::Command undo_command(CommandContext& session) {
   const auto options = std::make_shared<UndoOptions>();  // shared by the flags and the function
   cli::Command command{
       .usage = "undo --prefix <prefix> --to-time <time>",
-      .summary = "Put keys or a Kubernetes namespace back as they were",
+      .summary = "Revert keys or a Kubernetes namespace to an earlier point in time",
       .description =
-          "Put keys or a Kubernetes namespace back as they were, from the cluster's history or, if that is\n"
-          "compacted, from its backup, which is restored in $TMPDIR. Shows the changes and asks first. They are\n"
-          "ordinary writes, in several transactions. Nothing is deleted without --delete-new.",
+          "Revert keys or a Kubernetes namespace to an earlier point in time. The old values come from the cluster's "
+          "history or, if that has been compacted, from the backup, which is restored in $TMPDIR.\n\n"
+          "The command shows the changes and asks for confirmation. It applies them as ordinary writes in several "
+          "transactions, so they aren't atomic. Nothing is deleted without --delete-new.",
       .group = kKeyValueGroup,
-      .flags = {{"exact-key", &options->selection.keys, "exact `KEY`; may be given several times"},
-                {"prefix", &options->selection.prefixes, "`PREFIX` of the keys; may be given several times"},
+      .flags = {{"exact-key", &options->selection.keys, "revert this `KEY`; can be repeated"},
+                {"prefix", &options->selection.prefixes, "revert the keys with this `PREFIX`; can be repeated"},
                 {"pattern", &options->selection.patterns,
-                 "`GLOB` for whole keys, in which * and ? match no slash; may be given several times"},
-                {"namespace", &options->name_space,
-                 "`NAME` of a Kubernetes namespace whose deleted objects to restore"},
-                {"etcd-prefix", &options->root, "kube-apiserver's `PREFIX`, for --namespace"},
-                {"delete-new", &options->deletes_new, "also delete the keys that were created since then"},
-                {"only-deleted", &options->only_deleted, "bring deleted keys back, and leave all others"},
+                 "revert the keys that match this `GLOB`, in which * and ? don't match a slash; can be repeated"},
+                {"namespace", &options->name_space, "restore the deleted objects of the Kubernetes namespace `NAME`"},
+                {"etcd-prefix", &options->root, "key `PREFIX` that kube-apiserver uses, for --namespace"},
+                {"delete-new", &options->deletes_new,
+                 "also delete keys that were created after the target time or revision"},
+                {"only-deleted", &options->only_deleted,
+                 "restore only deleted keys, and leave existing keys unchanged"},
                 {"detach-leases", &options->detaches,
-                 "write keys whose lease is gone without one, instead of skipping them"},
-                {"cluster", &options->cluster, "also ask the other members for times, at their advertised URLs"},
-                {"dry-run", &options->dry_run, "list all changes, and make none"},
-                {"yes", &options->yes, "don't ask"}},
+                 "if a key's lease no longer exists, restore the key without a lease instead of skipping it"},
+                {"cluster", &options->cluster,
+                 "also get revision timestamps from the other members, at their advertised URLs"},
+                {"dry-run", &options->dry_run, "list all changes without applying them"},
+                {"yes", &options->yes, "skip the confirmation prompt"}},
       .run = [&session, options](const cli::Arguments& arguments) {
         if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --exact-key or --prefix");
         options->check();

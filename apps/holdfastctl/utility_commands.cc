@@ -66,7 +66,7 @@ void refuse_arguments(std::string error, std::string advice) {
 cli::Command version_command(CommandContext& session) {
   cli::Command command;
   command.usage = "version";
-  command.summary = "Show the versions of the program and of the API";
+  command.summary = "Show the client and API versions";
   command.group = kUtilityGroup;
   command.run = [&session](const cli::Arguments&) { write(config::tool_version_text(session.program())); };
   return command;
@@ -75,10 +75,10 @@ cli::Command version_command(CommandContext& session) {
 cli::Command options_command(CommandContext& session) {
   cli::Command command;
   command.usage = "options";
-  command.summary = "Show the flags that all commands have";
+  command.summary = "List the global flags";
   command.description =
-      "Show the flags that all commands have. Each can also come from an environment variable: "
-      "--write-out\nfrom ETCDCTL_WRITE_OUT or HOLDFASTCTL_WRITE_OUT.";
+      "List the flags that every command accepts. You can also set each with an environment variable: for --write-out, "
+      "use ETCDCTL_WRITE_OUT or HOLDFASTCTL_WRITE_OUT.";
   command.group = kUtilityGroup;
   command.run = [&session](const cli::Arguments&) {
     for (cli::Flag* flag : session.flags()) flag->hidden = false;

@@ -24,11 +24,11 @@ struct WatchOptions {
 };
 
 std::vector<cli::Flag> watch_flags(WatchOptions& o) {
-  return {{"interactive", &o.interactive, "read `watch` and `progress` commands from standard input", 'i'},
-          {"prefix", &o.prefix, "watch all keys that begin with the key"},
-          {"rev", &o.revision, "begin with the events of this revision; 0 means the next one"},
+  return {{"interactive", &o.interactive, "read watch and progress commands from standard input", 'i'},
+          {"prefix", &o.prefix, "watch all keys with this prefix"},
+          {"rev", &o.revision, "start at this revision; 0 means the next revision"},
           {"prev-kv", &o.previous, "also print the previous key and value"},
-          {"progress-notify", &o.progress, "also print the revision regularly when nothing happens"}};
+          {"progress-notify", &o.progress, "periodically print the current revision while there are no events"}};
 }
 
 // What to watch, and the program to run for each event.
@@ -178,15 +178,13 @@ cli::Command watch_command(CommandContext& session) {
   const auto options = std::make_shared<WatchOptions>();  // shared by the flags and the function
   cli::Command command;
   command.usage = "watch [options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]";
-  command.summary = "Print the changes of keys as they happen";
+  command.summary = "Watch keys and print their changes";
   command.description = R"(Print the changes of a key, or of all keys from [key] up to, but not including [range_end].
 
-After --, give a program to run for each change. It gets the variables ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
-ETCD_WATCH_KEY and ETCD_WATCH_VALUE, the last three in quotes:
+To run a command for each change, put it after --. It receives the environment variables ETCD_WATCH_REVISION,
+ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE. The last three values are quoted.
 
-  watch config --prefix -- reload-services
-
-The variables ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can replace the arguments.)";
+The environment variables ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END can replace the arguments.)";
   command.group = kKeyValueGroup;
   command.flags = watch_flags(*options);
   command.separator = cli::Separator::kept;

@@ -85,7 +85,7 @@ void CertificateDirectory::require_authorities() const {
   for (const auto& [kind, authorities] : authorities_)
     if (authorities.empty())
       refuse(fmt::format("{}/ca has no CA for {}", path_, kind),
-             "Name the folder that `certs create` has made with --dir.");
+             "Set --dir to the directory that `certs create` created.");
 }
 
 void CertificateDirectory::add_authority(const std::string& kind) {
@@ -201,8 +201,8 @@ void CertificateDirectory::create(const Members& members, const std::vector<std:
     const auto& [issued_certificate, content] = each;
     if (std::ranges::count(existing, issued_certificate.stem, &IssuedCertificate::stem) == 0) return false;
     if (!std::ranges::is_permutation(content_of(issued_certificate.stem + ".crt").hosts, content.hosts))
-      refuse(fmt::format("{}.crt exists, for other hosts", issued_certificate.stem),
-             "Delete the member's folder to replace it.");
+      refuse(fmt::format("{}.crt already exists, and is for other hosts", issued_certificate.stem),
+             "Delete the member's directory to replace it.");
     fmt::print("Kept {}.crt\n", issued_certificate.stem);
     return true;
   });
@@ -317,7 +317,7 @@ void CertificateDirectory::switch_authorities() {
     if (authorities.size() == 1 ||
         read(issued_certificate.bundle).find(authorities.back().pair.certificate) == std::string::npos)
       refuse(fmt::format("{} trusts no new CA", issued_certificate.bundle),
-             "Run `certs rotate-ca trust` first, and copy the folders.");
+             "Run `certs rotate-ca trust` first, and copy the directories.");
   }
   for (const IssuedCertificate& issued_certificate : all)
     if (const Authority& newest = authorities_[issued_certificate.kind].back();
@@ -331,7 +331,7 @@ void CertificateDirectory::drop_old_authorities() {
   for (const IssuedCertificate& issued_certificate : all)
     if (issuer_of(issued_certificate) != &authorities_[issued_certificate.kind].back())
       refuse(fmt::format("{}.crt isn't from the new CA", issued_certificate.stem),
-             "Run `certs rotate-ca switch` first, and copy the folders.");
+             "Run `certs rotate-ca switch` first, and copy the directories.");
   for (auto& [kind, authorities] : authorities_)
     for (; authorities.size() > 1; authorities.erase(authorities.begin())) {
       expect(console_.files.remove(authorities.front().path));

@@ -39,19 +39,20 @@ void check_name(const std::string& name) {
 std::string host_of(const std::string& given) {
   const Url url = split_url(given);
   require(url.user.empty() && (url.path.empty() || !url.scheme.empty()),
-          fmt::format("{} is no host name or IP address", go_quote(given)));
+          fmt::format("{} isn't a host name or IP address", go_quote(given)));
   std::string host = ascii_lower(url.hostname());
   for (const int family : {AF_INET, AF_INET6}) {
     in6_addr address{};
     char text[INET6_ADDRSTRLEN];
     if (inet_pton(family, host.c_str(), &address) != 1) continue;
-    require(!IN6_IS_ADDR_UNSPECIFIED(&address), fmt::format("{} is no address at which others reach a member", given));
+    require(!IN6_IS_ADDR_UNSPECIFIED(&address),
+            fmt::format("{} isn't an address at which other machines can reach a member", given));
     return inet_ntop(family, &address, text, sizeof text);
   }
   const std::string_view name = std::string_view(host).substr(host.starts_with("*.") ? 2 : 0);
   const auto is_plain = [](unsigned char c) { return std::isalnum(c) != 0 || c == '.' || c == '-' || c == '_'; };
   require(std::ranges::all_of(name, is_plain) && name.find_first_not_of("0123456789.") != std::string_view::npos,
-          fmt::format("{} is no host name or IP address", go_quote(given)));
+          fmt::format("{} isn't a host name or IP address", go_quote(given)));
   return host;
 }
 
@@ -89,8 +90,12 @@ void rotate(CertificateDirectory dir, const cli::Arguments& arguments) {
   if (step == "trust") dir.trust_new_authorities();
   if (step == "switch") dir.switch_authorities();
   if (step == "finish") dir.drop_old_authorities();
-  fmt::print("Copy the folders of {} to their holders. Whoever has no folder here will be locked out.\n", dir.names());
-  if (step != "switch") fmt::print("Restart those that read their CAs only once: most clients, and members of etcd.\n");
+  fmt::print(
+      "Copy the directories of {} to their machines. Any member or client without a directory here will be locked "
+      "out.\n",
+      dir.names());
+  if (step != "switch")
+    fmt::print("Restart processes that load their CAs only at startup: most clients, and etcd members.\n");
   if (step != "finish") fmt::print("Only then run `certs rotate-ca {}`.\n", step == "trust" ? "switch" : "finish");
 }
 
@@ -105,54 +110,53 @@ cli::Command certs_command(Console& console) {
     if (!arguments.empty()) require(false, fmt::format("unexpected argument {}", go_quote(arguments[0])));
   };
   constexpr uint64_t kDaysMax = 36'500;
-  return {.usage = "certs <subcommand>",
-          .summary = "Create, renew and revoke the certificates of members and clients",
-          .description =
-              "Keep a cluster's CAs in a folder, and issue a folder of certificates for each member and client.\n"
-              "Whoever can read the CAs controls the cluster, so don't copy them to the members.",
-          .family_flags = {{"dir", &options->directory, "`DIRECTORY` with the CAs and the certificates"},
-                           {"days", &options->days, 1, kDaysMax, "`DAYS` for which new certificates are valid"}},
-          .commands = {
-              {.usage = "create",
-               .summary = "Issue certificates for members and clients, and create the CAs if there are none",
-               .examples =
-                   "holdfastutl certs create --members m1=10.0.0.1,m1=one.example.com,m2=10.0.0.2 --clients root,app",
-               .flags = {{"members", &options->members,
-                          "`NAME=HOST` for each host of each member; the form of --initial-cluster works too"},
-                         {"clients", &options->clients, "`USERS` that get a certificate"}},
-               .run =
-                   [=](const cli::Arguments& arguments) {
-                     refuse_arguments(arguments);
-                     create(open(), *options);
-                   }},
-              {.usage = "renew [name...]",
-               .summary = "Issue new keys and certificates for these members and clients, or for all",
-               .run =
-                   [=](const cli::Arguments& names) {
-                     open().renew(names);
-                     fmt::print("Copy the folders to their members and clients. Members need no restart.\n");
-                   }},
-              {.usage = "revoke <name|path>...",
-               .summary = "Revoke all certificates of these members and clients",
-               .examples = "holdfastutl certs renew root && holdfastutl certs revoke root --replaced",
-               .flags = {{"replaced", &options->only_replaced,
-                          "keep the current certificates, and revoke only earlier ones"}},
-               .run = [=](const cli::Arguments& names) { revoke(open(), names, *options); }},
-              {.usage = "rotate-ca <trust|switch|finish>",
-               .summary = "Replace the CAs without downtime, in three steps",
-               .description =
-                   "Replace the CAs without downtime. Copy the folders to all members and clients after each step:\n"
-                   "  trust   creates new CAs, which everybody trusts beside the old ones\n"
-                   "  switch  issues all certificates with the new CAs\n"
-                   "  finish  deletes the old CAs, so that their certificates are refused",
-               .run = [=](const cli::Arguments& arguments) { rotate(open(), arguments); },
-               .choices = {"trust", "switch", "finish"}},
-              {.usage = "list",
-               .summary = "Show the certificates and when they expire",
-               .run = [=](const cli::Arguments& arguments) {
+  return {
+      .usage = "certs <subcommand>",
+      .summary = "Create, renew and revoke the certificates of members and clients",
+      .description =
+          "Manage a cluster's certificate authorities (CAs), and issue a directory of certificates for each member and "
+          "client. Anyone who can read the CA keys controls the cluster, so don't copy them to the members.",
+      .family_flags = {{"dir", &options->directory, "`DIRECTORY` that contains the CAs and certificates"},
+                       {"days", &options->days, 1, kDaysMax, "validity of new certificates in `DAYS`"}},
+      .commands = {
+          {.usage = "create",
+           .summary = "Issue certificates for members and clients, and create the CAs if there are none",
+           .flags = {{"members", &options->members,
+                      "comma-separated `NAME=HOST` pairs; repeat a name for more hosts. Also accepts the "
+                      "--initial-cluster format"},
+                     {"clients", &options->clients, "comma-separated `USERS` to issue client certificates for"}},
+           .run =
+               [=](const cli::Arguments& arguments) {
                  refuse_arguments(arguments);
-                 open().list();
-               }}}};
+                 create(open(), *options);
+               }},
+          {.usage = "renew [name...]",
+           .summary = "Renew the keys and certificates of the named members and clients (default: all)",
+           .run =
+               [=](const cli::Arguments& names) {
+                 open().renew(names);
+                 fmt::print("Copy the directories to their members and clients. Members need no restart.\n");
+               }},
+          {.usage = "revoke <name|path>...",
+           .summary = "Revoke all certificates of the named members and clients",
+           .flags = {{"replaced", &options->only_replaced,
+                      "keep the current certificates, and revoke only earlier ones"}},
+           .run = [=](const cli::Arguments& names) { revoke(open(), names, *options); }},
+          {.usage = "rotate-ca <trust|switch|finish>",
+           .summary = "Replace the CAs without downtime, in three steps",
+           .description =
+               "Replace the CAs without downtime. Copy the directories to all members and clients after each step:\n"
+               "  trust   creates new CAs, which are trusted in addition to the old ones\n"
+               "  switch  issues all certificates with the new CAs\n"
+               "  finish  deletes the old CAs, so that their certificates are refused",
+           .run = [=](const cli::Arguments& arguments) { rotate(open(), arguments); },
+           .choices = {"trust", "switch", "finish"}},
+          {.usage = "list",
+           .summary = "Show the certificates and when they expire",
+           .run = [=](const cli::Arguments& arguments) {
+             refuse_arguments(arguments);
+             open().list();
+           }}}};
 }
 
 }  // namespace holdfast::utl

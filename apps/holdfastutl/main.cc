@@ -5,6 +5,7 @@
 
 #include "apps/holdfastutl/certs_command.h"
 #include "apps/holdfastutl/recover_command.h"
+#include "apps/holdfastutl/utl_examples.h"
 #include "apps/offline/backup_commands.h"
 #include "apps/offline/console.h"
 #include "apps/offline/data_dir.h"
@@ -40,7 +41,7 @@ void print(const Options& options, const absl::StatusOr<Response>& response) {
 }
 
 Command snapshot_command(Options& options) {
-  Command command{.usage = "snapshot <subcommand>", .summary = "Check a snapshot, or make a data directory from it"};
+  Command command{.usage = "snapshot <subcommand>", .summary = "Verify or restore a snapshot"};
   command.commands = {
       utl::restore_command(),
       {.usage = "status <filename>",
@@ -57,8 +58,8 @@ Command snapshot_command(Options& options) {
 
 Command hash_command(Options& options) {
   return {.usage = "hashkv <filename>",
-          .summary = "Show the hash of the keys in a snapshot or database, to compare it with other members",
-          .flags = {{"rev", &options.revision, "leave out later revisions; 0 means the newest"}},
+          .summary = "Show the key-value hash of a snapshot or database file",
+          .flags = {{"rev", &options.revision, "hash the data up to this revision; 0 means the latest"}},
           .run = [&options](const Arguments& arguments) {
             const std::string& file = only_file(arguments, "hashkv");
             utl::output_format(options.format);
@@ -67,16 +68,16 @@ Command hash_command(Options& options) {
 }
 
 Flag data_dir_flag(Options& options) {
-  Flag flag("data-dir", &options.dir.path, "data `DIRECTORY` of a member that doesn't run");
+  Flag flag("data-dir", &options.dir.path, "data `DIRECTORY` of a stopped member");
   flag.required = true;
   return flag;
 }
 
 Command defrag_command(Options& options) {
   return {.usage = "defrag",
-          .summary = "Return the unused space of a member's database to the file system",
+          .summary = "Return a stopped member's unused database space to the file system",
           .flags = {data_dir_flag(options),
-                    {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
+                    {"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY`, if it is outside the data directory"}},
           .run = [&options](const Arguments&) { expect(utl::defragment(options.console, options.dir)); }};
 }
 
@@ -85,13 +86,13 @@ Command migrate_command(Options& options) {
       .usage = "migrate",
       .summary = "Convert a data directory back to etcd's format",
       .description =
-          "Convert a data directory back to etcd's format, so that etcd can start on it. The other direction "
-          "needs no\ncommand: Holdfast converts etcd's directories when it starts. In a directory of etcd, only "
-          "the\nstorage version changes.",
+          "Convert a data directory back to etcd's format, so that etcd can start on it. The other direction needs no "
+          "command: Holdfast converts etcd's directories when it starts. If the directory is already in etcd's format, "
+          "only its storage version changes.",
       .flags = {data_dir_flag(options),
-                {"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"},
+                {"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY`, if it is outside the data directory"},
                 {"target-version", &options.migrate.target_version,
-                 "version of etcd that will start there, as `X.Y`; the default is the cluster's"},
+                 "etcd version `X.Y` that will use the directory (default: the cluster version)"},
                 {"force", &options.migrate.force, "write the version even if it is unknown, or the data is too old"}},
       .run = [&options](const Arguments&) {
         expect(utl::migrate_to_etcd(options.console, options.dir, options.migrate));
@@ -100,11 +101,11 @@ Command migrate_command(Options& options) {
 
 Command check_command(Options& options) {
   return {.usage = "check <data-dir>",
-          .summary = "Check whether a member can start in a data directory, and what is damaged",
+          .summary = "Check a data directory for corruption",
           .description =
-              "Read the log and the database in a data directory of Holdfast or etcd, and say whether holdfast can "
-              "start there.\nNothing is changed. The exit status is 1 if the start would fail, or would need a repair.",
-          .flags = {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log, if it is elsewhere"}},
+              "Verify the WAL and the database in a Holdfast or etcd data directory, and report whether Holdfast can "
+              "start from it. Nothing is changed. The exit status is 1 if startup would fail or need a repair.",
+          .flags = {{"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY`, if it is outside the data directory"}},
           .run = [&options](const Arguments& arguments) {
             options.dir.path = only_file(arguments, "check");
             expect(utl::check(options.console, options.dir));
@@ -112,9 +113,9 @@ Command check_command(Options& options) {
 }
 
 Command version_command(const std::string& program) {
-  return {.usage = "version",
-          .summary = "Show the versions of the program and of the API",
-          .run = [program](const Arguments&) { fmt::print("{}", config::tool_version_text(program)); }};
+  return {.usage = "version", .summary = "Show the tool and API versions", .run = [program](const Arguments&) {
+            fmt::print("{}", config::tool_version_text(program));
+          }};
 }
 
 }  // namespace
@@ -125,13 +126,15 @@ int main(int argc, char** argv) {
   const std::string name = path.substr(path.rfind('/') + 1);
   Options options;
   cli::Program program;
+  program.examples = utl::kExamples;
   Flag format("write-out", &options.format, "output format: simple, fields, json or table", 'w');
   format.choices = {"fields", "json", "simple", "table"};
   program.root = {
       .usage = name,
-      .summary = "Work on the data directories and snapshots of members",
+      .summary = "Offline tool for Holdfast and etcd data directories, snapshots, backups and certificates",
       .family_flags = {format,
-                       {"timeout", &options.console.lock_timeout, "time to wait for the member to stop; 0: no limit"}},
+                       {"timeout", &options.console.lock_timeout,
+                        "how long to wait for the member to stop; 0 means no limit"}},
       .commands = {snapshot_command(options), hash_command(options), defrag_command(options), migrate_command(options),
                    check_command(options), utl::du_command(options.console, options.format), utl::recover_command(),
                    utl::backup_command(options.format), utl::certs_command(options.console), version_command(name),

@@ -84,20 +84,21 @@ void refuse_hidden_directories(const cli::Arguments& directories) {
       if (name.starts_with(datadir::kSetAsidePrefix) || name == kUnfinished ||
           std::ranges::any_of(directories, is_same) || !std::filesystem::exists(at->path() / "member/snap", ignored))
         continue;
-      expect(failed_precondition(fmt::format(
-          "{} contains another data directory, {}, which was last written at {}. Name that one instead, or move it out",
-          directory, at->path().string(), date_text(last_write({.data_dir = at->path()})))));
+      expect(failed_precondition(
+          fmt::format("{} contains another data directory, {}, which was last written at {}. Specify that directory "
+                      "instead, or move it out",
+                      directory, at->path().string(), date_text(last_write({.data_dir = at->path()})))));
     }
 }
 
 void print_comparison(const std::vector<recovery::Survivor>& survivors, uint64_t compared) {
-  if (compared == 0) return fmt::print("\nThere are no two databases whose keys could be compared.\n");
-  fmt::print("\nRecords of keys that were compared between the databases: {}.\n", compared);
+  if (compared == 0) return fmt::print("\nKeys weren't compared, because there are no two comparable databases.\n");
+  fmt::print("\nKey records compared between the databases: {}.\n", compared);
   for (const recovery::Survivor& each : survivors)
     if (each.outvoted + each.disputed > 0)
       fmt::print("- {} differs in {}, first at revision {}. {}\n", each.paths.data_dir, each.outvoted + each.disputed,
                  each.first_difference.value,
-                 each.outvoted > 0 ? "More copies, or a checksum, say that it is wrong."
+                 each.outvoted > 0 ? "It fails a checksum or disagrees with most other copies."
                                    : "It is unknown which copy is right.");
 }
 
@@ -115,12 +116,12 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
                                    plan.best->paths.data_dir, other.paths.data_dir));
   for (const recovery::Survivor& other : survivors)
     if (other.data.log.ok() && recovery::committed_in(other.data) > plan.committed)
-      doubts.push_back(fmt::format("the log of {} shows that up to {} committed entries would be lost",
+      doubts.push_back(fmt::format("the WAL of {} shows that up to {} committed entries would be lost",
                                    other.paths.data_dir,
                                    recovery::committed_in(other.data).value - plan.committed.value));
   if (os::PosixFileSystem files; value_of(datadir::has_marker(files, plan.best->paths, datadir::Marker::retired)))
     doubts.push_back(
-        fmt::format("the cluster has removed the member of {}, and went on without it", plan.best->paths.data_dir));
+        fmt::format("the cluster has removed the member of {}, and continued without it", plan.best->paths.data_dir));
   for (const std::string& doubt : doubts) fmt::print("WARNING: {}.\n", doubt);
   if (!plan.log_losses.empty() && !options.drop_corrupt) {
     constexpr char kRefusal[] =
@@ -131,7 +132,7 @@ void check_choice(const RecoverOptions& options, const std::vector<recovery::Sur
   }
   if (!doubts.empty() && options.yes && !options.dry_run)
     expect(failed_precondition(
-        fmt::format("{}; name only the directories that shall count, or confirm without --yes", doubts.front())));
+        fmt::format("{}; specify only the directories that you trust, or confirm without --yes", doubts.front())));
 }
 
 void print_survivor(const recovery::Survivor& survivor) {
@@ -141,10 +142,10 @@ void print_survivor(const recovery::Survivor& survivor) {
   if (const std::time_t time = last_write(survivor.paths))
     fmt::print("  It was last written at {}.\n", date_text(time));
   if (data.log.ok())
-    fmt::print("  The log ends at entry {} of term {}.\n", data.last.value,
+    fmt::print("  The WAL ends at entry {} of term {}.\n", data.last.value,
                (data.entries.empty() ? data.snapshot_term : data.entries.back().term).value);
   else
-    fmt::print("  The log can't be used as it is: {}\n", message(data.log));
+    fmt::print("  The WAL can't be used as it is: {}\n", message(data.log));
   if (data.database.ok())
     fmt::print("  The database contains the entries up to {}.\n", data.applied.value);
   else
@@ -161,7 +162,7 @@ void repair_databases(Console& console, const RecoverOptions& options, std::vect
     if (each.corruption != nullptr)
       fmt::print("After a repair, the database of {} can be read up to entry {}, {}.\n", each.paths.data_dir,
                  each.data.applied.value,
-                 each.corruption->dropped.empty() ? "without a loss" : "without the damaged records");
+                 each.corruption->dropped.empty() ? "without data loss" : "without the corrupt records");
     else if (!results[i].ok() && results[i] != each.data.database)
       fmt::print("The database of {} can't be repaired: {}\n", each.paths.data_dir, message(results[i]));
   }
@@ -176,7 +177,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
     auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
     // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
     if (directories.size() > 1 && absl::IsNotFound(survivor.status()))
-      survivor = failed_precondition(fmt::format("{}. Check the path. Only if its data is gone, leave out {}",
+      survivor = failed_precondition(fmt::format("{}. Check the path. If its data is permanently lost, omit {}",
                                                  message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());
@@ -185,7 +186,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
   expect(recovery::merge_logs(console.wal_environment(), survivors));
   for (const recovery::Survivor& each : survivors)
     if (each.corrupt_log && each.data.log.ok())
-      fmt::print("With the readable parts of all directories, the log of {} is complete up to entry {}.\n",
+      fmt::print("With the readable parts of all directories, the WAL of {} is complete up to entry {}.\n",
                  each.paths.data_dir, each.data.last.value);
   return survivors;
 }
@@ -203,14 +204,15 @@ void print_kept_and_lost(const recovery::Plan& plan, const recovery::Salvage& sa
     fmt::print("    revision {}: {} {}\n", change.revision.value, change.deleted ? "delete" : "put",
                go_quote(change.key));
   fmt::print("Lost:\n- Any other write that the old cluster made after revision {}.\n", salvage.confirmed.value);
-  if (!plan.dropped.empty()) fmt::print("- These requests, which don't continue the entries that are kept:\n");
+  if (!plan.dropped.empty()) fmt::print("- These requests, which don't directly follow the entries that are kept:\n");
   for (const recovery::DroppedEntry& dropped : plan.dropped)
     fmt::print("    entry {} in {}: {}\n", dropped.entry.index.value, dropped.found_in->paths.data_dir,
                recovery::describe(dropped.entry));
   if (plan.database != nullptr && plan.database->corruption != nullptr && !plan.database->corruption->dropped.empty())
     fmt::print(
-        "- These damaged records. Their keys may be missing, have an earlier value, or be back after a delete. "
-        "A request in the log that depends on them may have been applied differently:\n    {}\n",
+        "- These corrupt records. Their keys may be missing, have an earlier value, or reappear after a delete. A "
+        "request in the WAL that depends on them may have been applied differently:\n"
+        "    {}\n",
         fmt::join(plan.database->corruption->dropped, "\n    "));
   if (!plan.log_losses.empty())
     fmt::print("- These log entries, because of WAL corruption. They may have been acknowledged:\n    {}\n",
@@ -246,7 +248,7 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
         "instead, and nothing is lost.\n",
         usable.size(), voters.size(), fmt::join(usable, ", "));
   else if (!missing.empty())
-    fmt::print("These voters are missing or damaged, and may have had later writes: {}.\n", fmt::join(missing, ", "));
+    fmt::print("These voters are missing or corrupt, and may have had later writes: {}.\n", fmt::join(missing, ", "));
   const auto has_corrupt_file = [](const recovery::Survivor& each) {
     std::error_code ignored;
     return backend::is_corruption(each.data.database) && std::filesystem::exists(each.paths.backend_path(), ignored);
@@ -268,7 +270,7 @@ void print_advice(const RecoverOptions& options, const std::vector<recovery::Sur
   for (const apply::Alarm& alarm : salvage.alarms) {
     fmt::print("The alarm of member {:x} is kept; `holdfastctl alarm disarm` clears it.\n", alarm.member.value);
     if (alarm.type == apply::AlarmType::corrupt)
-      fmt::print("It says that the data of this member is corrupt. If you can, recover without its directory.\n");
+      fmt::print("The alarm means that this member's data is corrupt. If you can, recover without its directory.\n");
   }
 }
 
@@ -278,7 +280,7 @@ void name_new_member(const RecoverOptions& options, const membership::MemberReco
   config.name = options.name.empty() && old != nullptr ? old->name : options.name;
   const auto& urls = options.peer_urls.empty() && old != nullptr ? old->peer_urls : options.peer_urls;
   if (config.name.empty() || urls.empty())
-    expect(invalid_argument("the old member isn't known; give --name and --initial-advertise-peer-urls"));
+    expect(invalid_argument("the old member isn't known; specify --name and --initial-advertise-peer-urls"));
   config.advertise_peer_urls = value_of(membership::parse_urls(urls));
   config.initial_cluster = {{config.name, config.advertise_peer_urls}};
   // The cluster gets a new ID, so that it rejects old members that come back.
@@ -286,7 +288,7 @@ void name_new_member(const RecoverOptions& options, const membership::MemberReco
 }
 
 void check_arguments(Console& console, const RecoverOptions& options, const cli::Arguments& directories) {
-  if (directories.empty()) expect(invalid_argument("recover needs the data directories that are left"));
+  if (directories.empty()) expect(invalid_argument("recover needs the surviving data directories as arguments"));
   if (!options.old_wal_dirs.empty() && options.old_wal_dirs.size() != directories.size())
     expect(invalid_argument("--old-wal-dirs needs one directory for each data directory"));
   for (size_t i = 0; i < directories.size(); ++i)
@@ -300,8 +302,8 @@ void check_arguments(Console& console, const RecoverOptions& options, const cli:
   if (!value_of(console.files.exists(options.data_dir))) return;
   for (const std::string& name : value_of(console.files.list(options.data_dir)))
     if (name != kUnfinished && name != "lost+found")
-      expect(
-          failed_precondition(fmt::format("{} isn't empty; name a new directory with --data-dir", options.data_dir)));
+      expect(failed_precondition(
+          fmt::format("{} isn't empty; specify a new directory with --data-dir", options.data_dir)));
 }
 
 void finish_recovery(Console& console, const cluster::MemberConfig& config, Revision revision,
@@ -361,7 +363,7 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
 
   name_new_member(options, salvage.cluster.find(plan.best->data.identity.node_id), config);
   const Revision revision = salvage.revision + static_cast<int64_t>(options.bump_revision);
-  fmt::print("The new cluster in {} will have the one member {}, and start at revision {}.\n", options.data_dir,
+  fmt::print("The new cluster in {} will have one member, {}, and start at revision {}.\n", options.data_dir,
              membership::to_string(config.initial_cluster), revision.value);
   if (!options.yes) cli::confirm("Create it?");
   finish_recovery(console, config, revision, options.data_dir);
@@ -371,27 +373,27 @@ void recover(const RecoverOptions& options, const cli::Arguments& directories) {
 
 cli::Command recover_command() {
   const auto options = std::make_shared<RecoverOptions>();  // shared by the flags and the function
-  return {
-      .usage = "recover <old-data-dir>... [options]",
-      .summary = "Make a new cluster from the data directories that are left when a majority is lost",
-      .description =
-          "Examine the data directories that are left of a cluster of Holdfast or etcd, name the best one, and say "
-          "what would be\nlost. After a confirmation, create a new cluster of one member from it. The old members "
-          "must be stopped; their\ndirectories aren't changed.",
-      .flags = {{"data-dir", &options->data_dir, "`DIRECTORY` to create; it needs room for a copy of the database"},
-                {"old-wal-dirs", &options->old_wal_dirs,
-                 "`DIRECTORIES` of the old logs, if they are elsewhere, in the order of the arguments"},
-                {"name", &options->name, "name of the new member; the default is that of the best old one"},
-                {"initial-advertise-peer-urls", &options->peer_urls,
-                 "`URLS` of the new member; the default is those of the best old one"},
-                {"bump-revision", &options->bump_revision,
-                 "add `N` to the revision; must be more than the number of writes that may be lost"},
-                {"drop-damaged", &options->drop_corrupt,
-                 "accept the loss of database records and log entries that have no intact copy"},
-                {"disable-auth", &options->disable_auth, "with --drop-damaged: turn auth off if the user root is lost"},
-                {"dry-run", &options->dry_run, "only say what would be kept and lost"},
-                {"yes", &options->yes, "don't ask for a confirmation", 'y'}},
-      .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};
+  return {.usage = "recover <old-data-dir>... [options]",
+          .summary = "Recover from quorum loss by creating a new cluster from surviving data directories",
+          .description =
+              "Recover a Holdfast or etcd cluster from permanent quorum loss. The command compares the surviving data "
+              "directories, selects the best one, and reports what would be kept and lost. After you confirm, it "
+              "creates a new single-member cluster. Stop the old members first. Their directories aren't changed.",
+          .flags = {{"data-dir", &options->data_dir, "`DIRECTORY` to create; it needs room for a copy of the database"},
+                    {"old-wal-dirs", &options->old_wal_dirs,
+                     "WAL `DIRECTORIES` of the old members, in argument order, if they used --wal-dir"},
+                    {"name", &options->name, "name of the new member (default: the selected member's name)"},
+                    {"initial-advertise-peer-urls", &options->peer_urls,
+                     "peer `URLS` of the new member (default: the selected member's URLs)"},
+                    {"bump-revision", &options->bump_revision,
+                     "add `N` to the revision; must be more than the number of writes that may be lost"},
+                    {"drop-damaged", &options->drop_corrupt,
+                     "accept the loss of database records and log entries that have no intact copy"},
+                    {"disable-auth", &options->disable_auth,
+                     "with --drop-damaged, disable authentication if the root user is lost"},
+                    {"dry-run", &options->dry_run, "report what would be kept and lost, without creating a cluster"},
+                    {"yes", &options->yes, "skip the confirmation prompt", 'y'}},
+          .run = [options](const cli::Arguments& arguments) { recover(*options, arguments); }};
 }
 
 }  // namespace holdfast::utl

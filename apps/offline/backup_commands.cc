@@ -105,7 +105,7 @@ void try_restore(BackupAccess& access, const backup::StoredTimeline& timeline) {
   fmt::print("  a trial restore of revision {} has the hash {}\n", hash.current_revision.value, hash.hash);
   if (timeline.snapshots.size() == 1) return;
   if (hash_from(timeline.snapshots.size() - 2) != hash)
-    throw cli::Exit{cli::kExitError, "a replay from the previous snapshot gives other data",
+    throw cli::Exit{cli::kExitError, "a replay from the previous snapshot produces different data",
                     "Compare the members with `holdfastctl doctor`."};
   fmt::print("  a replay from the previous snapshot has the same hash\n");
 }
@@ -126,14 +126,15 @@ void verify_backup(BackupAccess& access, bool is_trial) {
   fmt::print("Not checked: {}whether the backup equals the cluster (`holdfastctl backup verify`).\n",
              is_trial ? "" : "the replay (--trial), and ");
   if (!is_sound)
-    throw cli::Exit{cli::kExitError, "the backup has lost restore points",
-                    "`holdfastctl backup snapshot` makes the latest one independent of older objects."};
+    throw cli::Exit{
+        cli::kExitError, "the backup has lost restore points",
+        "Run `holdfastctl backup snapshot` to create a restore point that doesn't depend on older objects."};
 }
 
 // All members of a cluster must start at the same revision, but the default depends on the time.
 Revision choose_revision(const BackupFlags& options, const backup::Catalog& catalog) {
   if (options.keeps_revision && options.new_revision != 0)
-    refuse_flags("give either --keep-revision or --new-revision");
+    refuse_flags("specify either --keep-revision or --new-revision");
   if (options.keeps_revision) return Revision(0);
   const Revision fresh = backup::revision_for_restore(
       catalog, options.access.manifest(), options.access.console.clock.unix_nanoseconds(), os::SystemRandom().next());
@@ -148,10 +149,11 @@ Revision choose_revision(const BackupFlags& options, const backup::Catalog& cata
 void restore_backup(BackupFlags& options) {
   BackupAccess& access = options.access;
   Console& console = access.console;
-  if (options.output.empty() == options.member.dir.path.empty()) refuse_flags("give either --data-dir or --output");
+  if (options.output.empty() == options.member.dir.path.empty()) refuse_flags("specify either --data-dir or --output");
   const backup::RestoreTarget target = access.target();
   if (access.is_time_relative() && options.member.initial_cluster.find(',') != std::string::npos)
-    refuse_flags("all members must restore the same moment; give each --to-time=" + utc_text(target.time.value_or(0)));
+    refuse_flags("all members must restore the same point in time; give each --to-time=" +
+                 utc_text(target.time.value_or(0)));
   if (!options.output.empty() && expect_value(console.files.exists(options.output)))
     throw cli::Exit{cli::kExitError, options.output + " exists already"};
   const backup::Catalog catalog = access.read_catalog();
@@ -204,7 +206,7 @@ void restore_backup(BackupFlags& options) {
 ScratchDirectory::ScratchDirectory(env::FileSystem& files, const std::string& parent)
     : files_(files), path_(parent + "/holdfast-restore-XXXXXX") {
   if (mkdtemp(path_.data()) == nullptr)
-    throw cli::Exit{cli::kExitError, fmt::format("can't create a folder in {}: {}", parent, std::strerror(errno))};
+    throw cli::Exit{cli::kExitError, fmt::format("can't create a directory in {}: {}", parent, std::strerror(errno))};
   handle_interrupts([](int) { is_interrupted = true; });
 }
 
@@ -214,9 +216,9 @@ ScratchDirectory::~ScratchDirectory() {
 }
 
 std::vector<cli::Flag> BackupAccess::store_flags() {
-  std::vector<cli::Flag> flags = {{"backup-url", &url, "`URL` or directory of the backup, as for the server"},
-                                  {"backup-key-file", &key_file_, "`FILE` with the key, if the backup is encrypted"},
-                                  {"timeline", &timeline, "`NAME` of one timeline of the backup"},
+  std::vector<cli::Flag> flags = {{"backup-url", &url, "backup `URL` or directory, as in the server's --backup-url"},
+                                  {"backup-key-file", &key_file_, "encryption key `FILE`, if the backup is encrypted"},
+                                  {"timeline", &timeline, "use only the backup timeline `NAME`"},
                                   {"history", &timeline, "the former name of --timeline"}};
   flags.back().hidden = true;
   return flags;
@@ -224,8 +226,8 @@ std::vector<cli::Flag> BackupAccess::store_flags() {
 
 std::vector<cli::Flag> BackupAccess::target_flags() {
   std::vector<cli::Flag> flags = {
-      {"to-time", &time_, "`TIME` with its zone, such as 2026-12-25T10:00:00Z, or how long ago, such as 15m"},
-      {"to-revision", &revision_, "the last `REVISION` to keep"}};
+      {"to-time", &time_, "target `TIME`: an RFC 3339 time such as 2026-12-25T10:00:00Z, or an age such as 15m"},
+      {"to-revision", &revision_, "target `REVISION`, which is the last one to keep"}};
   for (cli::Flag& flag : flags) flag.default_value.clear();
   return flags;
 }
@@ -237,7 +239,7 @@ std::optional<int64_t> BackupAccess::parse_time_or_age(const std::string& text) 
 }
 
 backup::RestoreTarget BackupAccess::target() const {
-  if (time_ != kUnset && revision_ != kUnset) refuse_flags("give either --to-time or --to-revision");
+  if (time_ != kUnset && revision_ != kUnset) refuse_flags("specify either --to-time or --to-revision");
   if (revision_ != kUnset) {
     const int64_t revision = cli::parse_int(revision_, 10).value_or(0);
     if (revision <= 0) refuse_flags("--to-revision must be a number above 0");
@@ -246,7 +248,7 @@ backup::RestoreTarget BackupAccess::target() const {
   if (time_ == kUnset) return {};
   const std::optional<int64_t> time = parse_time_or_age(time_);
   if (!time)
-    refuse_flags("--to-time must be a time with its zone, such as 2026-12-25T10:00:00Z, or how long ago, such as 15m");
+    refuse_flags("--to-time must be a time with a time zone, such as 2026-12-25T10:00:00Z, or an age, such as 15m");
   return {.time = time};
 }
 
@@ -309,20 +311,20 @@ std::function<void(const cli::Arguments&)> without_arguments(std::function<void(
 
 cli::Command backup_command(const std::string& format) {
   const auto options = std::make_shared<BackupFlags>();  // shared by the flags and the functions
-  cli::Command restore{.usage = "restore",
-                       .summary = "Restore a data directory or a snapshot to a point in time",
-                       .description =
-                           "Create a data directory or a snapshot with the state at a time or revision, by default the "
-                           "latest. The backup\n"
-                           "is only read. The disk needs room for two copies of the database. For a cluster of several "
-                           "members, restore\n"
-                           "all with the same --initial-cluster and --new-revision before you start one.",
-                       .flags = options->access.target_flags(),
-                       .run = without_arguments([options] { restore_backup(*options); })};
+  cli::Command restore{
+      .usage = "restore",
+      .summary = "Restore a data directory or a snapshot to a point in time",
+      .description =
+          "Point-in-time recovery: create a data directory or a snapshot file with the state at a time or revision "
+          "(default: the latest). The backup isn't changed. The disk needs space for two copies of the database.\n\n"
+          "For a multi-member cluster, restore every member with the same --initial-cluster and --new-revision before "
+          "you start any of them.",
+      .flags = options->access.target_flags(),
+      .run = without_arguments([options] { restore_backup(*options); })};
   restore.flags.emplace_back("output", &options->output, "snapshot `FILE` to create, which etcd can restore too");
   restore.flags.emplace_back("data-dir", &options->member.dir.path, "data `DIRECTORY` to create");
   restore.flags.emplace_back("keep-revision", &options->keeps_revision,
-                             "neither raise the revision nor compact; clients with a cache won't notice the restore");
+                             "don't raise the revision or compact; clients with a cache won't notice the restore");
   restore.flags.emplace_back(
       "new-revision", &options->new_revision, 0, INT64_MAX / 4,
       "first `REVISION` of the new cluster; the default is one that no earlier restore has used");
@@ -332,10 +334,10 @@ cli::Command backup_command(const std::string& format) {
                        .family_flags = options->access.store_flags()};
   command.commands = {
       {.usage = "list",
-       .summary = "Show the owner, and the range of each timeline",
+       .summary = "Show the backup's owner and the restorable range of each timeline",
        .run = without_arguments([options, &format] { list_backup(options->access, output_format(format)); })},
       {.usage = "verify",
-       .summary = "Read all objects, and show what can be restored",
+       .summary = "Verify all backup objects, and show what can be restored",
        .flags = {{"trial", &options->is_trial,
                   "also restore the latest state in $TMPDIR from two snapshots, and compare the hashes"}},
        .run = without_arguments([options] { verify_backup(options->access, options->is_trial); })},

@@ -58,15 +58,16 @@ absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
   if (found->backend.empty() == found->has_etcd_database) return found->has_etcd_database;
   if (found->has_etcd_database)
     return failed_precondition(fmt::format(
-        "{} has databases of both etcd and Holdfast; start holdfast there once, which finds the valid one", dir.path));
+        "{} contains both an etcd and a Holdfast database; start holdfast on it once to select the valid one",
+        dir.path));
   return absl::NotFoundError(
-      fmt::format("{} is no data directory: there is no database in {}", dir.path, dir.paths().snap_dir()));
+      fmt::format("{} isn't a data directory: there isn't a database in {}", dir.path, dir.paths().snap_dir()));
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const DataDir& dir) {
   if (!wal::exists(console.files, dir.paths().wal_path()).value_or(true))
     return failed_precondition(
-        fmt::format("there is no log in {}; use --wal-dir if the log is elsewhere", dir.paths().wal_path()));
+        fmt::format("there is no WAL in {}; use --wal-dir if the WAL is elsewhere", dir.paths().wal_path()));
   return datadir::lock_log(console.wal_environment(), dir.paths());
 }
 
@@ -194,7 +195,7 @@ absl::StatusOr<std::optional<membership::Version>> parse_target_version(const Mi
   if (*version < kOldest)
     return invalid_argument(fmt::format("target version \"{}\" not supported. Minimal \"3.5\"", text));
   if (!options.force && membership::own_version().without_patch() < *version)
-    return invalid_argument(fmt::format("target version \"{}\" is unknown. This program knows etcd up to {}", text,
+    return invalid_argument(fmt::format("target version \"{}\" is unknown. This release supports etcd up to {}", text,
                                         membership::kEtcdVersion));
   return version;
 }
@@ -263,8 +264,8 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   const absl::Status written = write_bbolt_file(console, *database.engine, temporary_database(dir));
   if (absl::IsResourceExhausted(written))
     return absl::ResourceExhaustedError(
-        fmt::format("{}. The copy of the database needs about {}; the directory is still Holdfast's", message(written),
-                    human_bytes(database.engine->used_bytes())));
+        fmt::format("{}. The copy of the database needs about {}; the directory is still in Holdfast's format",
+                    message(written), human_bytes(database.engine->used_bytes())));
   RETURN_IF_ERROR(written);
   const absl::Cleanup remove_copy = [&] { warn_if_not_removed(console.files.remove_all(temporary_database(dir))); };
   RETURN_IF_ERROR(note_snapshot(console, dir, *database.engine));
@@ -276,7 +277,7 @@ absl::Status convert_to_etcd(Console& console, const DataDir& dir, LockedDatabas
   RETURN_IF_ERROR(env::rename_durably(console.files, interim, kept));
   database.engine.reset();
   backend::remove_helper_files(console.files, dir.paths().backend_path());
-  fmt::print("{} is etcd's now; holdfast's own file is kept as {}\n", dir.path, kept);
+  fmt::print("{} is now in etcd's format; the Holdfast database is kept as {}\n", dir.path, kept);
   return absl::OkStatus();
 }
 
@@ -330,7 +331,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
   absl::Status status =
       database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
   if (status.ok() && !database->engine->corruption().empty())
-    fmt::print(stderr, "the database still has damaged records; see `holdfastutl check`\n");
+    fmt::print(stderr, "the database still has corrupt records; see `holdfastutl check`\n");
   if (status.ok()) fmt::print(stderr, "finished defragmenting directory {}\n", dir.path);
   return status;
 }
@@ -378,21 +379,20 @@ absl::Status check(Console& console, const DataDir& dir) {
   if (!found.ok()) return found.status();
   fmt::print("{} is a data directory of {}.\n", dir.path, found->is_etcd ? "etcd" : "Holdfast");
   if (absl::IsAborted(found->database)) return found->database;
-  if (found->is_in_use)
-    fmt::print("A member is running there. What follows holds for the time after it has stopped.\n");
+  if (found->is_in_use) fmt::print("A member is running there. These results apply once it has stopped.\n");
   if (found->log.ok())
-    fmt::print("Log: good. It starts from the snapshot at entry {}, and ends at entry {}. Committed: {}. Term: {}.\n",
+    fmt::print("WAL: good. It starts from the snapshot at entry {}, and ends at entry {}. Committed: {}. Term: {}.\n",
                found->snapshot.value, found->last.value, found->state.commit.value, found->state.term.value);
   else
-    fmt::print("Log: can't be used. {}\n", message(found->log));
+    fmt::print("WAL: can't be used. {}\n", message(found->log));
   if (found->database.ok())
     fmt::print("Database: good. It contains the entries up to {}.\n", found->applied.value);
   else
     fmt::print("Database: can't be used. {}\n", message(found->database));
   if (!found->other_state.ok())
-    fmt::print("One of its two meta pages is unusable, which a start repairs from the log. {}\n",
+    fmt::print("One of its two meta pages is unusable, and is repaired from the WAL at startup. {}\n",
                message(found->other_state));
-  if (!found->both.ok()) fmt::print("Log and database don't belong together: {}\n", message(found->both));
+  if (!found->both.ok()) fmt::print("WAL and database don't belong together: {}\n", message(found->both));
   if (const absl::Status& log = found->log.ok() ? found->both : found->log;
       !found->is_etcd && startup::is_repairable(log) && !backend::is_corruption(log)) {
     if (found->is_in_use)
@@ -404,13 +404,13 @@ absl::Status check(Console& console, const DataDir& dir) {
   const bool may_be_repaired = !found->is_etcd && found->log.ok() &&
                                (backend::is_corruption(found->database) || backend::is_corruption(found->both));
   if (may_be_repaired)
-    fmt::print("A member repairs that by itself if another member of Holdfast runs. Otherwise: {}.\n",
+    fmt::print("The member repairs this automatically if another Holdfast member is running. Otherwise: {}.\n",
                startup::advice_without_peers(dir.paths()));
   if (!found->can_start())
     return failed_precondition(may_be_repaired ? "a start would fail or need a repair" : "a start would fail");
   if (found->is_etcd)
     RETURN_IF_ERROR(datadir::check_space_for_takeover(console.files, dir.paths(), found->takeover_bytes));
-  fmt::print("A start {}.\n", found->is_etcd ? "would take the directory over and succeed" : "would succeed");
+  fmt::print("A start {}.\n", found->is_etcd ? "would convert the directory and succeed" : "would succeed");
   return absl::OkStatus();
 }
 

@@ -50,7 +50,7 @@ holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& pat
     mvcc::RevisionKey id;
     mvcc::KeyValueView pair;
     if (!mvcc::decode_record(at.key(), at.value(), id, pair) || id.revision.main <= 0 || id.revision <= last)
-      return absl::DataLossError("a record of bucket \"key\" can't be understood");
+      return absl::DataLossError("a record of bucket \"key\" can't be decoded");
     last = id.revision;
     const mvcc::KeyIndex::Record record{id.revision, id.tombstone, pair.create_revision.value, pair.version,
                                         pair.value.size()};
@@ -64,9 +64,9 @@ holdfastpb::UsageResponse usage_in_file(Console& console, const std::string& pat
 }  // namespace
 
 std::vector<cli::Flag> DuOptions::flags() {
-  return {{"depth", &depth, 0, 100, "show the folders `N` levels below the prefix (default: 1, or 2 without a prefix)"},
-          {"limit", &rows, 0, monitor::kUsageRowsMax, "show the `N` largest folders and keys"},
-          {"revised", &revised_keys, 0, monitor::kUsageRowsMax, "show the `N` keys with most revisions"}};
+  return {{"depth", &depth, 0, 100, "group keys `N` levels below the prefix (default: 1, or 2 without a prefix)"},
+          {"limit", &rows, 0, monitor::kUsageRowsMax, "show the `N` largest prefixes and keys"},
+          {"revised", &revised_keys, 0, monitor::kUsageRowsMax, "show the `N` keys with the most revisions"}};
 }
 
 holdfastpb::UsageRequest DuOptions::request(const std::string& prefix) const {
@@ -119,11 +119,11 @@ std::string usage_json(const holdfastpb::UsageResponse& usage) {
 cli::Command du_command(Console& console, const std::string& format) {
   const auto options = std::make_shared<DuOptions>();  // shared by the flags and the function
   return {.usage = "du <filename> [prefix]",
-          .summary = "Show which prefixes fill a snapshot or database of Holdfast or etcd",
+          .summary = "Show usage by key prefix in a Holdfast or etcd snapshot or database file",
           .flags = options->flags(),
           .run = [&console, &format, options](const cli::Arguments& arguments) {
             if (arguments.empty() || arguments.size() > 2)
-              throw cli::Exit{cli::kExitBadArguments, "du needs a file, and may have a prefix"};
+              throw cli::Exit{cli::kExitBadArguments, "du needs a file, optionally followed by a prefix"};
             const auto render = output_format(format) == Format::json ? usage_json : usage_text;
             fmt::print("{}", render(usage_in_file(console, arguments[0],
                                                   options->request(arguments.size() > 1 ? arguments[1] : ""))));

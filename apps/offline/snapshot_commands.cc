@@ -34,7 +34,7 @@ absl::StatusOr<DecodedRecord> parse_stored_record(std::string_view stored_key, s
   DecodedRecord record;
   mvcc::KeyValueView pair;
   if (!backend::parse_revision_key(stored_key, record.at) || !mvcc::decode(value, pair))
-    return make_status(absl::StatusCode::kDataLoss, "a record of bucket \"key\" can't be understood");
+    return make_status(absl::StatusCode::kDataLoss, "a record of bucket \"key\" can't be decoded");
   record.key = pair.key;
   record.value = value;
   return record;
@@ -369,11 +369,12 @@ absl::Status write_snapshot(Console& console, backend::Engine& engine, const std
 }
 
 std::vector<cli::Flag> new_member_flags(RestoreOptions& options) {
-  return {{"wal-dir", &options.dir.wal_dir, "`DIRECTORY` of the log; the default is inside the data directory"},
+  return {{"wal-dir", &options.dir.wal_dir, "WAL `DIRECTORY` (default: inside the data directory)"},
           {"name", &options.name, "name of the member"},
-          {"initial-cluster", &options.initial_cluster, "all members, as `NAME=URL,...`"},
-          {"initial-cluster-token", &options.token, "distinguishes the new cluster from others"},
-          {"initial-advertise-peer-urls", &options.advertise_peer_urls, "`URLS` of the member for the others"}};
+          {"initial-cluster", &options.initial_cluster, "all members of the new cluster, as `NAME=URL,...`"},
+          {"initial-cluster-token", &options.token, "unique token for the new cluster"},
+          {"initial-advertise-peer-urls", &options.advertise_peer_urls,
+           "peer `URLS` at which other members reach this member"}};
 }
 
 absl::Status restore_snapshot(Console& console, RestoreOptions options) {
@@ -387,8 +388,8 @@ absl::Status restore_snapshot(Console& console, RestoreOptions options) {
   if (backend::format_of(console.files, options.file).value_or(backend::FileFormat::unknown) ==
       backend::FileFormat::lmdb)
     console.log.warn(
-        "Unless its member had stopped normally, this file may lack the writes of the last 10 s. "
-        "`holdfastutl recover` takes them from the log of the data directory.");
+        "Unless its member was shut down cleanly, this file may lack the writes of the last 10 s. `holdfastutl "
+        "recover` can restore them from the WAL in the data directory.");
   if (options.bump_revision == 0)
     console.log.warn(
         "The revision is that of the snapshot. If clients such as Kubernetes have cached later ones, restore with "
@@ -405,17 +406,19 @@ cli::Command restore_command() {
   RestoreOptions& restore = state->options;
   cli::Command command{
       .usage = "restore <filename> --data-dir {output dir} [options]",
-      .summary = "Create the data directory of a member of a new cluster",
+      .summary = "Restore a snapshot into a new data directory",
       .description =
-          "Create the data directory of one member of a new cluster from a snapshot. Do this for each member, "
-          "with\nthe same --initial-cluster, and then start them with the same flags.",
+          "Restore a snapshot into the data directory of one member of a new cluster. Run this command for each member "
+          "with the same --initial-cluster. Then start each member with the flags that you restored it with.",
       .flags = {{"data-dir", &restore.dir.path, "`DIRECTORY` to create; the default is NAME.etcd"},
                 {"skip-hash-check", &restore.skip_hash_check,
-                 "the file was copied from a data directory and has no hash"},
+                 "skip the integrity check; required for a database file copied from a data directory"},
                 {"bump-revision", &restore.bump_revision,
                  "add `N` to the revision, so that clients never see it decrease; needs --mark-compacted"},
-                {"mark-compacted", &restore.mark_compacted, "compact the old revisions, so that old watches end"},
-                {"initial-memory-map-size", &state->initial_map_bytes, "has no effect; scripts pass it to etcdutl"}},
+                {"mark-compacted", &restore.mark_compacted,
+                 "mark all earlier revisions as compacted, so that clients must restart their watches"},
+                {"initial-memory-map-size", &state->initial_map_bytes,
+                 "ignored; accepted for compatibility with etcdutl"}},
       .run = [state](const cli::Arguments& arguments) {
         state->options.file = only_file(arguments, "snapshot restore");
         Console console;

@@ -215,7 +215,7 @@ bool Nemesis::excuses(Machine& machine, std::string_view message) {
     restart_later(machine);
     return true;
   }
-  const bool repairs = machine.expects_corruption && (message.starts_with("the database is damaged") ||
+  const bool repairs = machine.expects_corruption && (message.starts_with("the database is corrupt") ||
                                                       message.starts_with("the data is corrupt again") ||
                                                       message.starts_with("failed to install the snapshot"));
   const bool retires =

@@ -43,7 +43,7 @@ absl::Status AlarmStore::restore(backend::ReadView& view) {
     if (understood) alarms.insert({MemberId(member.memberid()), static_cast<AlarmType>(member.alarm())});
     return understood;
   });
-  if (!understood) return make_status(absl::StatusCode::kDataLoss, "an alarm record is damaged");
+  if (!understood) return make_status(absl::StatusCode::kDataLoss, "an alarm record is corrupt");
   MutexLock lock(mutex_);
   for (const Alarm& alarm : alarms_) {
     count(alarm.type, -1);

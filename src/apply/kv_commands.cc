@@ -106,7 +106,7 @@ void apply_txn(State& state, const Invocation& call, Result& result) {
     path = compare_to_path(before, txn);
     // All members must take the same path.
     if (before.has_seen_corruption() && !mutant("apply.compares_damaged_records"))
-      state.backend->stop_for_repair(backend::corruption_error("an entry of the log compares a damaged record"),
+      state.backend->stop_for_repair(backend::corruption_error("a Raft entry compares a corrupt record"),
                                      backend::Engine::NextOpen::refuses);
     const auto lease_exists = [&state](LeaseId id) { return state.leases.contains(id); };
     result.status = check_txn_path(before, lease_exists, txn, path);

@@ -118,7 +118,7 @@ absl::Status StateMachine::load_leases(backend::ReadView& view) {
     if (understood) records.push_back(*record);
     return understood;
   });
-  if (!understood) return make_status(absl::StatusCode::kDataLoss, "a lease record is damaged");
+  if (!understood) return make_status(absl::StatusCode::kDataLoss, "a lease record is corrupt");
   state_.leases.with([&](lease::Lessor& lessor) { lessor.restore(records); });
   return absl::OkStatus();
 }

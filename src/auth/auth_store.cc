@@ -249,7 +249,7 @@ AuthRecordChange revision_record(uint64_t revision) {
 }
 
 absl::Status corrupted(std::string_view what) {
-  return make_status(absl::StatusCode::kDataLoss, std::string("a record of auth is damaged: ").append(what));
+  return make_status(absl::StatusCode::kDataLoss, std::string("an auth record is corrupt: ").append(what));
 }
 
 }  // namespace

@@ -166,14 +166,14 @@ class JsonWebTokens::Key {
     if (!options.public_key.empty()) {
       public_key = read_public_key(options.public_key);
       if (public_key == nullptr || !fits(*method, public_key.get()))
-        return invalid_argument("pub-key is no PEM file with a key for " + options.sign_method);
+        return invalid_argument("pub-key isn't a PEM file with a key for " + options.sign_method);
     }
     if (!options.private_key.empty()) {
       key->pkey_ = read_private_key(options.private_key);
       if (key->pkey_ == nullptr || !fits(*method, key->pkey_.get()))
-        return invalid_argument("priv-key is no PEM file with a key for " + options.sign_method);
+        return invalid_argument("priv-key isn't a PEM file with a key for " + options.sign_method);
       if (public_key != nullptr && EVP_PKEY_eq(public_key.get(), key->pkey_.get()) != 1)
-        return invalid_argument("pub-key and priv-key don't belong together");
+        return invalid_argument("pub-key and priv-key don't match");
       key->can_sign_ = true;
     } else {
       key->pkey_ = std::move(public_key);

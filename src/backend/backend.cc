@@ -368,7 +368,7 @@ void ReadView::scan_revisions(RevisionPair from, RevisionPair to,
                   [&](std::string_view key, std::string_view value) {
                     RevisionKey revision;
                     if (parse_revision_key(key, revision)) return going = visit(revision, value);
-                    return report_corruption("a key of the bucket \"key\" is no revision").ok();
+                    return report_corruption("a key of the bucket \"key\" isn't a revision").ok();
                   });
     take_error();
     if (!status_.ok()) return;

@@ -31,7 +31,7 @@ std::string_view describe(MetaFault fault) {
     case MetaFault::none:
       return "unusable sizes";
     case MetaFault::magic:
-      return "no bbolt file (wrong magic number)";
+      return "not a bbolt file (wrong magic number)";
     case MetaFault::version:
       return "unknown version of the format";
     case MetaFault::checksum:
@@ -99,7 +99,7 @@ absl::Status BboltFile::read_meta() {
                        fmt::format("bbolt file {}: page 0 at offset 0: {}", path_, describe(fault)));
   if (meta_.pages > file_bytes_ / meta_.page_bytes)
     return make_status(absl::StatusCode::kDataLoss,
-                       fmt::format("bbolt file {}: is cut off: {} bytes instead of {} pages of {} bytes", path_,
+                       fmt::format("bbolt file {}: is truncated: {} bytes instead of {} pages of {} bytes", path_,
                                    file_bytes_, meta_.pages, meta_.page_bytes));
   return absl::OkStatus();
 }
@@ -125,11 +125,11 @@ absl::Status BboltFile::store_digest(RecordsDigest digest) {
 }
 
 absl::StatusOr<BboltFile::Root> BboltFile::decode_root(uint64_t page, std::string_view value) const {
-  if (value.size() < kBucketHeaderBytes) return corrupted(page, "a bucket's header is cut off");
+  if (value.size() < kBucketHeaderBytes) return corrupted(page, "a bucket's header is truncated");
   Root root{.page = load64(value.data()), .inline_page = {}};
   if (root.page == 0) {
     root.inline_page = value.substr(kBucketHeaderBytes);
-    if (root.inline_page.size() < kPageHeaderBytes) return corrupted(page, "a bucket's inline page is cut off");
+    if (root.inline_page.size() < kPageHeaderBytes) return corrupted(page, "a bucket's inline page is truncated");
   }
   return root;
 }
@@ -160,7 +160,7 @@ absl::Status BboltFile::refuse_unknown(const Named& bucket) {
   if (!more.ok()) return more.status();
   if (!*more) return absl::OkStatus();
   return make_status(absl::StatusCode::kFailedPrecondition,
-                     fmt::format("bbolt file {}: bucket \"{}\" is none of etcd's", path_, bucket.name));
+                     fmt::format("bbolt file {}: bucket \"{}\" isn't an etcd bucket", path_, bucket.name));
 }
 
 absl::Status BboltFile::read_run(uint64_t id, std::string& run) {
@@ -230,7 +230,7 @@ absl::Status BboltCursor::enter(Frame frame) {
   frame.header = decode_header(frame.run.data());
   const PageHeader& header = frame.header;
   if (header.flags != kBranchPage && header.flags != kLeafPage)
-    return file_->corrupted(frame.page, fmt::format("is of type {:#x}, no branch and no leaf", header.flags));
+    return file_->corrupted(frame.page, fmt::format("is of type {:#x}, neither a branch nor a leaf", header.flags));
   if (frames_.size() == kDepthMax) return file_->corrupted(frame.page, "the tree is too deep");
   // A loop would lead to more visits than there are pages.
   visited_ += uint64_t{header.overflow} + 1;
@@ -292,7 +292,7 @@ absl::StatusOr<bool> BboltCursor::next() {
       frame.run = std::move(root_.inline_page);
       entered = enter(std::move(frame));
       if (entered.ok() && frames_.back().header.flags != kLeafPage)
-        entered = file_->corrupted(0, "an inline page is no leaf");
+        entered = file_->corrupted(0, "an inline page isn't a leaf");
     }
     if (!entered.ok()) return entered;
   }

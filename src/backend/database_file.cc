@@ -60,7 +60,7 @@ absl::Status DatabaseFile::check(absl::FunctionRef<bool(Bucket, std::string_view
     RETURN_IF_ERROR(for_each(bucket, [&](const Cursor& at) {
       found.add(bucket, at.key(), at.value());
       if (is_valid(bucket, at.key(), at.value())) return absl::OkStatus();
-      return at.corrupted(fmt::format("a record of the bucket \"{}\" is damaged", name(bucket)));
+      return at.corrupted(fmt::format("a record of the bucket \"{}\" is corrupt", name(bucket)));
     }));
   if (!digest_matches(digest_, found))
     return corruption_error(fmt::format("{} is corrupt: its records don't match their digest", path_));

@@ -100,9 +100,9 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
     const absl::StatusOr<bool> is_refused = files.exists(marker);
     RETURN_IF_ERROR(is_refused.status());
     if (*is_refused)
-      return corruption_error(
-          fmt::format("{} has stopped the member: {} (without the file {}, it would start all the same)", options.path,
-                      env::read_file(files, marker, kReasonBytesMax).value_or(""), marker));
+      return corruption_error(fmt::format("{} has stopped the member: {} (without the file {}, it would start anyway)",
+                                          options.path, env::read_file(files, marker, kReasonBytesMax).value_or(""),
+                                          marker));
   }
   const absl::StatusOr<bool> is_suspect = files.exists(suspect_path(options.path));
   RETURN_IF_ERROR(is_suspect.status());
@@ -117,7 +117,7 @@ absl::StatusOr<std::vector<std::string>> prepare_file(const LmdbOptions& options
     RETURN_IF_ERROR(lmdb::in_file(lmdb::check_everything(state, note_value), options.path));
   if (!found->other_meta.ok()) {
     coverage_probe<"backend.meta_page_repaired">();
-    log.warn("one of the two states in the database is damaged; continuing with the other one and the log",
+    log.warn("one of the two states in the database is corrupt; continuing with the other one and the WAL",
              {{"path", options.path}, {"transaction", state.meta.transaction}, {"error", message(found->other_meta)}});
     const uint64_t slot = state.meta.transaction % lmdb::kMetaPages;
     char good[lmdb::MetaPage::kBytes] = {};
@@ -354,7 +354,7 @@ absl::StatusOr<std::string> LmdbEngine::scrub_step(std::string_view position, si
   }
   // Startup reads the records in place of an empty chunk (mvcc/index_snapshot.h).
   if (!findings.chunks.empty()) {
-    log_.warn("dropping damaged parts of the index snapshot", {{"path", options_.path}});
+    log_.warn("dropping corrupt parts of the index snapshot", {{"path", options_.path}});
     note(commit([&](Writer& writer) {
       for (const std::string& key : findings.chunks) writer.put(Bucket::index, key, {});
     }));
@@ -378,12 +378,12 @@ void LmdbEngine::stop_for_repair(const absl::Status& corruption, NextOpen next) 
     const auto file = files_.open(path, env::OpenMode::create_or_open);
     // Without the marker, a restart would serve the same database again.
     if (!file.ok())
-      process_.die(fmt::format("the database is damaged: {}; marking it failed: {}", message(corruption),
+      process_.die(fmt::format("the database is corrupt: {}; marking it failed: {}", message(corruption),
                                message(file.status())));
     (*file)->write_at(0, message(corruption)).IgnoreError();  // the disk may be full, and the text is only a hint
     sync_directory_or_die();
   }
-  process_.restart(fmt::format("the database is damaged; starting again to repair it: {}", message(corruption)));
+  process_.restart(fmt::format("the database is corrupt; restarting to repair it: {}", message(corruption)));
   std::abort();
 }
 
@@ -470,7 +470,7 @@ class ClosedFileRebuild final : public OfflineRebuild {
     RETURN_IF_ERROR(done.status());
     if (!*done) return RebuildProgress{.gaps = rebuild_->open_gaps()};
     if (is_refused_ && found_.other_meta.ok() && !rebuild_->has_found_corruption())
-      return corruption_error("a rebuild doesn't change what has stopped the member");
+      return corruption_error("a rebuild doesn't fix the corruption that stopped the member");
     // This marker makes the next open find the placeholders.
     RETURN_IF_ERROR(files_.open(suspect_path(options_.path), env::OpenMode::create_or_open).status());
     RETURN_IF_ERROR(move_env(*rebuild_->target(), copy_path(), options_, files_));

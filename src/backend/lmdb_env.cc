@@ -208,7 +208,7 @@ absl::Status LmdbEnv::publish() {
   const uint64_t slot = transaction % lmdb::kMetaPages;
   const std::optional<lmdb::MetaPage> meta = lmdb::MetaPage::parse(meta_pages_[slot].data(), slot);
   if (!meta || meta->transaction != transaction)
-    return lmdb::in_file(lmdb::corrupt_page(slot, "is no valid meta page"), options_.path);
+    return lmdb::in_file(lmdb::corrupt_page(slot, "isn't a valid meta page"), options_.path);
   const absl::StatusOr<uint64_t> size = file_->size();
   if (!size.ok()) return size.status();
   const auto state = lmdb::read_state({.map = map_, .page_bytes = page_bytes_, .count = *size / page_bytes_}, *meta);
@@ -252,7 +252,7 @@ absl::Status LmdbEnv::restore(uint64_t page, std::string_view bytes, Compared co
   }
   if (found == bytes) return absl::OkStatus();
   coverage_probe<"backend.root_page_restored">();
-  log_.warn("repairing a damaged page of the database from its copy in memory",
+  log_.warn("repairing a corrupt page of the database from its copy in memory",
             {{"path", options_.path}, {"page", page}});
   RETURN_IF_ERROR(file_->write_at(page * page_bytes_, bytes));
   if (options_.page_repairs != nullptr) options_.page_repairs->increment();

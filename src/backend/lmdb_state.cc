@@ -27,7 +27,7 @@ constexpr size_t kSummaryBytes = 8 * (1 + 3 * kTreeCount + 1);
 absl::Status parse_summary(std::string_view bytes, FileState& state) {
   if (bytes.size() != kSummaryBytes ||
       crc32c(bytes.substr(0, kSummaryBytes - 8)) != wire::read_le64(&bytes[kSummaryBytes - 8]))
-    return corrupt_page(state.meta.main.root, "has a damaged summary");
+    return corrupt_page(state.meta.main.root, "has a corrupt summary");
   const auto number = [&](size_t i) { return wire::read_le64(&bytes[8 * i]); };
   if (number(0) != state.meta.transaction && !mutant("backend.trusts_meta_page"))
     return corrupt_page(state.meta.main.root,
@@ -132,13 +132,13 @@ absl::StatusOr<FoundState> choose_state(env::File& file, const MetaPages& metas,
   size_t foreign = 0;
   for (const size_t slot : {newer, 1 - newer}) {
     const std::optional<MetaPage>&meta = metas.parsed[slot], &other = metas.parsed[1 - slot];
-    absl::StatusOr<FileState> state = corrupt_page(slot, "is no valid meta page");
+    absl::StatusOr<FileState> state = corrupt_page(slot, "isn't a valid meta page");
     if (meta && meta->transaction % 2 == slot && meta->main.root != kNoPage)
       state = read_state({.file = &file, .page_bytes = meta->page_bytes, .count = *size / meta->page_bytes}, *meta);
     absl::Status status = state.ok() ? check_parts(*state, needed) : state.status();
     if (status.ok()) {
       if (failure.ok() && (!other || other->transaction + 1 != state->meta.transaction))
-        failure = corrupt_page(1 - slot, "is no valid meta page");
+        failure = corrupt_page(1 - slot, "isn't a valid meta page");
       return FoundState{*std::move(state), failure};
     }
     // A corrupt meta page may lead to any leaf. So both must agree that the file is another program's.
@@ -436,7 +436,7 @@ absl::StatusOr<uint64_t> newest_transaction(env::File& file, uint64_t page_bytes
 
 absl::Status in_file(const absl::Status& status, std::string_view path) {
   if (!is_corruption(status)) return status;
-  return corruption_error(fmt::format("backend: {} is cut off or damaged: {}", path, message(status)));
+  return corruption_error(fmt::format("backend: {} is truncated or corrupt: {}", path, message(status)));
 }
 
 }  // namespace holdfast::backend::lmdb

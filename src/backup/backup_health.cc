@@ -13,14 +13,14 @@ BackupHealth::BackupHealth(const cluster::Environment& environment, env::Duratio
           "holdfast_backup_age_seconds",
           "Age of the newest restore point. Without one, the time since this member started.")),
       restorable_(environment.metrics.gauge(
-          "holdfast_backup_restorable", "1 if a member has recently verified what the newest restore point needs.")),
+          "holdfast_backup_restorable",
+          "1 if a member has recently verified the objects that the newest restore point needs.")),
       uploaded_bytes_(environment.metrics.counter("holdfast_backup_uploaded_bytes_total",
                                                   "Size of the objects that this member has uploaded.")),
       failures_(environment.metrics.counter("holdfast_backup_failures_total",
                                             "Failed attempts to read, extend or prune the backup.")),
-      losses_(
-          environment.metrics.counter("holdfast_backup_losses_total",
-                                      "Times that this member has found objects of the backup deleted or corrupt.")) {
+      losses_(environment.metrics.counter("holdfast_backup_losses_total",
+                                          "Times that this member has found missing or corrupt backup objects.")) {
   environment.metrics.gauge("holdfast_backup_interval_seconds", "The value of --backup-interval.")
       .set(env::in_seconds(interval));
 }

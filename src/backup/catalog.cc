@@ -168,13 +168,13 @@ absl::StatusOr<const StoredTimeline*> choose_timeline(const Catalog& catalog, co
   if (found.size() > 1)
     return refuse_choice(
         target.is_latest()
-            ? "two clusters claim this backup, so either may be the latest. Name one timeline:"
-            : "several timelines may contain that restore point, because clusters or clocks overlapped. Name one:",
+            ? "two clusters claim this backup, so either may be the latest. Specify one timeline:"
+            : "several timelines may contain that restore point, because clusters or clocks overlapped. Specify one:",
         catalog);
   if (found.empty() && !name.empty())
     return refuse_choice(fmt::format("there is no timeline {}. The backup has:", name), catalog);
   if (found.empty() || !contains_target(*found.front(), target))
-    return refuse_choice(target.time ? "no confirmed clock places that time in the backup. It has:"
+    return refuse_choice(target.time ? "no reliable clock reading maps that time to a revision. The backup has:"
                                      : "that restore point isn't in the backup. It has:",
                          catalog);
   RETURN_IF_ERROR(found.front()->error);

@@ -52,7 +52,7 @@ absl::StatusOr<size_t> GuardedSnapshot::read(std::span<char> buffer) {
   if (size.value_or(0) == 0) end_();
   if (size.ok() || !was_ended_) return size;
   return absl::ResourceExhaustedError(
-      "the database's file grew too much for its disk or quota while the store took a snapshot");
+      "the database file grew too large for its disk or quota while a snapshot was being uploaded");
 }
 
 }  // namespace holdfast::backup

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "cluster/backup_pause.h"
 #include "cluster/desired_members.h"
 #include "fmt/format.h"
 #include "json/struct_codec.h"
@@ -19,6 +20,10 @@ OwnershipDecision not_the_owner(Action action, std::string_view why) {
   return {action, "",
           fmt::format(
               "{}. Give this cluster its own --backup-url, or make it the owner with `holdfastctl backup adopt`", why)};
+}
+
+OwnershipDecision pause_because(std::string_view why) {
+  return {Action::wait, "", fmt::format("{}{}", why, cluster::kBackupPauseSuffix)};
 }
 
 // Returns the timeline that the remembered one has become, or null.
@@ -48,11 +53,11 @@ OwnershipDecision after_restore(const Manifest& manifest, const OwnershipEvidenc
                          "this cluster was restored from the backup, but another one has written to it since");
   if (evidence.self.token != manifest.owner.token ||
       !cluster::overlap(evidence.self.peer_urls, manifest.owner.peer_urls))
-    return not_the_owner(
-        Action::wait,
-        "this cluster was restored from the backup, but has other peer URLs or another token than its owner");
+    return not_the_owner(Action::wait,
+                         "this cluster was restored from the backup, but has different peer URLs or a different token "
+                         "from the backup's owner");
   if (!is_silent)
-    return {Action::wait, "", "this cluster was restored, and is checking that the backup's previous owner is gone"};
+    return pause_because("this cluster was restored, and is checking that the backup's previous owner is gone");
   return {Action::replace, evidence.record.origin.timeline, "restore"};
 }
 
@@ -102,7 +107,7 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
     if (evidence.adopts && manifest.is_contested()) return {Action::adopt, each->name, "adoption"};
     return {Action::resume, each->name};
   }
-  if (!evidence.is_current) return {Action::wait, "", "this member has no quorum, or is behind"};
+  if (!evidence.is_current) return pause_because("this member has no quorum, or is behind");
   const bool is_restored = record.origin.repository == manifest.id;
   if (evidence.adopts) return {Action::adopt, is_restored ? record.origin.timeline : "", "adoption"};
   if (record.repository != 0 && record.repository != manifest.id)
@@ -117,9 +122,8 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
   if (record.is_disowned && record.repository == manifest.id) return not_the_owner(Action::refuse, kLacksWrites);
   if (own == nullptr || own->is_revoked) return not_the_owner(Action::wait, "the backup belongs to another cluster");
   if (!own->has_ended && match_of(own->name) == Match::unknown)
-    return is_silent
-               ? OwnershipDecision{Action::succeed, own->name, "gap"}
-               : OwnershipDecision{Action::wait, "", "this member's WAL doesn't reach back to the end of the backup"};
+    return is_silent ? OwnershipDecision{Action::succeed, own->name, "gap"}
+                     : pause_because("this member's WAL doesn't reach back to the end of the backup");
   // An old copy must not get a say, but a cluster that was taken for dead or was overtaken by its twin must.
   if (evidence.has_seen_own_writes || match_of(record.timeline) == Match::same)
     return {Action::contest, record.timeline, "conflict"};

@@ -82,7 +82,8 @@ absl::Status wrong_key(uint64_t needed, const UserKeys& keys) {
   if (needed == 0)
     return absl::UnauthenticatedError(
         "the backup isn't encrypted, but --backup-key-file is set. An encrypted backup needs a new --backup-url");
-  if (keys.empty()) return absl::UnauthenticatedError("the backup is encrypted; name its key with --backup-key-file");
+  if (keys.empty())
+    return absl::UnauthenticatedError("the backup is encrypted; specify its key with --backup-key-file");
   return absl::UnauthenticatedError(
       fmt::format("the backup needs the key {:016x}, but --backup-key-file has the wrong key {:016x}. To finish a key "
                   "rotation, use "
@@ -154,8 +155,9 @@ absl::StatusOr<UserKeys> load_keys(env::FileSystem& files, const std::string& pa
     const absl::StatusOr<std::string> text = env::read_file(files, path, 64 << 10);
     if (!text.ok()) return invalid_argument(fmt::format("--backup-key-file: {}", message(text.status())));
     if (keys.emplace_back(trim(*text)).size() < kKeyBytes)
-      return invalid_argument(fmt::format(
-          "--backup-key-file: {} has fewer than {} characters; `openssl rand -hex 32` makes a key", path, kKeyBytes));
+      return invalid_argument(
+          fmt::format("--backup-key-file: {} has fewer than {} characters; generate a key with `openssl rand -hex 32`",
+                      path, kKeyBytes));
   }
   return keys;
 }
@@ -200,8 +202,8 @@ absl::StatusOr<Repository> open_repository(ObjectStore& store, const UserKeys& k
         "time before the deletion");
   if (absl::IsNotFound(repository.status()) && !directories->empty())
     return absl::DataLossError(
-        fmt::format("the backup has the timeline {}, but no manifest. Check its mount. If it is lost for good, create "
-                    "a new one with `holdfastctl backup adopt`",
+        fmt::format("the backup has the timeline {}, but no manifest. Check its mount. If it is permanently lost, "
+                    "create a new one with `holdfastctl backup adopt`",
                     directories->front()));
   if (!repository.ok()) return repository;
   repository->highest_generation = highest_generation(*repository, *originals, false);

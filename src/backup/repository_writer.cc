@@ -56,8 +56,8 @@ absl::Status RepositoryWriter::list_store() {
     found = open_repository(parts_.log.store, inputs.keys, Trust::readable);
   if (is_empty && !adopts && inputs.record.repository != 0)
     found = failed_precondition(
-        "the repository at --backup-url is gone. Check the mount or the bucket. If it is lost for good, create a new "
-        "one with `holdfastctl backup adopt`");
+        "the repository at --backup-url is gone. Check the mount or the bucket. If it is permanently lost, create a "
+        "new one with `holdfastctl backup adopt`");
   else if (is_empty || (adopts && absl::IsDataLoss(found.status())))
     found = new_repository(inputs.keys, std::max<int64_t>(parts_.environment.clock.unix_nanoseconds(), 0),
                            parts_.environment.secrets);

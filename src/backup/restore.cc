@@ -106,8 +106,8 @@ class Replayer {
 
   absl::Status refuse_time() const {
     return failed_precondition(fmt::format(
-        "no confirmed clock covers that time, because of a restart, a lagging member or clocks that differed. The "
-        "candidates are from {} to revision {}; choose one with --to-revision",
+        "no reliable clock reading maps that time to a revision, because of a restart, a lagging member or clock "
+        "skew. The candidates are from {} to revision {}; choose one with --to-revision",
         last_timed_.text(), result_.restore_point.revision.value));
   }
 

@@ -36,7 +36,8 @@ TimelineAudit::Result TimelineAudit::run(const Job& job) {
         timeline_number(name) < manifest.next_timeline_number())
       expiry.Update(remove_timeline(job.repository.keys, name));
   if (!expiry.ok())
-    result.warning.Update(make_status(expiry.code(), fmt::format("expired objects stay: {}", message(expiry))));
+    result.warning.Update(
+        make_status(expiry.code(), fmt::format("expired objects can't be deleted: {}", message(expiry))));
   if (!job.timeline.foreign.empty())
     result.warning.Update(
         failed_precondition(fmt::format("ignoring {}, which no member has written", go_quote(job.timeline.foreign))));

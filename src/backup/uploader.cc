@@ -284,7 +284,7 @@ void Uploader::check_writers(PeerStates& peers) {
     peer.is_writing = !absl::IsNotFound(status);
     if (!peer.is_writing)
       status = failed_precondition(fmt::format(
-          "--backup-url leads to another place on member {:x}; all members must share one directory or bucket",
+          "--backup-url points to a different location on member {:x}; all members must share one directory or bucket",
           id.value));
     result.Update(status);
   }

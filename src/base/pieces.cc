@@ -6,7 +6,7 @@
 
 namespace holdfast {
 
-absl::Status response_has_changed() { return absl::InternalError("the answer has changed while it was being sent"); }
+absl::Status response_has_changed() { return absl::InternalError("the response has changed while it was being sent"); }
 
 absl::Status Pieces::read(std::string& out) {
   const size_t left = size(), before = out.size();

@@ -12,6 +12,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/library_versions.h"
+#include "config/wrap.h"
 #include "fmt/format.h"
 
 namespace holdfast::cli {
@@ -96,7 +97,7 @@ void print_help(Program& program, const Arguments& arguments) {
 Command help_command(Program& program) {
   Command help;
   help.usage = "help [command]";
-  help.summary = "Show the help of a command";
+  help.summary = "Show help for a command";
   help.group = program.groups.empty() ? "" : program.groups.back();
   help.run = [&program](const Arguments& arguments) { print_help(program, arguments); };
   return help;
@@ -148,7 +149,8 @@ void confirm(std::string_view question) {
   if (std::getline(std::cin, response) && response == "yes") return;
   if (std::cin.eof()) fmt::print("\n");
   std::fflush(stdout);
-  throw Exit{kExitError, "not confirmed; nothing was changed", std::cin.eof() ? "A script confirms with --yes." : ""};
+  throw Exit{kExitError, "not confirmed; nothing was changed",
+             std::cin.eof() ? "In a script, pass --yes to confirm." : ""};
 }
 
 int run(Program& program, const Arguments& arguments) {
@@ -207,7 +209,7 @@ Flags pointers(std::vector<Flag>& flags) {
 std::string list_commands(const std::vector<const Command*>& commands, size_t width) {
   std::string text;
   for (const Command* command : commands)
-    text += fmt::format("\n  {:<{}} {}", command->name(), width, command->summary);
+    text += fmt::format("\n  {:<{}} {}", command->name(), width, config::wrap(command->summary, width + 3));
   return text;
 }
 
@@ -233,6 +235,19 @@ std::string list_groups(const Program& program, const Command& command) {
   return text;
 }
 
+std::string list_examples(const Program& program, const Path& path) {
+  const std::string name = full_name(path) + " ";
+  std::string text, comment;
+  for (std::string_view rest = program.examples; path.back()->run && !rest.empty();) {
+    const std::string line(rest.substr(0, rest.find('\n')));
+    rest.remove_prefix(std::min(line.size() + 1, rest.size()));
+    const std::string example = program.root.name() + " " + line;
+    if ((example + " ").starts_with(name)) text.append(comment).append("\n  ").append(example);
+    comment = line.starts_with('#') ? "\n  " + line : "";
+  }
+  return text;
+}
+
 }  // namespace
 
 std::string usage_text(const Program& program, const Path& path) {
@@ -244,7 +259,7 @@ std::string usage_text(const Program& program, const Path& path) {
     text += fmt::format("\n  {}{} [flags]", name, arguments);
   }
   if (!command.commands.empty()) text += fmt::format("\n  {} [command]", name);
-  if (!command.examples.empty()) text += "\n\nExamples:\n" + command.examples;
+  if (const std::string examples = list_examples(program, path); !examples.empty()) text += "\n\nExamples:" + examples;
   if (!command.commands.empty()) text += list_groups(program, command);
 
   bool unused = false;
@@ -269,7 +284,8 @@ std::string usage_text(const Program& program, const Path& path) {
 std::string help_text(const Program& program, const Path& path) {
   const Command& command = *path.back();
   const std::string& about = command.description.empty() ? command.summary : command.description;
-  return fmt::format("{}\n\n{}{}", without_trailing_space(about), usage_text(program, path), program.help_footer);
+  return fmt::format("{}\n\n{}{}", config::wrap(without_trailing_space(about)), usage_text(program, path),
+                     program.help_footer);
 }
 
 }  // namespace holdfast::cli

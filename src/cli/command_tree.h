@@ -39,7 +39,6 @@ struct Command {
   std::string usage;        // name and arguments: "get [options] <key> [range_end]"
   std::string summary;      // one line for the parent's list
   std::string description;  // for the command's own help, which shows the summary if this is empty
-  std::string examples;
   std::string group;                          // heading in the parent's list
   std::vector<Flag> flags;                    // of this command alone
   std::vector<Flag> family_flags;             // of this command and all below it
@@ -72,6 +71,9 @@ struct Program {
   Command root;
   std::vector<std::string> groups;  // order of the groups in the help
   std::string help_footer;          // a line below each help text
+  // Command lines without the program's name, one per line. A command's help shows those that run it, each with the
+  // "#" comment above it.
+  std::string_view examples;
 };
 
 // Opens /dev/null in place of a closed standard input, output or error, as Go's runtime does. Otherwise the next file

@@ -91,12 +91,12 @@ Register-ArgumentCompleter -Native -CommandName 'PROGRAM' -ScriptBlock {
 constexpr std::string_view kDescription =
     R"(Print a script that completes commands, flags, keys, members, users and roles.
 
-Bash:        source <(PROGRAM completion bash)
-Zsh:         source <(PROGRAM completion zsh)
-Fish:        PROGRAM completion fish | source
-PowerShell:  PROGRAM completion powershell | Out-String | Invoke-Expression
+  Bash:        source <(PROGRAM completion bash)
+  Zsh:         source <(PROGRAM completion zsh)
+  Fish:        PROGRAM completion fish | source
+  PowerShell:  PROGRAM completion powershell | Out-String | Invoke-Expression
 
-Put the line in the startup file of your shell, such as ~/.bashrc, to have the completion in each session.)";
+To enable completion in every session, add the line to your shell's startup file, such as ~/.bashrc.)";
 
 std::string for_program(std::string_view text, const std::string& program) {
   return absl::StrReplaceAll({text.data(), text.size()}, {{"PROGRAM", program}});
@@ -144,7 +144,7 @@ Candidates complete(Command& root, Arguments before, std::string typed) {
   }
   if (typed.starts_with('-')) {
     for (const Flag* flag : flags) add(found, typed, "--" + flag->name, flag->help);
-    add(found, typed, "--help", "show the help of the command");
+    add(found, typed, "--help", "show help for the command");
     return found;
   }
   const Command& command = *path.back();
@@ -172,7 +172,7 @@ int print_completions(Command& root, const Arguments& arguments) {
 Command completion_command(const std::string& program) {
   Command command;
   command.usage = "completion [bash|zsh|fish|powershell]";
-  command.summary = "Print a script that completes command lines in a shell";
+  command.summary = "Print a shell completion script";
   command.description = for_program(kDescription, program);
   command.choices = {"bash", "zsh", "fish", "powershell"};
   command.run = [program, choices = command.choices](const Arguments& arguments) {

@@ -8,6 +8,7 @@
 #include "base/errors.h"
 #include "base/text.h"
 #include "config/go_values.h"
+#include "config/wrap.h"
 #include "fmt/format.h"
 #include "fmt/ranges.h"
 
@@ -257,7 +258,8 @@ std::string describe_flags(Flags flags) {
     rows.emplace_back(std::move(left), std::move(right));
   }
   std::string text;
-  for (const auto& [left, right] : rows) text += fmt::format("{:<{}}   {}\n", left, width, right);
+  for (const auto& [left, right] : rows)
+    text += fmt::format("{:<{}}   {}\n", left, width, config::wrap(right, width + 3));
   return text;
 }
 

@@ -62,7 +62,7 @@ absl::StatusOr<std::vector<std::string>> parse_flags(const Flags& flags, const s
 // Returns the index of the first argument that is neither a flag nor a flag's value, or arguments.size().
 size_t first_word(const Flags& flags, const std::vector<std::string>& arguments);
 
-// Describes the flags that aren't hidden, sorted by name, one per line. Returns "" if there is none.
+// Describes the flags that aren't hidden, sorted by name and wrapped. Returns "" if there is none.
 std::string describe_flags(Flags flags);
 
 // Parses a whole number without prefix. Returns InvalidArgument with the text of Go's strconv.ParseInt or ParseUint.

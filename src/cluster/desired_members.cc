@@ -55,11 +55,11 @@ void DesiredMembers::reload() {
   absl::StatusOr<membership::InitialCluster> read = text.ok() ? parse_members_file(*text) : text.status();
   const MutexLock lock(mutex_);
   if (!read.ok() && read != last_read_)
-    log_.audited(Audited::setting, LogLevel::warn, "--members-file can't be used; its last valid list stays",
+    log_.audited(Audited::setting, LogLevel::warn, "--members-file can't be used; its last valid list stays in effect",
                  {{"error", message(read.status())}});
   if (read.ok() && read == last_read_ && *read != list_) {
     list_ = *read;
-    log_.audited(Audited::setting, LogLevel::info, "read the list of wanted members",
+    log_.audited(Audited::setting, LogLevel::info, "loaded the desired member list",
                  {{"members", membership::to_string(list_)}});
   }
   last_read_ = std::move(read);

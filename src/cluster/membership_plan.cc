@@ -87,14 +87,14 @@ class Planner {
   // Returns why the machine can't be added, or an empty string.
   std::string rejection_reason(const Participant& each) const {
     if (runs_etcd(each.status)) return "isn't a member, and its URL is a client port or that of etcd";
-    if (!each.status.ok()) return fmt::format("doesn't answer ({})", message(each.status.status()));
+    if (!each.status.ok()) return fmt::format("doesn't respond ({})", message(each.status.status()));
     const MemberStatus& status = *each.status;
     if (status.is_running() && status.cluster != self_.cluster) return "belongs to another cluster";
     if (status.name != each.name) return fmt::format("has the URL of {}", status.name);
     if (status.is_running() && record(status.id) != nullptr)
       return fmt::format("runs under the ID of {}", unwanted(*record(status.id)).name);
     if (!status.is_waiting() || self_.removed.contains(status.id) || record(status.id) != nullptr) return "is starting";
-    if (status.token != self_.token) return "has another --initial-cluster-token";
+    if (status.token != self_.token) return "has a different --initial-cluster-token";
     if (status.wanted.empty()) return fmt::format("isn't ready ({})", status.waits_for);
     const auto is_listed = [&](const MemberRecord& member) { return lists_any(status.wanted, member.peer_urls); };
     const bool is_ours =
@@ -115,11 +115,11 @@ class Planner {
       return std::nullopt;
     // --initial-cluster is often out of date, and would undo `member update`.
     if (!input_.removes_unwanted)
-      return blocked(each, "is stored with another URL than in the list; see `member update`");
+      return blocked(each, "has a stored URL that differs from the list; see `member update`");
     if (const std::string objection = objection_to_urls(each); !objection.empty()) return blocked(each, objection);
     const auto own = each.status->wanted.find(each.name);
     if (own == each.status->wanted.end() || own->second != each.urls)
-      return blocked(each, "has another URL in its own list");
+      return blocked(each, "has a different URL in its own list");
     // A copy of this cluster has its own list, and must not move the original's members.
     bool is_confirmed =
         !moved_.contains(self_.id) || std::ranges::count(self_.members, false, &MemberRecord::is_learner) == 1;
@@ -138,7 +138,7 @@ class Planner {
 
   Step promotion(const Participant& each) {
     if (!each.member || votes(each)) return std::nullopt;
-    if (!is_healthy(each)) return blocked(each, "is a learner that doesn't run");
+    if (!is_healthy(each)) return blocked(each, "is a learner that isn't running");
     if (!each.status.ok() || !each.status->is_auto)
       return blocked(each, "is a learner without --initial-cluster-state=auto, and must be promoted by hand");
     if (!input_.caught_up.contains(each.member) || !record(each.member)->is_started())
@@ -177,7 +177,7 @@ class Planner {
     if (const std::string& name = record(each.member)->name; name != each.name && self_.wanted.contains(name))
       return blocked(each, fmt::format("is at a URL that is still stored for {}", name));  // which is moving
     if (self_.connected.contains(each.member))
-      return blocked(each, "has no data, but its former self is still connected");
+      return blocked(each, "has no data, but its previous process is still connected");
     if (const std::string evidence = missing_volume(each); !evidence.empty())
       return blocked(each, fmt::format("has no usable data, and no volume like the one that {}. Mount its volume, or "
                                        "confirm the loss with `member remove {:x}`",
@@ -196,11 +196,12 @@ class Planner {
     if (std::ranges::count(self_.members, true, &MemberRecord::is_learner) < input_.max_learners)
       return MembershipStep{Action::add_learner,
                             {.id = each.status->id, .peer_urls = each.urls, .is_learner = true},
-                            fmt::format("{} is wanted, and waits", each.name)};
+                            fmt::format("{} is listed, and is waiting to join", each.name)};
     for (const Participant& other : input_.participants)
       if (other.is_wanted && input_.abandoned.contains(other.member) && !votes(other))
-        return MembershipStep{Action::remove, *record(other.member),
-                              fmt::format("the learner {} is silent, and {} needs its place", other.name, each.name)};
+        return MembershipStep{
+            Action::remove, *record(other.member),
+            fmt::format("the learner {} isn't responding, and {} needs its place", other.name, each.name)};
     return blocked(each, "waits until there are fewer learners than --max-learners");
   }
 
@@ -243,8 +244,9 @@ class Planner {
         candidates.push_back({each.member, each.status, input_.failed_successors.contains(each.member)});
     const MemberId successor = choose_successor(StepDownReason::removal, self_.applied, candidates);
     if (!successor)
-      return blocked(leader, "isn't wanted, but no wanted member with --initial-cluster-state=auto can lead");
-    return MembershipStep{Action::transfer_leadership, *record(successor), fmt::format("{} isn't wanted", leader.name)};
+      return blocked(leader, "is due for removal, but no remaining member with --initial-cluster-state=auto can lead");
+    return MembershipStep{Action::transfer_leadership, *record(successor),
+                          fmt::format("{} isn't in the desired member list", leader.name)};
   }
 
   Step removal() {
@@ -259,11 +261,11 @@ class Planner {
         victims, {}, [&](const Participant* each) { return std::pair(each->member == self_.id, is_healthy(*each)); });
     for (const Participant* each : victims) {
       if (const Participant* advocate = advocate_of(*each)) {
-        blocked(*each, fmt::format("isn't wanted, but is still in the list of {}", advocate->name));
+        blocked(*each, fmt::format("is due for removal, but is still in the list of {}", advocate->name));
       } else if (votes(*each) && !is_complete) {
-        blocked(*each, "isn't wanted, but stays until all wanted members vote");
+        blocked(*each, "is due for removal, but stays until all desired members are voters");
       } else if (votes(*each) && !keeps_quorum_without(*each)) {
-        blocked(*each, "isn't wanted, but the quorum needs it");
+        blocked(*each, "is due for removal, but the quorum needs it");
         for (const Participant& other : input_.participants) {
           if (votes(other) && !has_saved(other)) blocked(other, "hasn't saved the last entry");
           if (votes(other) && may_lose_data(other)) blocked(other, "has a corrupt or replaced data directory");
@@ -273,9 +275,10 @@ class Planner {
       } else if (votes(*each) && !input_.probe_acks && record(self_.id) != nullptr) {
         return MembershipStep{Action::probe,
                               {.id = self_.id, .peer_urls = record(self_.id)->peer_urls},
-                              fmt::format("{} isn't wanted", each->name)};
+                              fmt::format("{} isn't in the desired member list", each->name)};
       } else {
-        return MembershipStep{Action::remove, *record(each->member), fmt::format("{} isn't wanted", each->name)};
+        return MembershipStep{Action::remove, *record(each->member),
+                              fmt::format("{} isn't in the desired member list", each->name)};
       }
     }
     return std::nullopt;

@@ -34,7 +34,7 @@ void VersionSurvey::query(const std::vector<membership::MemberRecord>& members,
   Survey survey{executor, timeout, nullptr, nullptr};
   survey.question = [remote = remote](const RemoteCluster::Request& request,
                                       RemoteCluster::Done<RemoteCluster::Versions> response) {
-    if (remote == nullptr) return response(absl::UnavailableError("nobody to ask"));
+    if (remote == nullptr) return response(absl::UnavailableError("there is no other member to ask"));
     remote->get_versions(request, std::move(response));
   };
   const auto report = [log = &log, level = failures](std::string_view text, const std::vector<LogField>& fields) {

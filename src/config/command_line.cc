@@ -127,6 +127,8 @@ const RemovedFlag* removed_flag_of(const std::string& variable) {
 }
 
 constexpr std::string_view kEtcdPrefix = "ETCD_", kOwnPrefix = "HOLDFAST_";
+// Applies even with a configuration file, so that holdfast-migrate needn't edit etcd's.
+constexpr std::string_view kMaxVersionVariable = "HOLDFAST_MAX_CLUSTER_VERSION";
 
 std::string own_environment_name(std::string_view flag) {
   return environment_name(flag).replace(0, kEtcdPrefix.size(), kOwnPrefix);
@@ -254,13 +256,14 @@ void note_ignored_settings(const ProcessEnvironment& process_environment, const 
 
     if (config.explicitly_set.contains(std::string(flag.name))) ignored.push_back(fmt::format("--{}", flag.name));
     for (const std::string& variable : {environment_name(flag.name), own_environment_name(flag.name)})
-      if (!process_environment.value(variable).empty()) ignored.push_back(variable);
+      if (variable != kMaxVersionVariable && !process_environment.value(variable).empty()) ignored.push_back(variable);
   }
   if (!ignored.empty())
-    notices.push_back({LogLevel::warn,
-                       "these settings have no effect beside a configuration file",
-                       {{"settings", ignored}},
-                       fmt::format("{} (--config-file replaces all flags and variables)", fmt::join(ignored, ", "))});
+    notices.push_back(
+        {LogLevel::warn,
+         "these settings are ignored when a configuration file is used",
+         {{"settings", ignored}},
+         fmt::format("{} (--config-file replaces all flags and environment variables)", fmt::join(ignored, ", "))});
 }
 
 absl::Status read_file_settings(ProcessEnvironment& process_environment, const std::string& path, ServerConfig& config,
@@ -274,6 +277,7 @@ absl::Status read_file_settings(ProcessEnvironment& process_environment, const s
   const bool expects_auth = !config.root_password_file.empty();
   config = default_config();
   config.config_file = path;
+  config.max_cluster_version = process_environment.value(kMaxVersionVariable);
   const absl::Status status = apply_config_file(*text, config, notices);
   if (status.ok() && expects_auth && config.root_password_file.empty())
     return invalid_argument(fmt::format("--config-file replaces all flags; set root-password-file in {}", path));
@@ -400,7 +404,8 @@ std::string ProcessEnvironment::value(std::string_view variable) const {
 }
 
 Notice deprecation_notice(std::string_view setting, const std::string& hint) {
-  return {LogLevel::warn, "this setting of an older etcd is deprecated", {{"setting", setting}, {"hint", hint}}};
+  return {
+      LogLevel::warn, "this setting from an older etcd release is deprecated", {{"setting", setting}, {"hint", hint}}};
 }
 
 Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& process_environment) {
@@ -414,8 +419,7 @@ Outcome read_configuration(const Arguments& arguments, ProcessEnvironment& proce
   }
   const Parsed& parsed = std::get<Parsed>(scanned);
   if (parsed.special == Special::help) {
-    outcome.to_stderr = usage_text();
-    outcome.to_stdout = flags_text();
+    outcome.to_stdout = help_text();
     return leave(std::move(outcome), 0);
   }
   absl::Status status;

@@ -66,9 +66,11 @@ Outcome read_configuration(const std::vector<std::string>& arguments, ProcessEnv
 
 // Output of --version.
 std::string version_text();
-// Output of -h: usage_text() goes to stderr, flags_text() to stdout.
+// The synopsis, which follows an error about flags.
 std::string usage_text();
-std::string flags_text();
+// Output of --help, and of `check --help`.
+std::string help_text();
+std::string check_help_text();
 // Contents of docs/flags.md.
 std::string flags_markdown();
 

@@ -279,7 +279,7 @@ class FileReader {
       line_ = pair.first.Mark().line + 1;
       ++keys_;
       if (keys_ > kKeysMax || depth > kDepthMax) return invalid_argument("the file has too many keys or merges");
-      if (!pair.first.IsScalar()) return invalid_argument("a key must be a text");
+      if (!pair.first.IsScalar()) return invalid_argument("a key must be a string");
       if (!is_plain(pair.first) || pair.first.Scalar() != "<<") {
         RETURN_IF_ERROR(add({ascii_lower(pair.first.Scalar()), pair.first, pair.second, depth}, prefix, entries));
         continue;

@@ -22,9 +22,25 @@ enum class Support : uint8_t {
   no_effect  // accepted and ignored
 };
 
-// The section of --help that lists a flag. heading() returns its title.
-enum class Group : uint8_t { member, clustering, security, auth, profiling, logging, tracing, features, unsafe };
-std::string_view heading(Group group);
+// The section of --help that lists a flag.
+enum class Group : uint8_t {
+  member,
+  clustering,
+  storage,
+  backup,
+  security,
+  auth,
+  audit,
+  network,
+  raft,
+  discovery,
+  profiling,
+  logging,
+  tracing,
+  limits,
+  features,
+  unsafe
+};
 
 // Lists that etcd de-duplicates and sorts, and lists that it keeps as given.
 struct SortedTexts {

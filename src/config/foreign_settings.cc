@@ -20,8 +20,7 @@ bool means_off(std::string_view value) { return is_one_of(ascii_lower(value), {"
 
 // True for the flags that etcd lacks, except those that protect something.
 bool is_optional_extension(const ServerFlag& flag) {
-  return flag.help.ends_with("etcd has no such flag.") && !is_security_flag(flag) &&
-         !flag.name.starts_with("restore-") &&
+  return flag.help.ends_with("Holdfast only.") && !is_security_flag(flag) && !flag.name.starts_with("restore-") &&
          !is_one_of(flag.name, {"backup-url", "backup-key-file", "members-file", "max-cluster-version",
                                 "enable-console", "traffic-metrics"});
 }

@@ -52,7 +52,9 @@ const ServerFlag* nearest_flag(std::string_view name) {
   return nearest;
 }
 
-bool is_security_flag(const ServerFlag& flag) { return flag.group == Group::security || flag.group == Group::auth; }
+bool is_security_flag(const ServerFlag& flag) {
+  return flag.group == Group::security || flag.group == Group::auth || flag.group == Group::audit;
+}
 
 std::string place_in_file(const ServerFlag& flag) {
   const std::string_view key = file_key(flag);

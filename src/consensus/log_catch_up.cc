@@ -29,7 +29,7 @@ LogCatchUp::LogCatchUp(Parts parts, Options options)
     : parts_(parts),
       options_(std::move(options)),
       sent_entries_(parts.metrics.counter("holdfast_server_entries_sent_from_files_total",
-                                          "Log entries that were read from the log's files for lagging followers.")) {}
+                                          "Raft entries read from the WAL for lagging followers.")) {}
 
 // Returns null unless Raft still waits for the follower, in the term of its request.
 const raft::Progress* LogCatchUp::waiting_progress(MemberId id, const Follower& follower) const {
@@ -152,12 +152,12 @@ void LogCatchUp::on_read(MemberId id, const wal::CommittedEntries* reader,
   follower.is_reading = false;
   if (waiting_progress(id, follower) == nullptr) return void(followers_.erase(found));
   if (!piece.ok() || piece->entries.empty()) {
-    parts_.log.info("the log's files can't bring a follower up to date; sending a snapshot",
+    parts_.log.info("the WAL can't bring a follower up to date; sending a snapshot",
                     {{"to", id}, {"error", message(piece.status())}});
     return send_snapshot(id);
   }
   if (!follower.has_matched)
-    parts_.log.info("sending entries from the log's files", {{"to", id}, {"first-index", piece->previous_index + 1}});
+    parts_.log.info("sending entries from the WAL", {{"to", id}, {"first-index", piece->previous_index + 1}});
   coverage_probe<"consensus.entries_sent_from_files">();
   send(id, follower, *std::move(piece));
   read_more(id);

@@ -183,7 +183,8 @@ void RaftOwner::step_from_peer(raft::Message message) {
 
 void RaftOwner::publish_rollback() {
   if (const Fence fence = node_.fence(); fence != raft_state_.fence())
-    log_.audited(Audited::fence, LogLevel::info, fence == Fence::none ? "this member serves again" : describe(fence));
+    log_.audited(Audited::fence, LogLevel::info,
+                 fence == Fence::none ? "this member is serving again" : describe(fence));
   raft_state_.set_fence(node_.fence());
   if (const bool lacks = rollback_guard().lacks_entries(); lacks != raft_state_.lacks_entries()) {
     raft_state_.set_lacks_entries(lacks);

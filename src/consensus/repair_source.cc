@@ -46,7 +46,7 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
   // This member may lag. Those that it doesn't know yet share one request and one snapshot.
   if (!requester.is_member) request->member = {};
   if (!begin_request(request->member))
-    return on_response(absl::UnavailableError("an earlier request isn't answered yet"));
+    return on_response(absl::UnavailableError("an earlier request is still in progress"));
   Done done = [this, member = request->member,
                on_response = std::move(on_response)](absl::StatusOr<std::string> response) mutable {
     end_request(member);
@@ -126,7 +126,7 @@ void RepairSource::open(const cluster::RepairRequest& request, Done done) {
                          done = std::move(done)](absl::StatusOr<BackendSnapshots::Opened> opened) mutable {
                           if (!opened.ok()) return done(opened.status());
                           const Index index = snapshot.metadata.index;
-                          parts_.log.info("offering the database to a member whose own is damaged",
+                          parts_.log.info("offering the database to a member whose database is corrupt",
                                           {{"to", member}, {"snapshot-index", index}});
                           const auto [session, is_new] = sessions_.insert_or_assign(
                               member, Session{.index = index,

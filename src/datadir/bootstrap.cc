@@ -52,11 +52,10 @@ absl::Status sync_names(env::FileSystem& files, const cluster::MemberConfig& con
 absl::StatusOr<bool> exists(env::FileSystem& files, const std::string& path) { return files.exists(path); }
 
 absl::Status database_without_log(const cluster::MemberConfig& config) {
-  return make_needs_new_id(failed_precondition(
-      fmt::format("{} has a database, but there is no log in {}; check --wal-dir. If the log is lost, remove this "
-                  "member and add it "
-                  "anew with an empty directory, or make a new cluster with `holdfastutl recover`. Nothing was changed",
-                  config.data_dir, config.wal_path())));
+  return make_needs_new_id(failed_precondition(fmt::format(
+      "{} has a database, but there is no WAL in {}; check --wal-dir. If the WAL is lost, remove this member and add "
+      "it again with an empty directory, or create a new cluster with `holdfastutl recover`. Nothing was changed",
+      config.data_dir, config.wal_path())));
 }
 
 // A crash during the first start may leave a database to which nothing was applied.

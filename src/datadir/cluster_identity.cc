@@ -101,10 +101,10 @@ absl::Status check_same_cluster(const wal::WalEnvironment& environment, const cl
   const absl::StatusOr<wal::Metadata> log = read_identity(environment, config);
   RETURN_IF_ERROR(log.status());
   if (!log->cluster_id || log->cluster_id == *of_database) return absl::OkStatus();
-  return make_needs_new_id(failed_precondition(
-      fmt::format("the log in {} is that of cluster {:x}, but the database is that of another one ({}); check both "
-                  "directories. Nothing was changed",
-                  config.wal_path(), log->cluster_id.value, cluster_path(config, *of_database))));
+  return make_needs_new_id(
+      failed_precondition(fmt::format("the WAL in {} belongs to cluster {:x}, but the database belongs to another "
+                                      "cluster ({}); check both directories. Nothing was changed",
+                                      config.wal_path(), log->cluster_id.value, cluster_path(config, *of_database))));
 }
 
 }  // namespace holdfast::datadir

@@ -146,7 +146,7 @@ absl::StatusOr<DataDirectory> find_databases(env::FileSystem& files, const clust
   if (!format.ok()) return format.status();
   DataDirectory found{.has_etcd_database = *format == FileFormat::bbolt};
   if (*has_interim && (*format == FileFormat::lmdb || *format == FileFormat::unknown))
-    return failed_precondition(fmt::format("there are two databases, {} and {}; move the one that shall not count away",
+    return failed_precondition(fmt::format("there are two databases, {} and {}; move the obsolete one away",
                                            config.backend_path(), config.interim_backend_path()));
   if (*has_interim)
     found.backend = config.interim_backend_path();
@@ -180,11 +180,10 @@ absl::StatusOr<Index> consistent_index_of(backend::DatabaseFile& database) {
 // the lost ones, because its database already has their indexes. etcd doesn't check this.
 absl::Status check_log_reaches(Index last, Index consistent_index) {
   if (consistent_index <= last) return absl::OkStatus();
-  return wal::fault_status(
-      wal::Fault::corrupt,
-      fmt::format("the log ends at index {}, before what the database has applied (index {}); entries that were synced "
-                  "are lost: remove this member and add it anew",
-                  last.value, consistent_index.value));
+  return wal::fault_status(wal::Fault::corrupt,
+                           fmt::format("the WAL ends at index {}, before what the database has applied (index {}); "
+                                       "entries that were fsynced are lost: remove this member and add it again",
+                                       last.value, consistent_index.value));
 }
 
 absl::Status check_log_matches(const StoredLog& log, Index consistent_index, const std::string& backend_path) {

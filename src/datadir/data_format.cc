@@ -15,7 +15,7 @@ absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConf
     const std::string format = name.substr(kDataFormatPrefix.size());
     if (unsigned number = 0; !absl::SimpleAtoi(format, &number) || number > kDataFormat)
       return failed_precondition(
-          fmt::format("the data in {} has format {}, and this release of Holdfast knows only up to {}. Use a newer "
+          fmt::format("the data in {} has format {}, and this release of Holdfast supports only up to {}. Use a newer "
                       "release, or restore a snapshot into another directory. Nothing was changed",
                       config.data_dir, format, kDataFormat));
   }

@@ -110,7 +110,7 @@ void give_up_id(const cluster::Environment& environment, const cluster::MemberCo
 absl::Status check_markers(env::FileSystem& files, const cluster::MemberConfig& config) {
   const absl::StatusOr<bool> lacks_entries = has_marker(files, config, Marker::lacks_entries);
   RETURN_IF_ERROR(lacks_entries.status());
-  const char* const retired = *lacks_entries ? "the log lacks entries that this member has acknowledged"
+  const char* const retired = *lacks_entries ? "the WAL lacks entries that this member has acknowledged"
                                              : "the cluster has removed this member";
   for (const auto& [marker, text] : {std::pair(Marker::retired, retired),
                                      {Marker::contradicted,

@@ -176,7 +176,7 @@ absl::StatusOr<std::unique_ptr<backend::Engine>> recover_snapshot_backend(env::F
   RETURN_IF_ERROR(imported);
   RETURN_IF_ERROR((*successor)->take_place_of(*engine));
   if (absl::Status s = files.remove(path); !s.ok())
-    log.warn("failed to remove a snapshot that was taken over", {{"path", path}, {"error", message(s)}});
+    log.warn("failed to remove an imported snapshot", {{"path", path}, {"error", message(s)}});
   return *std::move(successor);
 }
 

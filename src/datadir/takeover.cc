@@ -32,7 +32,7 @@ using backend::DatabaseFile;
 absl::Status refused(const cluster::MemberConfig& config, std::string_view why) {
   return make_status(
       absl::StatusCode::kFailedPrecondition,
-      fmt::format("data directory {} was written by etcd and can't be taken over: {}. Nothing was changed.",
+      fmt::format("data directory {} was written by etcd and can't be converted: {}. Nothing was changed.",
                   config.data_dir, why));
 }
 
@@ -41,15 +41,15 @@ absl::Status check_versions(DatabaseFile& database, const cluster::MemberConfig&
   const auto stored = database.get(Bucket::meta, backend::kStorageVersionKey);
   if (!stored.ok()) return stored.status();
   if (const std::string storage = stored->value_or(""); !storage.empty() && !is_known_storage_version(storage))
-    return refused(config, fmt::format("its storage version {} is newer than {}, the one of this server", storage,
-                                       ours.major_minor()));
+    return refused(config,
+                   fmt::format("its storage version {} is newer than this server's, {}", storage, ours.major_minor()));
   const auto recorded = database.get(Bucket::cluster, membership::kClusterVersionKey);
   if (!recorded.ok()) return recorded.status();
   const std::string cluster = recorded->value_or("");
   const auto version = membership::parse_version(cluster);
   if (cluster.empty() || (version && membership::check_not_older(ours, *version).ok())) return absl::OkStatus();
-  return refused(config, fmt::format("its cluster version {} is newer than {}, the one of this server", cluster,
-                                     ours.major_minor()));
+  return refused(config,
+                 fmt::format("its cluster version {} is newer than this server's, {}", cluster, ours.major_minor()));
 }
 
 // Rejects a directory that holds keys of the v2 API, as etcd does since 3.6, because they would be lost. Until 3.5,
@@ -63,7 +63,7 @@ absl::Status check_v2_keys(const cluster::MemberConfig& config, const EtcdData& 
     if (entry.type != raft::EntryType::normal) continue;
     const auto request = membership::parse_v2_request(entry.data.view());
     if (!request || !membership::writes_v2_user_data(*request)) continue;
-    return refused(config, fmt::format("its log holds keys of etcd's v2 API, which would be lost (entry {}: {} {}). {}",
+    return refused(config, fmt::format("its WAL holds keys of etcd's v2 API, which would be lost (entry {}: {} {}). {}",
                                        entry.index.value, request->method, request->path, kAdvice));
   }
   return absl::OkStatus();
@@ -109,9 +109,9 @@ absl::Status check_log_knows_members(DatabaseFile& database, const cluster::Memb
   }));
   if (stored.empty() || known.empty() || std::ranges::any_of(stored, [&](MemberId id) { return known.contains(id); }))
     return absl::OkStatus();
-  return make_needs_new_id(
-      refused(config, fmt::format("the log in {} knows none of the database's members, and is that of another cluster",
-                                  config.wal_path())));
+  return make_needs_new_id(refused(
+      config, fmt::format("the WAL in {} lists none of the database's members, so it belongs to another cluster",
+                          config.wal_path())));
 }
 
 absl::StatusOr<wal::SnapshotRecord> last_snapshot(const wal::WalEnvironment& environment,
@@ -180,16 +180,16 @@ absl::Status check_space(env::FileSystem& files, const std::string& directory, u
   // With less, the member would raise the NOSPACE alarm, which stops the writes of the whole cluster.
   const uint64_t needed = bytes + space->low_bytes();
   if (space->available_bytes >= needed) return absl::OkStatus();
-  return absl::ResourceExhaustedError(fmt::format(
-      "no space left on device: the takeover needs {} more in {}, for a copy of the database and for the log. Nothing "
-      "was changed, and etcd can still start there",
-      human_bytes(static_cast<int64_t>(needed - space->available_bytes)), directory));
+  return absl::ResourceExhaustedError(
+      fmt::format("no space left on device: the conversion needs {} more in {}, for a copy of the database and for the "
+                  "WAL. Nothing was changed, and etcd can still start there",
+                  human_bytes(static_cast<int64_t>(needed - space->available_bytes)), directory));
 }
 
 // Step 1.
 absl::Status convert(const EtcdData& data, const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                      backend::Engine& engine) {
-  environment.logger.audited(Audited::restore, LogLevel::info, "taking over a data directory of etcd",
+  environment.logger.audited(Audited::restore, LogLevel::info, "converting an etcd data directory",
                              {{"data-dir", config.data_dir}, {"path", data.source}});
   const auto successor = engine.make_successor();
   if (!successor.ok()) return successor.status();
@@ -216,7 +216,7 @@ absl::StatusOr<bool> set_aside_if_empty(const wal::WalEnvironment& environment, 
   const std::string aside = config.backend_path() + ".empty";
   RETURN_IF_ERROR(env::rename_durably(environment.files, config.backend_path(), aside));
   environment.logger.audited(Audited::deletion, LogLevel::warn,
-                             "an etcd was started on this data directory and left an empty database, which is not used",
+                             "etcd was started on this data directory and left an empty database, which is not used",
                              {{"data-dir", config.data_dir}, {"renamed-to", aside}});
   return true;
 }
@@ -284,7 +284,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
   const auto has_log = wal::exists(files, config.wal_path());
   if (!has_log.ok()) return has_log.status();
   if (!*has_log)
-    return refused(config, fmt::format("it has a database ({}) but no log in {}", database, config.wal_path()));
+    return refused(config, fmt::format("it has a database ({}) but no WAL in {}", database, config.wal_path()));
   auto lock = lock_log(environment, config);
   if (!lock.ok()) return lock.status();
   const auto present = interim_index(files, config, open_engine);
@@ -296,8 +296,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
   if (!data.ok()) return data.status();
   RETURN_IF_ERROR(data->mismatch);
   if (*present > data->consistent)
-    return refused(config, fmt::format("{} is newer (index {}) than etcd's {} (index {}); move the one that shall not "
-                                       "count away",
+    return refused(config, fmt::format("{} is newer (index {}) than etcd's {} (index {}); move the obsolete one away",
                                        interim, present->value, data->source, data->consistent.value));
   const auto remove_copy = [&] {
     files.remove_all(interim).IgnoreError();
@@ -322,7 +321,7 @@ absl::Status take_over_etcd_data(const wal::WalEnvironment& environment, const c
   RETURN_IF_ERROR(files.sync_directory(config.snap_dir()));
   RETURN_IF_ERROR(finish_conversion(environment, config));
   environment.logger.info(
-      "took over a data directory of etcd; its database is kept",
+      "converted an etcd data directory; its database is kept",
       {{"data-dir", config.data_dir}, {"kept-path", aside}, {"consistent-index", data->consistent}});
   return absl::OkStatus();
 }

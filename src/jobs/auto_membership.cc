@@ -288,7 +288,7 @@ void AutoMembership::take(const cluster::MembershipStep& step) {
 void AutoMembership::publish(std::string reason) {
   const MutexLock lock(mutex_);
   if (reason != waits_for_ && !reason.empty())
-    parts_.environment.log.info("the members differ from the wanted ones", {{"reason", reason}});
+    parts_.environment.log.info("the members differ from the desired member list", {{"reason", reason}});
   waits_for_ = std::move(reason);
 }
 

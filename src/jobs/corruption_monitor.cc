@@ -117,7 +117,7 @@ void CorruptionMonitor::query_others(Revision revision, WithHashes then) {
   Survey survey{parts_.executor, request_timeout_, nullptr, nullptr};
   survey.question = [this, revision](const cluster::RemoteCluster::Request& request,
                                      cluster::RemoteCluster::Done<mvcc::HashResult> reply) {
-    if (parts_.remote == nullptr) return reply(absl::UnavailableError("nobody to ask"));
+    if (parts_.remote == nullptr) return reply(absl::UnavailableError("there is no other member to ask"));
     parts_.remote->get_hash(request, parts_.member.cluster_id(), revision, std::move(reply));
   };
   survey.failed = [this, revision](MemberId, const std::string& url, const absl::Status& status) {
@@ -143,7 +143,7 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
       parts_.executor, Revision(0), [this, self, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
         // The member must start so that it can be repaired.
         if (backend::is_corrupt_read(own.status())) {
-          parts_.log.warn("skipping the initial corruption check, because the database has damaged records");
+          parts_.log.warn("skipping the initial corruption check, because the database has corrupt records");
           return done(absl::OkStatus());
         }
         if (!own.ok())
@@ -340,7 +340,7 @@ void CorruptionMonitor::report(MemberId member) {
   raise_alarm(
       parts_.proposer, parts_.executor, member, etcdserverpb::CORRUPT, [this, member](const absl::Status& status) {
         if (stopped() || status.ok()) return;
-        parts_.log.warn("failed to raise the alarm CORRUPT", {{"member-id", member}, {"error", message(status)}});
+        parts_.log.warn("failed to raise the CORRUPT alarm", {{"member-id", member}, {"error", message(status)}});
       });
 }
 

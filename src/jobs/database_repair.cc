@@ -76,7 +76,8 @@ void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
   const bool was_reported = has_reported_structure_;
   has_reported_structure_ = !structure.ok();
   if (!was_reported && !structure.ok())
-    parts_.log.error("the database is damaged; calls that need the damaged part fail", {{"error", message(structure)}});
+    parts_.log.error("the database is corrupt; requests that need the corrupt part fail",
+                     {{"error", message(structure)}});
   std::erase_if(reported_, [&](const std::string& key) { return !std::ranges::binary_search(records, key); });
   for (const std::string& key : records)
     if (reported_.size() < kReportedMax && reported_.insert(key).second) report_record(key);
@@ -92,11 +93,11 @@ void DatabaseRepair::report(const backend::CorruptionReport& corruption) {
   next_advice_ = now + kAdviceInterval;
   if (!is_alone) step_down();  // it can't send snapshots
   parts_.log.error(
-      fmt::format("no other member has repaired the damaged database. {}{}",
-                  structure.ok() ? "To get rid of a damaged record, put or delete its key, and compact. Or: " : "",
+      fmt::format("no other member has repaired the corrupt database. {}{}",
+                  structure.ok() ? "To get rid of a corrupt record, put or delete its key, and compact. Or: " : "",
                   is_alone ? advice_
-                           : "Start another member of Holdfast, or replace this one: `holdfastctl member replace`. If "
-                             "all members have lost the record, `holdfastutl recover` may still find it in a WAL"),
+                           : "Start another Holdfast member, or replace this one: `holdfastctl member replace`. If all "
+                             "members have lost the record, `holdfastutl recover` may still find it in a WAL"),
       {{"damaged-records", static_cast<uint64_t>(corruption.record_count())}, {"error", message(structure)}});
 }
 
@@ -113,7 +114,7 @@ void DatabaseRepair::report_record(const std::string& key) {
     backend::RevisionKey id;
     backend::parse_revision_key(key, id);
     const std::optional<std::string> name = parts_.member.store()->find_key(id.revision);
-    parts_.log.error("a record of the database fails its checksum; calls that need it fail",
+    parts_.log.error("a record of the database fails its checksum; requests that need it fail",
                      {{"revision", id.revision.main}, {"sub-revision", id.revision.sub}, {"key", name.value_or("")}});
   });
 }
@@ -176,7 +177,7 @@ void DatabaseRepair::store_copies(std::vector<backend::StoredRecord> records) {
   backend->commit_side(std::move(side), [this, count, &corruption = backend->corruption(), key] {
     if (!corruption.has_record(key)) {
       repaired_records_.add(static_cast<double>(count));
-      parts_.log.audited(Audited::repair, LogLevel::warn, "repaired damaged records from another member",
+      parts_.log.audited(Audited::repair, LogLevel::warn, "repaired corrupt records from another member",
                          {{"records", static_cast<uint64_t>(count)}});
     }
     parts_.executor.post([this] { fetch_records(); });

@@ -62,9 +62,8 @@ void DuplicateCheck::conclude(const cluster::MemberStatus& self, const cluster::
     next_message_ = parts_.executor.now() + std::chrono::minutes(1);
     log.error(
         "this process is a clone, because another one has responded as this member at its stored peer URL; waiting "
-        "until that URL leads here. "
-        "If the original is gone for good and that isn't possible, delete the marker, and restart this member and "
-        "its peers",
+        "until that URL leads here. If the original is permanently gone and that isn't possible, delete the marker, "
+        "and restart this member and its peers",
         {{"marker", datadir::marker_path(parts_.config, datadir::Marker::duplicate)}});
   }
   if (is_duplicate_ == was_duplicate) return;

@@ -74,7 +74,7 @@ EmergencyCompactor::EmergencyCompactor(Parts parts)
       parts_(std::move(parts)),
       compactions_(
           parts_.metrics.counter("holdfast_emergency_compactions_total",
-                                 "Compactions that this member has made to end the NOSPACE alarm under Kubernetes.")) {}
+                                 "Compactions that this member ran to clear the NOSPACE alarm under Kubernetes.")) {}
 
 void EmergencyCompactor::run() {
   // The alarm also stops lease renewals, so it is better to start just before it.

@@ -77,11 +77,11 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   state_.file_error = message(parsed.status());
   if (!parsed.ok())
     return parts_.log.audited(Audited::setting, LogLevel::error,
-                              "--prefix-quotas-file can't be used; its last valid rules stay",
+                              "--prefix-quotas-file can't be used; its last valid rules stay in effect",
                               {{"error", state_.file_error}});
   const auto former = std::exchange(state_.rules, std::make_shared<limits::PrefixRules>(*std::move(parsed)));
   if (former->digest() == state_.rules->digest()) return;
-  parts_.log.audited(Audited::setting, LogLevel::info, "read the rules for prefixes",
+  parts_.log.audited(Audited::setting, LogLevel::info, "loaded the prefix quota rules",
                      {{"rules", state_.rules->all().size()}, {"digest", state_.rules->digest()}});
   auto before = std::exchange(state_.by_pattern, {});
   for (const limits::PrefixRule& rule : state_.rules->all())
@@ -136,7 +136,7 @@ std::string PrefixQuotas::find_problem(const limits::PrefixRules& rules, const l
   if (rule.line == 0) return "";
   const auto has_keys = [&](const std::string& prefix) { return index.usage_of_prefix(prefix).revisions > 0; };
   if (rules.endangers_leader_election(rule) && has_keys("/registry/leases/"))
-    return "can end Kubernetes' leader election; add the line `preset kubernetes`";
+    return "can break Kubernetes' leader election; add the line `preset kubernetes`";
   const int64_t quota = api::Quota(parts_.config.quota_backend_bytes).limit_bytes();
   if (rule.refuses_writes() && quota > 0 && rule.limit_bytes > quota)
     return fmt::format("has a limit above the database's quota of {}", human_bytes(quota));
@@ -187,7 +187,7 @@ void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {
     if (rule.limit_bytes == limits::PrefixRule::kNoLimit) continue;
     metrics.gauge("holdfast_prefix_quota_limit_bytes", "Limit for each of the rule's prefixes.", labels)
         .set(static_cast<double>(rule.limit_bytes));
-    metrics.counter("holdfast_prefix_quota_refusals_total", "Writes that didn't fit into the limit.", labels)
+    metrics.counter("holdfast_prefix_quota_refusals_total", "Writes that exceeded the rule's limit.", labels)
         .add(static_cast<double>(state.refusals));
   }
 }

@@ -37,9 +37,10 @@ SpaceMonitor::SpaceMonitor(Parts parts, Options options)
       options_(std::move(options)),
       quota_(options_.quota_backend_bytes),
       used_ratio_(parts_.metrics.gauge("holdfast_server_quota_used_ratio",
-                                       "Used part of the backend quota: 1 means that writes are rejected.")),
-      warning_(parts_.metrics.gauge("holdfast_server_space_warning",
-                                    "1 from 80 % of the backend quota on, or if a disk is full. 0 otherwise.")) {}
+                                       "Fraction of the backend quota in use. At 1, writes are rejected.")),
+      warning_(
+          parts_.metrics.gauge("holdfast_server_space_warning",
+                               "1 if at least 80% of the backend quota is in use, or a disk is full. 0 otherwise.")) {}
 
 void SpaceMonitor::run() {
   const double used = used_part_of_quota();

@@ -65,7 +65,7 @@ Limits with_metrics(Limits limits, env::Metrics& metrics, Rows rows) {
     const env::Labels labels = {{"flag", std::string(row.flag)}};
     metrics.gauge("holdfast_limit", "The value of each limit.", labels).set(static_cast<double>(limit.value));
     limit.actions = &metrics.counter("holdfast_limit_actions_total",
-                                     "How often a limit has slowed a client down, refused it or closed it.", labels);
+                                     "How often a limit has throttled, rejected or disconnected a client.", labels);
   }
   return limits;
 }

@@ -67,98 +67,94 @@ struct LimitRow {
 
 inline constexpr LimitRow kLimitTable[] = {
     {&Limits::client_memory, "limit-client-memory", "bytes",
-     "Memory for the requests, watchers and unread answers of all clients (0: a quarter of the container's memory, "
-     "up to 1 GiB; less in containers below 320 MiB, such as 16 MiB of 128).",
-     "A connection's large reads wait while it has an eighth of it to read, or 32 MiB once a quarter is in use. From "
-     "half of it on, reads and events wait until clients have read more. From five eighths on, hosts that hold "
-     "more than their share wait up to ten seconds for a read of over 256 KiB that can't be sent in pieces. From three "
-     "quarters on, they send large requests in turns. They lose the connections that hold over 256 KiB and move "
-     "less than 64 KiB in a second. One that waits for the server gets ten seconds, and more while others finish their "
-     "turns. From 128 MiB above the limit (at least an eighth of it, and at most twice), they lose those that hold "
-     "over 16 KiB, unless an "
-     "eighth of that moves in a second, and large answers that can't wait fail while over 1 MiB is unread. "
-     "Cancelled requests count until they are freed. While they hold a quarter of the limit, the hosts that sent them "
-     "get \"too many requests\".",
+     "Memory for the requests, watchers and unread responses of all clients (0: a quarter of the container's memory, "
+     "up to 1 GiB; less below 320 MiB, such as 16 MiB in a 128 MiB container).",
+     "Backpressure increases with usage. At 50%, reads and watch events wait for clients to consume earlier responses. "
+     "At 62.5%, hosts that exceed their fair share wait up to 10 s for large reads. At 75%, those hosts send large "
+     "requests in turns, and their stalled connections (holding over 256 KiB, transferring under 64 KiB/s) are closed. "
+     "Above the limit, smaller connections can be closed too, and large responses can fail. While cancelled requests "
+     "hold 25%, the hosts that sent them get `too many requests`.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: twice the default for clients, up to 1 GiB).",
-     "The same as for clients."},
+     "As for `--limit-client-memory`."},
     {&Limits::connection_memory, "limit-connection-memory", "bytes",
-     "Memory that one connection may keep while memory is short: for requests and watchers, and as much for unread "
-     "answers (0: 256 MiB).",
-     "For requests and watchers, the connection is closed once half of the memory for all is used. For answers, "
-     "further calls fail once three quarters are used. Reads and events wait long before that.",
+     "Memory that one connection may hold under memory pressure. Applies separately to its requests and watchers, and "
+     "to its unread responses (0: 256 MiB).",
+     "For requests and watchers, the connection is closed once 50% of the total limit is used. For responses, further "
+     "requests fail at 75%.",
      true},
     {&Limits::unfinished_requests, "limit-unfinished-requests", "bytes",
-     "Parts of requests that one HTTP/2 connection may have sent (0: 16 MiB, or less in a small container).",
-     "Flow control lets a few requests finish at a time. Calls fail only if the client ignores it.", true},
+     "Total size of partially received requests on one HTTP/2 connection (0: 16 MiB, or less in a small container).",
+     "Flow control lets a few requests finish at a time. Requests fail only if the client ignores it.", true},
     {&Limits::cancelled_calls, "limit-cancelled-calls", "calls",
-     "Unanswered calls that one connection may cancel in a second, on average over five seconds (0: 2,000).",
+     "Pending requests that one connection may cancel per second, averaged over five seconds (0: 2,000).",
      "The connection isn't read for 100 ms.", true},
     {&Limits::compressed_response, "limit-compressed-answer", "bytes",
-     "Size of the largest answer that is compressed with gzip (0: 32 MiB, or less in a small container).",
-     "A larger one is sent as it is, so that the connection's other calls don't wait for it.", true},
+     "Maximum size of a response that is compressed with gzip (0: 32 MiB, or less in a small container).",
+     "Larger responses are sent uncompressed, so that they don't delay other requests on the connection.", true},
     {&Limits::client_connections, "limit-client-connections", "connections",
      "Connections to the client ports (0: the file descriptor limit minus 150, which is also the maximum, or one for "
      "each 64 KiB of memory above 80 MiB if that is less).",
-     "A new connection replaces one of the host that has most. If its own host has most, it waits up to a second for "
-     "another to end, and is closed then. After that, and after five seconds of waits, none waits for up to a minute."},
+     "A new connection replaces one from the host with the most connections. If it comes from that host, it waits up "
+     "to a second for a free slot, and is then closed."},
     {&Limits::peer_connections, "limit-peer-connections", "connections",
-     "Connections that the peer ports may take from the clients' limit, besides 37 of their own (0: an eighth).",
-     "The same as for clients, but without the wait."},
+     "Connections that the peer ports may take from the clients' limit, in addition to 37 of their own (0: an eighth).",
+     "As for `--limit-client-connections`, but without the wait."},
     {&Limits::lease_connections, "limit-lease-connections", "connections",
-     "Connections over which a follower renews leases at the leader (0: one for 32 file descriptors, from 16 to "
+     "Connections over which a follower renews leases at the leader (0: one per 32 file descriptors, from 16 to "
      "1,024).",
-     "Renewals wait for a free one."},
-    {&Limits::open_snapshots, "limit-open-snapshots", "snapshots",
-     "Snapshots that clients may be reading at the same time (0: 64).",
-     "A new snapshot replaces one of the host that has most. If its own host has most, it gets `too many requests`."},
+     "Renewals wait for a free connection."},
+    {&Limits::open_snapshots, "limit-open-snapshots", "snapshots", "Concurrent snapshot downloads by clients (0: 64).",
+     "A new download replaces one from the host with the most downloads. If it comes from that host, it fails with "
+     "`too many requests`."},
     {&Limits::snapshot_pause_seconds, "limit-snapshot-pause", "seconds",
      "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full or the database file "
      "has grown by 1 GiB (0: 60).",
-     "The call fails."},
+     "The download fails."},
     {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
      "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",
-     "The host that holds most loses the transfer that has paused longest. The same happens at 16 transfers, and if "
-     "less than 192 MiB and less than 15 % of the disk are free (16 MiB and 1.25 % at a follower, which may need the "
-     "snapshot)."},
+     "The longest-stalled transfer from the host that uses the most space is aborted. The same happens at 16 "
+     "transfers, and if less than 192 MiB and less than 15 % of the disk are free (16 MiB and 1.25 % at a follower, "
+     "which may need the snapshot)."},
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
      "Time for which a compaction waits for a watcher that is behind, or for an unread response whose obsolete part "
      "doesn't fit into a quarter of the clients' memory (0: 180,000).",
-     "The watcher is cancelled, or the call fails. A call also fails if its client reads nothing for a third of this "
-     "time. A database that a snapshot "
-     "has replaced is kept as long for its unread answers."},
+     "The watcher is cancelled, or the request fails. A request also fails if its client reads nothing for a third of "
+     "this time."},
     {&Limits::proposed_bytes, "limit-proposed-bytes", "bytes",
-     "Size of the writes that a member has proposed and not yet applied (0: 1 MiB). Without prefix rules, a writer "
-     "that is alone may exceed it.",
-     "Further ones wait, and their clients and prefixes take turns."},
+     "Size of the writes that a member has proposed and not yet applied (0: 1 MiB). Without prefix rules, a sole "
+     "writer may exceed it.",
+     "Further writes wait, and their clients and prefixes take turns."},
     {&Limits::value_copies, "limit-value-copies", "puts",
      "Puts with ignore_value that may be in progress on one member (0: 2,048).",
-     "Further ones wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},
+     "Further puts wait for up to 10 s. If 64 MiB of requests wait, they get `too many requests`."},
     {&Limits::txn_copied_bytes, "limit-txn-copied-bytes", "bytes",
      "Size of the values that a nested transaction compares or keeps with ignore_value, if they are more than "
      "--max-txn-ops "
      "(0: 256 MiB, or less in a small container). A lower limit also applies to ignore_value in flat transactions.",
      "`too many operations in txn request`"},
     {&Limits::txn_repeated_keys, "limit-txn-repeated-keys", "keys",
-     "Keys that a nested transaction reads again after it has read each three times --max-txn-ops (0: 20 million).",
+     "Keys that a nested transaction may reread, beyond three times --max-txn-ops reads of each key (0: 20 million).",
      "`too many operations in txn request`"},
     {&Limits::login_memory, "limit-login-memory", "bytes",
-     "Memory for the logins that wait for their turn, about 4 KiB each, and as much for new passwords (0: a quarter "
-     "of the default of --limit-client-memory).",
-     "The host that holds most loses a login for the user with most, with `too many requests`."},
+     "Memory for queued logins, at about 4 KiB each. Applies separately to queued password changes (0: a quarter of "
+     "the default --limit-client-memory).",
+     "A login fails with `too many requests`. It is chosen from the host, and then the user, with the most queued "
+     "logins."},
     {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
      "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
-     "The call fails."},
+     "The download fails."},
     {&Limits::auth_memory, "limit-auth-memory", "bytes",
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",
-     "Refusals of one host's anonymous calls that the audit log records in a minute; three times as many of all hosts, "
-     "and ten times as many of a user. Logins, administrative and ordinary calls count separately (0: 100).",
-     "Further ones are counted in one line."},
-    {&Limits::alarms, "limit-alarms", "alarms", "Active alarms (0: 256).", "Clients can raise no more."},
-    {&Limits::metric_series, "limit-metric-series", "series", "Series of one metric (0: 4,096).",
-     "Further ones are merged into `overflow=\"true\"`.", true},
+     "Refused anonymous requests that the audit log records per host and minute. The limit is three times as high for "
+     "all hosts together, and ten times as high per user. Logins, administrative requests and other requests count "
+     "separately (0: 100).",
+     "Further refusals are summarized in one line."},
+    {&Limits::alarms, "limit-alarms", "alarms", "Active alarms (0: 256).", "Clients can't raise further alarms."},
+    {&Limits::metric_series, "limit-metric-series", "series", "Time series per metric (0: 4,096).",
+     "Further series are merged into `overflow=\"true\"`.", true},
 };
 
 // A member refuses to start with less memory.

@@ -21,7 +21,7 @@ constexpr size_t kRequestOverheadBytes = 2048;
 MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, const std::string& ports)
     : limits_(limits),
       held_metric_(metrics.gauge("holdfast_connections_memory_bytes",
-                                 "Memory that connections make the process hold: unprocessed input and unread output.",
+                                 "Memory used by connection buffers: unprocessed input and unread output.",
                                  {{"port", ports}})),
       abandoned_metric_(metrics.gauge("holdfast_abandoned_requests_memory_bytes",
                                       "Memory of cancelled requests that are still queued.", {{"port", ports}})),

@@ -90,7 +90,7 @@ absl::Status parse_pattern(PrefixRule& rule) {
         fmt::format("a prefix has at most {} bytes and {} wildcards", kPatternBytesMax, kWildcardsMax));
   for (const std::string& part : parts) {
     if (part.find('*') != std::string::npos || (&part != &parts.back() && !part.empty() && !part.ends_with('/')))
-      return invalid_argument("a * must stand for a whole folder, as in /tenants/*/");
+      return invalid_argument("a * must match a whole path component, as in /tenants/*/");
     std::string& bytes = rule.parts.emplace_back();
     for (std::string_view rest = part; !rest.empty();) {
       const bool is_escape = rest[0] == '\\';

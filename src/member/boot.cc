@@ -250,7 +250,7 @@ cluster::OpenEngine Boot::engine_opener(backend::Sync sync) {
 
 void Boot::open_member() {
   if (!enter(State::opening)) return;
-  parts_.on_progress("reading the log and loading the key index");
+  parts_.on_progress("reading the WAL and loading the key index");
   if (absl::Status status = datadir::check_same_cluster(parts_.environment.for_wal(), config_); !status.ok())
     return wait_for_cluster(std::move(status));
   const absl::StatusOr<bool> is_alone =
@@ -346,7 +346,7 @@ void Boot::report_wait_for_leader() {
   if (const MutexLock lock(mutex_); is_cancelled_ || state_ != State::waiting_for_leader) return;
   const consensus::Fence fence =
       member_->status().lacks_entries ? consensus::Fence::lost_entries : member_->info().fence();
-  parts_.on_progress(fence == consensus::Fence::none ? "applying the log and waiting for a leader"
+  parts_.on_progress(fence == consensus::Fence::none ? "applying the Raft log and waiting for a leader"
                                                      : fmt::format("waiting, because {}", describe(fence)));
   parts_.executor.post(
       [this] { parts_.executor.post_after(std::chrono::seconds(1), [this] { report_wait_for_leader(); }); });

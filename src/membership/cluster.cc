@@ -181,23 +181,23 @@ absl::StatusOr<RaftCluster> RaftCluster::from_records(ClusterId id, const Stored
   for (const auto& [key, value] : records.members) {
     const auto member_id = parse_member_key(key);
     auto member = parse_member(value);
-    if (!member_id || !member) return corrupted(fmt::format("the record of member {} is damaged", key));
+    if (!member_id || !member) return corrupted(fmt::format("the record of member {} is corrupt", key));
     member->id = *member_id;
     cluster.members_[*member_id] = *std::move(member);
   }
   for (const std::string& key : records.members_removed) {
     const auto member_id = parse_member_key(key);
-    if (!member_id) return corrupted(fmt::format("the record of removed member {} is damaged", key));
+    if (!member_id) return corrupted(fmt::format("the record of removed member {} is corrupt", key));
     cluster.removed_.insert(*member_id);
   }
   if (records.cluster_version) {
     cluster.version_ = parse_version(*records.cluster_version);
-    if (!cluster.version_) return corrupted("the cluster version is damaged");
+    if (!cluster.version_) return corrupted("the cluster version is corrupt");
   }
   if (records.downgrade) {
     const auto downgrade = parse_downgrade(*records.downgrade);
     if (!downgrade || (downgrade->enabled && !parse_version(downgrade->target_version)))
-      return corrupted("the downgrade information is damaged");
+      return corrupted("the downgrade information is corrupt");
     cluster.downgrade_ = *downgrade;
   }
   return cluster;

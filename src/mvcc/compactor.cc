@@ -248,7 +248,7 @@ void Compactor::wait_for_readers() {
   const Pins::CompactionClearance clearance = core_.pins.clear_below(
       Revision(job.at), now - job.requested, now, core_.delay.for_response(Revision(job.at)), core_.options);
   if (clearance == Pins::CompactionClearance::waiting) {
-    report_long_wait(now - began_, "clients that haven't read large answers");
+    report_long_wait(now - began_, "clients that haven't read large responses");
     return core_.post_step_after(kPinPoll, &Compactor::wait_for_readers);
   }
   report_progress();

@@ -179,7 +179,7 @@ absl::StatusOr<uint64_t> visit_records(backend::Engine::Reader& state, std::stri
     KeyValueView pair;
     if (!decode_record(key, value, id, pair)) {
       bytes = backend::corruption_error(
-          fmt::format("mvcc: the record of revision {}.{} is damaged", id.revision.main, id.revision.sub));
+          fmt::format("mvcc: the record of revision {}.{} is corrupt", id.revision.main, id.revision.sub));
       return false;
     }
     visit({id, pair.key, pair.create_revision.value, pair.version, pair.lease, pair.value.size(),

@@ -17,7 +17,7 @@ namespace {
 absl::Status revoked() {
   coverage_probe<"mvcc.revoked_pin_read">();
   return make_status(absl::StatusCode::kUnavailable,
-                     "the rest of the answer was compacted or replaced by a snapshot before the client read it");
+                     "the rest of the response was compacted or replaced by a snapshot before the client read it");
 }
 
 }  // namespace

@@ -63,7 +63,7 @@ std::optional<KeyValue> WriteTxn::get_for_change(std::string_view key) {
   std::optional<KeyValue> found;
   if (!visit(key, {}, {}, [&](const KeyValueView& pair) { found = pair.copy(); }).ok())
     core_.backend.stop_for_repair(
-        backend::corruption_error("an entry of the log keeps the value or lease of a damaged record"),
+        backend::corruption_error("a Raft entry keeps the value or lease of a corrupt record"),
         backend::Engine::NextOpen::refuses);
   return found;
 }

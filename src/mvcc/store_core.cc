@@ -368,7 +368,7 @@ absl::StatusOr<int64_t> read_compaction(backend::ReadView& view, std::string_vie
   if (!bytes) return -1;
   RevisionKey revision;
   if (!backend::parse_revision_key(*bytes, revision))
-    return make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: {} is damaged", key));
+    return make_status(absl::StatusCode::kDataLoss, fmt::format("mvcc: {} is corrupt", key));
   return revision.revision.main;
 }
 

@@ -152,12 +152,12 @@ class Dial : public std::enable_shared_from_this<Dial> {
   }
   // Byte by byte, because the server's first bytes may follow it.
   void read_proxy_response() {
-    if (response_.size() > kProxyResponseBytesMax) return fail("the proxy's answer is too long");
+    if (response_.size() > kProxyResponseBytesMax) return fail("the proxy's response is too long");
     if (response_.ends_with("\r\n\r\n")) {
       const std::string line = response_.substr(0, response_.find('\r'));
       const bool granted =
           line.starts_with("HTTP/1.") && line.compare(std::min<size_t>(8, line.size()), 4, " 200") == 0;
-      return granted ? finish(absl::OkStatus()) : fail("the proxy answered " + line);
+      return granted ? finish(absl::OkStatus()) : fail("the proxy responded with " + line);
     }
     response_.push_back(0);
     connected_.async_read_some(asio::buffer(&response_.back(), 1),

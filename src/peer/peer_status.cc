@@ -221,7 +221,7 @@ void Prober::on_response(const DialAddress& address, env::Instant asked, const a
   } else if (response.status != 200) {
     error_ = fmt::format("unexpected status {}", response.status);
   } else if (their_time = parse_health(response.body); !their_time) {
-    error_ = "unexpected answer";
+    error_ = "unexpected response";
   }
   healthy_ = their_time.has_value();
   if (!healthy_) {

@@ -117,7 +117,7 @@ void RemoteCalls::is_downgrading(const Request& request, Done<bool> done) {
                  std::string_view body = response->body;
                  while (body.ends_with('\n')) body.remove_suffix(1);
                  if (body != "true" && body != "false")
-                   return done(unavailable(fmt::format("unexpected answer {}", response->body)));
+                   return done(unavailable(fmt::format("unexpected response {}", response->body)));
                  done(body == "true");
                });
 }

@@ -82,7 +82,7 @@ absl::StatusOr<std::string> take_first(client::Client& client, const pb::RangeRe
     const mvccpb::KeyValue& kv = found->kvs(0);
     const auto taken = client.call(client::resignation(kv.key(), kv.create_revision()), for_deletion(options));
     if (absl::IsDeadlineExceeded(taken.status()))  // which would be mistaken for an empty queue
-      return absl::UnavailableError("queue: the removal of a value wasn't answered, so it may be lost");
+      return absl::UnavailableError("queue: the removal of a value got no response, so it may be lost");
     if (!taken.ok()) return taken.status();
     if (taken->succeeded()) return kv.value();
   }

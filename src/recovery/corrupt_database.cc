@@ -344,7 +344,7 @@ absl::Status RebuiltDatabase::drop_gaps(const std::vector<Gap>& gaps) {
   if (!options_.disables_auth)
     return absl::DataLossError(
         fmt::format("{} has lost {}. With --drop-damaged and --disable-auth, the new cluster starts without auth",
-                    path_, is_enabled ? "the user root" : "the record that says whether auth is on"));
+                    path_, is_enabled ? "the root user" : "the record that says whether auth is on"));
   disables_auth_ = true;
   handling_.dropped.insert(
       "auth is OFF; create the root user and run `holdfastctl auth enable` before clients can connect");

@@ -100,11 +100,11 @@ absl::Status check_one_cluster(const std::vector<Survivor>& survivors) {
   for (const Survivor& survivor : survivors) {
     const ClusterId cluster = survivor.data.identity.cluster_id;
     if (!cluster && survivors.size() > 1)
-      return invalid_argument(fmt::format(
-          "{} has no log that names its cluster, so it can only be recovered by itself. If its log is "
-          "elsewhere, give --old-wal-dirs. Otherwise try --dry-run with it alone and with the others, and compare the "
-          "revisions",
-          survivor.paths.data_dir));
+      return invalid_argument(
+          fmt::format("{} has no WAL that identifies its cluster, so it can only be recovered by itself. If its WAL is "
+                      "elsewhere, set --old-wal-dirs. Otherwise run --dry-run once with this directory and once with "
+                      "the others, and compare the revisions",
+                      survivor.paths.data_dir));
     if (cluster != survivors.front().data.identity.cluster_id)
       return invalid_argument(fmt::format("{} and {} belong to different clusters", survivors.front().paths.data_dir,
                                           survivor.paths.data_dir));
@@ -366,10 +366,10 @@ absl::StatusOr<Survivor> examine(const wal::WalEnvironment& environment, const c
     if (absl::IsAborted(status) || absl::IsPermissionDenied(status)) return status;
   // The log alone would give a copy of the other cluster.
   if (datadir::is_foreign_log(data->database))
-    return invalid_argument(fmt::format(
-        "the log in {} knows none of the members in {}. Check both directories; to use the database without "
-        "a log, run `holdfastutl snapshot restore --skip-hash-check` on it",
-        paths.wal_path(), paths.backend_path()));
+    return invalid_argument(
+        fmt::format("the WAL in {} lists none of the members in {}. Check both directories; to use the database "
+                    "without a WAL, run `holdfastutl snapshot restore --skip-hash-check` on it",
+                    paths.wal_path(), paths.backend_path()));
   const auto lacks_entries = datadir::has_marker(environment.files, paths, datadir::Marker::lacks_entries);
   if (!lacks_entries.ok()) return lacks_entries.status();
   const bool has_diverged = datadir::has_diverged(environment.files, paths, data->identity.node_id);
@@ -505,8 +505,8 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
   const std::vector<Candidate> candidates = candidates_among(survivors);
   if (candidates.empty())
     return absl::DataLossError(
-        "no directory has data that can be used; restore a snapshot. If a database is damaged, "
-        "--drop-damaged may keep its readable records");
+        "no directory has data that can be used; restore a snapshot. If a database is corrupt, --drop-damaged may keep "
+        "its readable records");
   const Candidate& chosen = *std::ranges::max_element(candidates, {}, &Candidate::rank);
   Plan plan{.best = chosen.log != nullptr ? chosen.log : chosen.database,
             .database = chosen.database,
@@ -522,7 +522,7 @@ absl::StatusOr<Plan> make_plan(const std::vector<Survivor>& survivors) {
 }
 
 std::string describe(const raft::Entry& entry) {
-  if (entry.type != raft::EntryType::normal) return "a change of the members";
+  if (entry.type != raft::EntryType::normal) return "a membership change";
   if (entry.data.empty()) return "no request";
   api::ParsedRequest request;
   if (!request.parse(entry.data.view())) return "a request that can't be read";

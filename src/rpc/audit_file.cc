@@ -21,7 +21,7 @@ AuditFile::~AuditFile() {
   append(head("stop", "", "") + "}\n");
   if (flush() && flush()) return;  // the second one may report lost lines
   MutexLock lock(mutex_);
-  parts_.log.error("the member stops, and the last lines of its audit log are lost",
+  parts_.log.error("the member is stopping, and the last lines of its audit log are lost",
                    {{"lost-lines", lost_ + static_cast<uint64_t>(std::ranges::count(writing_, '\n'))}});
 }
 
@@ -62,7 +62,7 @@ bool AuditFile::flush() {
     if (last_write_failed_)
       parts_.log.error("failed to write the audit log", {{"error", message(status)}});
     else
-      parts_.log.info("the audit log is written again");
+      parts_.log.info("the audit log is writable again");
   }
   lock.lock();
   if (writing_.empty() && lost_ > 0)

@@ -62,7 +62,7 @@ void export_row(const monitor::Traffic::Row& row, const std::string& by, env::Me
                    {labels[0], {"kind", std::string(monitor::kRequestKinds[kind])}})
           .add(static_cast<double>(row.total.requests[kind]));
   metrics.counter(name + "_errors_total", "Requests that failed.", labels).add(static_cast<double>(row.total.errors));
-  metrics.counter(name + "_bytes_total", "Size of the requests and their answers, without watch events.", labels)
+  metrics.counter(name + "_bytes_total", "Bytes in requests and responses, excluding watch events.", labels)
       .add(static_cast<double>(row.total.bytes));
   metrics.counter(name + "_request_seconds_total", "Sum of the latencies of key and lease requests.", labels)
       .add(static_cast<double>(row.total.nanoseconds) / 1e9);

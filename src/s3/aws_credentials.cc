@@ -23,7 +23,7 @@ absl::StatusOr<AccessKey> parse_json_key(const absl::StatusOr<std::string>& text
     if (name == "SecretAccessKey") return value.string(key.secret);
     return name == "Token" ? value.string(key.token) : value.skip();
   });
-  if (!is_whole) return failed_precondition("the answer isn't JSON");
+  if (!is_whole) return failed_precondition("the response isn't JSON");
   return key;
 }
 
@@ -166,8 +166,9 @@ absl::StatusOr<std::string> fetch_credentials(BlockingHttp& client, const std::s
   // Azure's instance metadata service responds with 404 or 410 while it is being updated.
   const bool is_transient = response->status >= 500 || response->status == 429 ||
                             (is_azure_imds && (response->status == 404 || response->status == 410));
-  return make_status(is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kFailedPrecondition,
-                     fmt::format("{} answers HTTP {} {}", to->authority(), response->status, abbreviate(reason, 300)));
+  return make_status(
+      is_transient ? absl::StatusCode::kUnavailable : absl::StatusCode::kFailedPrecondition,
+      fmt::format("{} responded with HTTP {} {}", to->authority(), response->status, abbreviate(reason, 300)));
 }
 
 absl::StatusOr<AccessKey> CredentialChain::assume_role(const std::string& role, const std::string& token_file,

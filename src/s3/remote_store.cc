@@ -129,7 +129,7 @@ absl::StatusOr<XmlTexts> RemoteStore::call_for(const Request& request, const std
   XmlTexts texts = parse_xml(response->body).value_or(XmlTexts()), inner;
   if (texts.empty() || !texts.begin()->first.starts_with("/" + root))
     return failure(absl::StatusCode::kFailedPrecondition, request,
-                   fmt::format("the response is no {} document; check the endpoint", root));
+                   fmt::format("the response isn't a {} document; check the endpoint", root));
   for (auto& [path, text] : texts) inner.emplace(path.substr(texts.begin()->first.size()), std::move(text));
   return inner;
 }

@@ -53,7 +53,7 @@ absl::Status parse_parameters(std::string_view text, BucketUrl& url) {
   if (!url.sse_kms_key_id.empty() && url.sse != "aws:kms") return invalid_argument("sse-kms-key-id needs sse=aws:kms");
   url.as_of = backup::parse_time(as_of);
   if (!as_of.empty() && !url.as_of)
-    return invalid_argument("as-of must be a time with its zone, such as 2026-12-25T10:00:00Z");
+    return invalid_argument("as-of must be a time with a time zone, such as 2026-12-25T10:00:00Z");
   return absl::OkStatus();
 }
 

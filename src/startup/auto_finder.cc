@@ -58,13 +58,13 @@ BootstrapDecision join(const cluster::MemberStatus& self, const cluster::MemberS
 // Says why the leader hasn't added this member. These are the conditions of cluster::plan_next_step().
 std::string wait_for_leader(const cluster::MemberStatus& self, const cluster::MemberStatus& leader) {
   if (leader.is_auto && leader.token != self.token)
-    return fmt::format("the leader {} has another --initial-cluster-token", leader.name);
+    return fmt::format("the leader {} has a different --initial-cluster-token", leader.name);
   if (leader.is_auto && !leader.wanted.contains(self.name))
-    return fmt::format("{} isn't in the list of wanted members of the leader {}", self.name, leader.name);
+    return fmt::format("{} isn't in the desired member list of the leader {}", self.name, leader.name);
   if (!leader.is_auto)
     return fmt::format(
-        "the leader {} runs without --initial-cluster-state=auto, and a member with it and a --leader-priority above 0 "
-        "must take over",
+        "the leader {} runs without --initial-cluster-state=auto, so transfer leadership to a member that has this "
+        "setting and a --leader-priority above 0",
         leader.name);
   return fmt::format("the leader {} hasn't added this member yet{}", leader.name,
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
@@ -92,7 +92,7 @@ BootstrapDecision find_among_running(const cluster::MemberStatus& self,
                     first.name));
   return waiting(
       first.is_auto
-          ? fmt::format("the cluster of {} hasn't added this member yet. Its leader doesn't answer, or runs etcd; a "
+          ? fmt::format("the cluster of {} hasn't added this member yet. Its leader doesn't respond, or runs etcd; a "
                         "member with --initial-cluster-state=auto and a --leader-priority above 0 must lead",
                         first.name)
           : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
@@ -119,15 +119,15 @@ std::string rejection_reason(const cluster::MemberStatus& self, const std::strin
     return fmt::format(
         "{} runs etcd (or its URL is a client port), and only a member with --initial-cluster-state=auto adds others",
         name);
-  if (!other.ok()) return fmt::format("{} doesn't answer, and may have data ({})", name, message(other.status()));
-  if (other->name != name) return fmt::format("{} answers at the URL of {}", other->name, name);
+  if (!other.ok()) return fmt::format("{} doesn't respond, and may have data ({})", name, message(other.status()));
+  if (other->name != name) return fmt::format("{} responds at the URL of {}", other->name, name);
   if (other->state == State::unusable) return fmt::format("{} has had data", name);
   if (other->state != State::empty) return fmt::format("{} is starting", name);
-  if (other->token != self.token) return fmt::format("{} has another --initial-cluster-token", name);
+  if (other->token != self.token) return fmt::format("{} has a different --initial-cluster-token", name);
   if (other->restores != self.restores)
-    return fmt::format("{} has another --restore-from-backup, or another URL for it", name);
+    return fmt::format("{} has a different --restore-from-backup or restore URL", name);
   if (other->wanted.empty()) return fmt::format("{} isn't ready", name);
-  if (other->wanted != self.wanted) return fmt::format("{} has another list of members", name);
+  if (other->wanted != self.wanted) return fmt::format("{} has a different member list", name);
   return "";
 }
 
@@ -161,7 +161,8 @@ BootstrapDecision decide_bootstrap(const cluster::MemberStatus& self, const data
       objections.push_back(std::move(objection));
     }
   if (!objections.empty()) return waiting(fmt::format("{}", fmt::join(objections, "; ")));
-  if (self.state != State::empty) return waiting("no other member has data, and this one founds no empty cluster");
+  if (self.state != State::empty)
+    return waiting("no other member has data, and this member won't bootstrap an empty cluster");
   for (const auto& [name, urls] : self.wanted) {
     if (name != self.name && !others.at(name).ok()) continue;
     const MemberId id = name == self.name ? self.id : others.at(name)->id;
@@ -244,7 +245,7 @@ absl::Status AutoFinder::check_own_entry(const membership::InitialCluster& list)
   if (list.empty())
     return wanted_.file_error().ok() ? failed_precondition("reading --members-file") : wanted_.file_error();
   if (!list.contains(config_.name))
-    return failed_precondition(fmt::format("{} isn't in its own list of wanted members", config_.name));
+    return failed_precondition(fmt::format("{} isn't in its own desired member list", config_.name));
   if (list == checked_) return absl::OkStatus();
   cluster::MemberConfig listed = config_;
   listed.initial_cluster = list;
@@ -261,11 +262,14 @@ void AutoFinder::query() {
   membership::InitialCluster asked = wanted_.list();
   const absl::Status entry = check_own_entry(asked);
   const env::MountPoints mount_points = config_.mount_points();
+  // If a volume has arrived with data, conclude() restarts the member. It must not offer to join meanwhile, because the
+  // leader would take the volume for an empty one, and remove the member's ID.
+  const bool may_have_new_wal = !had_wal_ && wal::exists(parts_.files, config_.wal_path()).value_or(true);
   {
     const MutexLock lock(mutex_);
     status_.mount_points = mount_points;
     // A member whose own entry or directory may be wrong doesn't offer to join any cluster.
-    status_.wanted = entry.ok() && !may_be_foreign_ ? asked : membership::InitialCluster();
+    status_.wanted = entry.ok() && !may_be_foreign_ && !may_have_new_wal ? asked : membership::InitialCluster();
     std::erase_if(callers_, [&](const auto& call) { return parts_.executor.now() - call.second > kCallRemembered; });
     for (const auto& [url, time] : callers_)
       if (!cluster::lists_any(asked, {url})) asked[url] = {url};
@@ -286,11 +290,11 @@ void AutoFinder::conclude(const NamedStatuses& others) {
     if (other.ok() && other->leader) leader_seen_ = now;
   // A disk may fail for a moment, or be mounted late.
   if (!unusable_.ok() && now - leader_seen_ > kRetryInterval && datadir::check_markers(parts_.files, config_).ok())
-    parts_.process.restart(fmt::format("{}, unless its data can be used by now; starting again", datadir::kNeedsNewId));
+    parts_.process.restart(fmt::format("{}, unless its data can be used by now; restarting", datadir::kNeedsNewId));
   const absl::StatusOr<bool> has_new_wal = had_wal_ ? false : wal::exists(parts_.files, config_.wal_path());
   if (!has_new_wal.ok()) return wait(std::string(message(has_new_wal.status())));
   if (*has_new_wal)
-    parts_.process.restart(fmt::format("{} has appeared, as after a late mount; starting again", config_.wal_path()));
+    parts_.process.restart(fmt::format("{} has appeared, as after a late mount; restarting", config_.wal_path()));
   const cluster::MemberStatus self = status();
   BootstrapDecision prospect = decide_bootstrap(self, owner_, others);
   may_be_foreign_ = !unusable_.ok() && !prospect.is_own_cluster;
@@ -302,7 +306,7 @@ void AutoFinder::conclude(const NamedStatuses& others) {
   }
   if (!prospect.origin) return wait(std::move(prospect.waits_for));
   if (prospect.is_first && !may_bootstrap(*prospect.origin, before))
-    return wait("all members are empty, and will found a cluster unless one calls");
+    return wait("all members are empty, and will bootstrap a cluster unless an existing cluster contacts them");
   cluster::ClusterOrigin origin = *std::move(prospect.origin);
   if (prospect.is_first && !self.restores.empty()) {
     std::erase_if(origin.members, [&](const MemberRecord& member) { return member.id != self.id; });
@@ -364,7 +368,7 @@ void AutoFinder::finish(cluster::ClusterOrigin origin) {
   }
   parts_.log.audited(
       Audited::membership, LogLevel::info,
-      origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "founding a cluster" : "joining the cluster",
+      origin.kind == cluster::ClusterOrigin::Kind::bootstrapped ? "bootstrapping a cluster" : "joining the cluster",
       {{"local-member-id", origin.self}, {"cluster-id", origin.cluster}});
   done_(std::move(origin));
 }

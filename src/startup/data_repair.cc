@@ -84,7 +84,7 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   began_ = next_warning_ = parts_.executor.now();
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
   if (!local.ok()) {
-    const absl::Status both = make_status(local.status().code(), fmt::format("{}. The log can't be used either: {}",
+    const absl::Status both = make_status(local.status().code(), fmt::format("{}. The WAL can't be used either: {}",
                                                                              message(error_), message(local.status())));
     return finish(datadir::needs_new_id(local.status()) ? datadir::make_needs_new_id(both) : both);
   }
@@ -312,11 +312,10 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
                                     state, entries));
   coverage_probe<"startup.wal_repaired">();
   if (plan_.is_uncertain)
-    environment.logger.audited(
-        Audited::repair, LogLevel::error,
-        "a quorum has lost the end of its WALs. All entries up to the witnesses are recovered, but after a power "
-        "failure later ones may be lost",
-        {{"last-index", last}});
+    environment.logger.audited(Audited::repair, LogLevel::error,
+                               "a quorum has lost the end of its WALs. All entries known to have been fsynced are "
+                               "recovered, but after a power failure later ones may be lost",
+                               {{"last-index", last}});
   cluster::repairs_counter(environment.metrics, "wal").increment();
   environment.logger.audited(Audited::repair, LogLevel::warn, "repaired the WAL",
                              {{"snapshot-index", at.index}, {"last-index", last}, {"term", term}});

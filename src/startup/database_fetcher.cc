@@ -50,7 +50,7 @@ uint64_t DatabaseFetcher::make_space(uint64_t bytes) {
   absl::StatusOr<env::DiskSpace> space = files.disk_space(config_.snap_dir());
   if (!space.ok() || space->available_bytes >= bytes + 2 * space->low_bytes()) return 0;
   if (files.remove(config_.corrupt_backend_path()).ok())
-    environment_.logger.audited(Audited::deletion, LogLevel::warn, "deleted a damaged database to make room",
+    environment_.logger.audited(Audited::deletion, LogLevel::warn, "deleted a corrupt database to make room",
                                 {{"path", config_.corrupt_backend_path()}});
   space = files.disk_space(config_.snap_dir());
   return space.ok() ? bytes - std::min(bytes, space->available_bytes) : 0;
@@ -74,7 +74,7 @@ absl::Status DatabaseFetcher::take_snapshot(const cluster::RepairResponse& respo
 
 absl::Status DatabaseFetcher::take_piece(const cluster::RepairResponse& response) {
   if (response.piece.empty() || response.piece.size() > bytes_ - download_.size)
-    return absl::DataLossError("its database has another size than it has announced");
+    return absl::DataLossError("its database doesn't have the announced size");
   download_.write(environment_.files, response.piece);
   return download_.status;
 }
@@ -95,7 +95,7 @@ absl::Status DatabaseFetcher::place_download() {
   imported_bytes_ = 0;
   RETURN_IF_ERROR(apply::check_database(**database, &imported_bytes_));
   if (datadir::consistent_index_of(**database).value_or(Index(0)) != snapshot_.metadata.index)
-    return absl::DataLossError("its database doesn't fit its snapshot");
+    return absl::DataLossError("its database doesn't match its snapshot");
   backend::remove_imports(files, config_.backend_path());
   const std::string path = config_.snap_dir() + "/" + wal::database_file_name(snapshot_.metadata.index);
   return env::rename_durably(files, download_path(), path);
@@ -126,7 +126,7 @@ absl::Status DatabaseFetcher::replace_database() {
   RETURN_IF_ERROR(environment.files.sync_directory(config_.snap_dir()));
   coverage_probe<"startup.database_fetched">();
   cluster::repairs_counter(environment.metrics, "database").increment();
-  environment.logger.audited(Audited::repair, LogLevel::warn, "replaced the damaged database by another member's",
+  environment.logger.audited(Audited::repair, LogLevel::warn, "replaced the corrupt database with another member's",
                              {{"peer-url", url_},
                               {"snapshot-index", at.index},
                               {"kept-path", kept.ok() ? config_.corrupt_backend_path() : ""}});

@@ -94,7 +94,8 @@ PemPair sign(X509* certificate, EVP_PKEY* key, X509* issuer, EVP_PKEY* issuer_ke
   CHECK(X509_sign(certificate, issuer_key, digest) > 0);
   const Memory certificate_text = memory(), key_text = memory();
   CHECK(PEM_write_bio_X509(certificate_text.get(), certificate) == 1);
-  CHECK(PEM_write_bio_PrivateKey_traditional(key_text.get(), key, nullptr, nullptr, 0, nullptr, nullptr) == 1);
+  // PKCS #8, because Java can't read the traditional format.
+  CHECK(PEM_write_bio_PrivateKey(key_text.get(), key, nullptr, nullptr, 0, nullptr, nullptr) == 1);
   return {text_of_bio(certificate_text.get()), text_of_bio(key_text.get())};
 }
 
@@ -140,7 +141,7 @@ absl::StatusOr<PemPair> make_authority(const CertificateContent& content) {
 
 absl::StatusOr<PemPair> issue_certificate(CertificateContent content, const PemPair& authority) {
   if (!is_issued_by(authority, authority.certificate))
-    return invalid_argument("the CA's certificate or key is damaged");
+    return invalid_argument("the CA's certificate or key is corrupt");
   const Certificate issuer = parse_certificate(authority.certificate);
   content.not_after = std::min(content.not_after, validity_of(issuer.get()).not_after);
   const Key key(EVP_EC_gen("P-256"), EVP_PKEY_free);

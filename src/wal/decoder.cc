@@ -157,7 +157,7 @@ absl::StatusOr<bool> Decoder::next_in_source(Record& record) {
   const uint64_t field = wire::read_le64(head->data());
   if (field == 0) return end_of_source();
   const std::optional<Frame> frame = decode_frame(field);
-  if (!frame) return corrupt("damaged record length");
+  if (!frame) return corrupt("corrupt record length");
   const uint64_t payload = frame->record_bytes + frame->pad_bytes;
   if (payload > left - kFrameBytes) {
     return failed_record(field, fmt::format("record of {} bytes in a file of {}", frame->record_bytes, size_));
@@ -175,7 +175,7 @@ absl::StatusOr<bool> Decoder::next_in_source(Record& record) {
   }
   const absl::Status order = check_order(*parsed);
   if (!order.ok()) return order;
-  if (!all_zero(body->substr(frame->record_bytes))) return corrupt("damaged padding");
+  if (!all_zero(body->substr(frame->record_bytes))) return corrupt("corrupt padding");
 
   record = *parsed;
   crc_ = parsed->crc;
@@ -212,7 +212,7 @@ absl::Status Decoder::failed_record(uint64_t field, std::string_view reason) {
   const Frame frame = *decode_frame(field);
   const absl::StatusOr<bool> misframed = has_other_length(frame.record_bytes);
   if (!misframed.ok()) return misframed.status();
-  if (*misframed || frame.record_bytes > UINT32_MAX) return corrupt("damaged record length");
+  if (*misframed || frame.record_bytes > UINT32_MAX) return corrupt("corrupt record length");
   const uint64_t payload = frame.record_bytes + frame.pad_bytes;
   if (payload > size_ - offset_ - kFrameBytes) return torn(reason);
   const absl::StatusOr<std::string_view> body = bytes_at(offset_ + kFrameBytes, payload);

@@ -105,7 +105,7 @@ absl::Status SegmentPreparer::reuse(const std::string& leftover) {
   // The earlier process may have had another memory limit, and so another segment size.
   constexpr uint64_t kOtherBytesMin = 8 << 20;
   const uint64_t bytes = (*file)->size().value_or(0);
-  if (bytes != segment_bytes_ && bytes < kOtherBytesMin) return absl::NotFoundError("it is no prepared segment");
+  if (bytes != segment_bytes_ && bytes < kOtherBytesMin) return absl::NotFoundError("it isn't a prepared segment");
   RETURN_IF_ERROR((*file)->settle());
   RETURN_IF_ERROR((*file)->preallocate(bytes));
   RETURN_IF_ERROR(zero_from(**file, 0));

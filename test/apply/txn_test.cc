@@ -284,7 +284,7 @@ TEST_F(Txns, LostRecordIsFatalOnlyIfTheChangesDependOnIt) {
   const std::string reply = say("txn { success { request_put { key: 'c' } } success { request_range { key: 'a' } } }");
   EXPECT_NE(reply.find("has been applied"), std::string::npos) << reply;
   EXPECT_DEATH(say("txn { compare { key: 'a' target: VALUE value: 'x' } success { request_put { key: 'd' } } }"),
-               "compares a damaged record");
+               "compares a corrupt record");
 }
 
 }  // namespace

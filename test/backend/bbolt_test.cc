@@ -132,7 +132,7 @@ TEST(Bbolt, UsesTheNewerMetaPage) {
 
 TEST(Bbolt, RejectsNonBboltFiles) {
   EXPECT_EQ(message(read_bbolt("").status()),
-            "bbolt file x.db: page 0 at offset 0: no bbolt file (wrong magic number)");
+            "bbolt file x.db: page 0 at offset 0: not a bbolt file (wrong magic number)");
   EXPECT_FALSE(read_bbolt(std::string(100'000, 'x')).ok());
 }
 
@@ -147,7 +147,7 @@ TEST(Bbolt, RejectsTruncatedFiles) {
 TEST(Bbolt, RejectsUnknownBuckets) {
   std::string bytes = write_bbolt(small());
   bytes.replace(bytes.rfind("meta"), 4, "text");
-  EXPECT_EQ(message(read_bbolt(bytes).status()), "bbolt file x.db: bucket \"text\" is none of etcd's");
+  EXPECT_EQ(message(read_bbolt(bytes).status()), "bbolt file x.db: bucket \"text\" isn't an etcd bucket");
 }
 
 // Single bytes of the file, in turn: never a crash, never a loop, and what is read is as large as before or refused.

@@ -152,7 +152,7 @@ TEST_F(Uploading, AClockThatWasAheadDeletesNothingAndRestoresNoWrongState) {
   const int64_t late = w.put();
   w.put();
   EXPECT_EQ(restored({.time = early}), "2");
-  EXPECT_THAT(restored({.time = early + 10'000'000'000}), HasSubstr("no confirmed clock"));
+  EXPECT_THAT(restored({.time = early + 10'000'000'000}), HasSubstr("no reliable clock"));
   EXPECT_THAT(restored({.time = late}), HasSubstr("several timelines"));
   EXPECT_EQ(restored({.time = late}, latest().info.name), "6");
   EXPECT_EQ(restored({}), "7");

@@ -68,15 +68,15 @@ std::string refusal(const std::vector<std::string>& arguments) {
 }
 
 TEST(Options, Refusals) {
-  EXPECT_EQ(refusal({}), "which operation?");
-  EXPECT_EQ(refusal({"put", "range"}), "one operation at a time, but there is \"range\" too");
-  EXPECT_EQ(refusal({"push"}), "no operation \"push\"");
+  EXPECT_EQ(refusal({}), "specify an operation, such as put");
+  EXPECT_EQ(refusal({"put", "range"}), "expected one operation, but also got \"range\"");
+  EXPECT_EQ(refusal({"push"}), "unknown operation \"push\"");
   EXPECT_EQ(refusal({"put", "--speed=9"}), "unknown flag: --speed");
   EXPECT_THAT(refusal({"put", "--streams=0"}), HasSubstr("must be a number from 1 to 10000"));
   for (const std::string flag :
        {"--streams", "--streams=5x", "--json=yes", "--duration=5", "--endpoint=localhost", "--endpoint=a:99999"})
     EXPECT_THAT(refusal({"put", flag}), HasSubstr(flag.substr(0, flag.find('='))));
-  EXPECT_EQ(refusal({"put", "--cert=c.pem"}), "--cert and --key go together");
+  EXPECT_EQ(refusal({"put", "--cert=c.pem"}), "--cert and --key must be used together");
 }
 
 TEST(Requests, KeysHaveTheirLengthAndDiffer) {

@@ -73,9 +73,9 @@ TEST(UnaryPipe, EveryCallGetsOneResponse) {
 TEST(UnaryPipe, AnErrorOfTheServerIsAFailure) {
   grpc::EchoServer server;
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/Fail", "x", 1),
-            "a call failed with status 9: because: 100% ü");
+            "a request failed with status 9: because: 100% ü");
   EXPECT_EQ(Caller::run(server.clock, server.listener->port(), "/test.Echo/None", "x", 1),
-            "a call failed with status 12: unknown method None for service test.Echo");
+            "a request failed with status 12: unknown method None for service test.Echo");
 }
 
 TEST(UnaryPipe, UnreachableServerIsAFailure) {

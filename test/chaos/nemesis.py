@@ -351,4 +351,4 @@ class Nemesis:
         return self.swap(victim, '"caller":"etcdserver/')
 
     def swap_to_holdfast(self, victim):
-        return self.swap(victim, "took over a data directory of etcd")
+        return self.swap(victim, "converted an etcd data directory")

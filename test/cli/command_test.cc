@@ -111,7 +111,7 @@ TEST_F(CommandTest, PrintsErrorAndAdvice) {
 TEST_F(CommandTest, HasHelpByGroups) {  // CTL-04
   const std::string help =
       "A test\n\nUsage:\n  ctl [command]\n\nKeys\n  get         Get a key\n  lease       Leases\n\nOther\n"
-      "  completion  Print a script that completes command lines in a shell\n  help        Show the help of a command\n"
+      "  completion  Print a shell completion script\n  help        Show help for a command\n"
       "  lock        Lock\n  save        Save\n\nUse \"ctl [command] --help\" for more information about a "
       "command.\nSee also the manual.\n";
   EXPECT_EQ(run({}).out, help);

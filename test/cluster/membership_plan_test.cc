@@ -58,7 +58,7 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
   stop('c');
   EXPECT_EQ(step(), "");
   wipe('c').token = "other";
-  EXPECT_EQ(step(), "c has another --initial-cluster-token");
+  EXPECT_EQ(step(), "c has a different --initial-cluster-token");
   wipe('c').wanted = list_of("xyz");
   EXPECT_EQ(step(), "c lists no member of this cluster");
   wipe('c').name = "x";
@@ -66,7 +66,7 @@ TEST_F(MembershipPlanTest, ASilentMemberStaysUntilItsMachineRespondsUnderAnother
   wipe('c');
   EXPECT_EQ(step(), "remove c");
   input.self.connected.insert(MemberId('c'));
-  EXPECT_EQ(step(), "c has no data, but its former self is still connected");
+  EXPECT_EQ(step(), "c has no data, but its previous process is still connected");
 }
 
 TEST_F(MembershipPlanTest, WaitsForAVolumeThatItHadOrThatAnotherMemberHas) {
@@ -101,7 +101,7 @@ TEST_F(MembershipPlanTest, FollowsAMemberToItsNewUrl) {
   statuses['b'].wanted = list_of("abx");
   EXPECT_EQ(step(), "c has moved, but not in the list of b") << "this leader may be a clone";
   input.removes_unwanted = false;
-  EXPECT_EQ(step(), "c is stored with another URL than in the list; see `member update`");
+  EXPECT_EQ(step(), "c has a stored URL that differs from the list; see `member update`");
 }
 
 TEST_F(MembershipPlanTest, AUrlMayGetAnotherOwner) {
@@ -110,7 +110,7 @@ TEST_F(MembershipPlanTest, AUrlMayGetAnotherOwner) {
   input.self.connected.erase(MemberId('c'));
   EXPECT_EQ(step(), "move to c") << "c has moved, and the empty d has its former URL";
   stop('c');
-  EXPECT_EQ(step(), "d is at a URL that is still stored for c; c doesn't answer (it wasn't asked)");
+  EXPECT_EQ(step(), "d is at a URL that is still stored for c; c doesn't respond (it wasn't asked)");
 
   set_up("abc", "ac");
   stop('b');
@@ -156,7 +156,7 @@ TEST_F(MembershipPlanTest, TheRemainingVotersMustHaveSavedAProbe) {
   input.probe_acks.reset();
   EXPECT_EQ(step(), "probe with a");
   input.probe_acks = {MemberId('a'), MemberId('c')};
-  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it; b hasn't saved the last entry");
+  EXPECT_EQ(step(), "c is due for removal, but the quorum needs it; b hasn't saved the last entry");
   input.probe_acks = {MemberId('a'), MemberId('b')};
   EXPECT_EQ(step(), "remove c");
 }
@@ -164,10 +164,10 @@ TEST_F(MembershipPlanTest, TheRemainingVotersMustHaveSavedAProbe) {
 TEST_F(MembershipPlanTest, DoesntShrinkOntoAMemberThatMayLoseItsData) {
   set_up("ab", "b");
   statuses['b'].is_detached = true;
-  EXPECT_EQ(step(), "a isn't wanted, but the quorum needs it; b has a corrupt or replaced data directory");
+  EXPECT_EQ(step(), "a is due for removal, but the quorum needs it; b has a corrupt or replaced data directory");
   set_up("abc", "ab");
   input.self.has_corruption = true;
-  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it; a has a corrupt or replaced data directory");
+  EXPECT_EQ(step(), "c is due for removal, but the quorum needs it; a has a corrupt or replaced data directory");
   stop('c');
   EXPECT_EQ(step(), "remove c");
 }
@@ -175,13 +175,15 @@ TEST_F(MembershipPlanTest, DoesntShrinkOntoAMemberThatMayLoseItsData) {
 TEST_F(MembershipPlanTest, ARemovalWaits) {
   set_up("abc", "ab");
   stop('b');
-  EXPECT_EQ(step(), "c isn't wanted, but the quorum needs it");
+  EXPECT_EQ(step(), "c is due for removal, but the quorum needs it");
   set_up("abc", "ab");
   statuses['b'].wanted = list_of("abc");
-  EXPECT_EQ(step(), "c isn't wanted, but is still in the list of b");
+  EXPECT_EQ(step(), "c is due for removal, but is still in the list of b");
   set_up("abc", "abx");  // a typo
   stop('x');
-  EXPECT_EQ(step(), "x doesn't answer (it wasn't asked); c isn't wanted, but stays until all wanted members vote");
+  EXPECT_EQ(
+      step(),
+      "x doesn't respond (it wasn't asked); c is due for removal, but stays until all desired members are voters");
 }
 
 TEST_F(MembershipPlanTest, AListMaySpellAUrlDifferently) {
@@ -195,7 +197,7 @@ TEST_F(MembershipPlanTest, AListMaySpellAUrlDifferently) {
 TEST_F(MembershipPlanTest, AMemberAtTwoListedUrlsCountsOnce) {
   set_up("abc", "abd");
   statuses['d'] = statuses['b'];
-  EXPECT_EQ(step(), "d has the URL of b; c isn't wanted, but stays until all wanted members vote");
+  EXPECT_EQ(step(), "d has the URL of b; c is due for removal, but stays until all desired members are voters");
 }
 
 }  // namespace

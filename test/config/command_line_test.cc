@@ -207,7 +207,8 @@ TEST(CommandLine, NegativeDurationsAreReplacedOrRefused) {
 std::vector<std::string> hints(const Outcome& outcome) {
   std::vector<std::string> all;
   for (const Notice& notice : outcome.notices)
-    if (notice.message == "this setting of an older etcd is deprecated") all.push_back(notice.fields.at(1).json);
+    if (notice.message == "this setting from an older etcd release is deprecated")
+      all.push_back(notice.fields.at(1).json);
   return all;
 }
 

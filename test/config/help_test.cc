@@ -8,6 +8,7 @@
 
 #include "config/command_line.h"
 #include "config/flag_table.h"
+#include "config/wrap.h"
 
 namespace holdfast::config {
 namespace {
@@ -52,8 +53,14 @@ TEST(FlagTable, DefaultsPrintAsTheyAreWritten) {
     }
 }
 
+TEST(Help, WrapsParagraphsButNotIndentedLines) {
+  EXPECT_EQ(wrap("one\ntwo\n\n  a  b\n  c\nthree"), "one two\n\n  a  b\n  c\nthree");
+  const std::string word(kHelpColumns - 4, 'x');
+  EXPECT_EQ(wrap(word + " a b", 2), word + " a\n  b");
+}
+
 TEST(Help, NamesEveryFlag) {
-  const std::string text = flags_text();
+  const std::string text = help_text();
   for (const ServerFlag& flag : flag_table())
     EXPECT_NE(text.find("  --" + std::string(flag.name) + " '"), std::string::npos) << flag.name;
   EXPECT_NE(text.find("FastLeaseKeepAlive=true|false (BETA - default=true)"), std::string::npos);
@@ -61,7 +68,7 @@ TEST(Help, NamesEveryFlag) {
 
 TEST(Help, EachLimitHasAFlagAndIsDocumented) {
   for (const limits::LimitRow& row : limits::kLimitTable)
-    EXPECT_NE(flags_text().find("  --" + std::string(row.flag) + " '"), std::string::npos) << row.flag;
+    EXPECT_NE(help_text().find("  --" + std::string(row.flag) + " '"), std::string::npos) << row.flag;
 
   const char* path = "docs/security.md";
   std::ostringstream file;

@@ -224,7 +224,7 @@ TEST(DataDirectory, UnusableDirectoriesAreRefusedAndKept) {
          CHECK(d.disk.remove_all(d.config.wal_path()).ok());
          d.write_log(membership::to_v2_put(1, "/1/k", "v"));
        },
-       "its log holds keys of etcd's v2 API, which would be lost (entry 6: PUT /1/k)"}};
+       "its WAL holds keys of etcd's v2 API, which would be lost (entry 6: PUT /1/k)"}};
   for (const auto& [corruption, reason] : cases) {
     Directory directory;
     directory.write_log();
@@ -241,7 +241,7 @@ TEST(DataDirectory, TakeoverIsRefusedIfItIsUnclearWhichDataCounts) {
   Directory directory;
   const auto refusal = [&] { return std::string(message(directory.start().status())); };
   directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5, 7)));
-  EXPECT_THAT(refusal(), HasSubstr("it has a database (/data/member/snap/db) but no log in /data/member/wal"));
+  EXPECT_THAT(refusal(), HasSubstr("it has a database (/data/member/snap/db) but no WAL in /data/member/wal"));
   directory.write_log();
   {
     const auto of_etcd = wal::Wal::open_newest(directory.healthy.world, {.segment_bytes = 4096}, "/data/member/wal");
@@ -274,7 +274,7 @@ TEST(DataDirectory, WithoutASnapFileTheLogSaysWhoTheMembersAre) {
   directory.write_log();
   directory.write(kEtcdDatabase, backend::write_bbolt(database_at(5, 7)));
   ASSERT_TRUE(directory.disk.remove(kSnapFile).ok());
-  EXPECT_THAT(message(directory.start().status()), HasSubstr("knows none of the database's members"));
+  EXPECT_THAT(message(directory.start().status()), HasSubstr("lists none of the database's members"));
 }
 
 // `holdfastutl recover` needs the database then.

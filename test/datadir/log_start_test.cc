@@ -245,8 +245,8 @@ TEST_F(LogStartTest, ALogThatEndsBeforeTheBackendIsRefused) {
   EXPECT_EQ(refused.status().code(), absl::StatusCode::kDataLoss);
   EXPECT_EQ(
       message(refused.status()),
-      "the log ends at index 5, before what the database has applied (index 6); entries that were synced are lost: "
-      "remove this member and add it anew");
+      "the WAL ends at index 5, before what the database has applied (index 6); entries that were fsynced are lost: "
+      "remove this member and add it again");
 }
 
 // MEM-14: what was lost may have been a change of membership.

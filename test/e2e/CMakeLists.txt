@@ -8,7 +8,7 @@ endfunction()
 
 # `make test`. `make test-long tsan` runs those with the label `threads` again, with a server under TSan.
 holdfast_e2e_tests(cluster hanging_disk peer_tls snapshot stop watch OPTIONS PARTS core threads)
-holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway kv
+holdfast_e2e_tests(audit auth auth_tokens beside_etcd bootstrap certificates certs check corruption ctl data_dir gateway help kv
                    lease limits membership metrics mixed not_grpc peer_refusals ports restore takeover tls
                    OPTIONS PARTS core)
 holdfast_e2e_tests(abandoned_requests auto identity quotas tls_reload OPTIONS PARTS core threads)

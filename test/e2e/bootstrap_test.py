@@ -209,7 +209,7 @@ class Readiness(unittest.TestCase):
         first.prefix = ["env", f"NOTIFY_SOCKET={path}"]
         first.start()
         manager.settimeout(120)
-        self.assertNotIn(b"READY=1", iter(lambda: manager.recv(4096), b"STATUS=applying the log and waiting for a leader"))
+        self.assertNotIn(b"READY=1", iter(lambda: manager.recv(4096), b"STATUS=applying the Raft log and waiting for a leader"))
         manager.setblocking(False)
         harness_wait(lambda: first.has_said("became pre-candidate"), 20, first.log, first)
         # Connections wait in the backlog. The member doesn't respond and isn't reported as ready.

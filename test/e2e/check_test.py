@@ -139,20 +139,20 @@ class CheckBesidePeers(unittest.TestCase):
         return [f"--peer-{use}cert-file={files[0]}", f"--peer-{use}key-file={files[1]}"]
 
     def test_both_directions(self):
-        self.check(0, r"(?s)ok +peers: m2 runs etcd 3.7.*ok +peers: m2 can call this member.*convert etcd's data")
+        self.check(0, r"(?s)ok +peers: m2 runs etcd 3.7.*ok +peers: m2 can connect to this member.*convert etcd's data")
         good = self.flags_for(self.authority.issue("good"), "client-")
         for problem, flags in [
                 ("can't talk to m2", self.flags_for(self.foreign_authority.issue("foreign"), "client-")),
                 ("can't talk to m2", self.flags_for(self.authority.issue("far", "IP:10.1.1.1"), "client-")),
-                ("m2 can't call this member .*bad certificate", [*self.flags_for(self.authority.issue("named", "DNS:other")), *good]),
-                ("m2 can't call this member .*no call arrived", [f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"])]:
+                ("m2 can't connect to this member .*bad certificate", [*self.flags_for(self.authority.issue("named", "DNS:other")), *good]),
+                ("m2 can't connect to this member .*no connection arrived", [f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"])]:
             with self.subTest(flags):
                 self.check(1, "PROBLEM +peers: " + problem, *flags)
 
     def test_while_all_members_are_stopped(self):
         for other in self.others:
             other.stop()
-        self.check(0, "untested peers: m2 doesn't answer")
+        self.check(0, "untested peers: m2 doesn't respond")
         for flags in (self.flags_for(self.foreign_authority.issue("foreign")),
                       self.flags_for(self.authority.issue("far", "IP:10.1.1.1")),
                       self.flags_for(self.authority.issue("server", usage="serverAuth")), ["--peer-cert-allowed-cn=other"]):
@@ -170,7 +170,7 @@ class CheckBesidePeers(unittest.TestCase):
         last.stop()
         self.check(0, "serve only when more members run")
         elsewhere = f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"
-        self.check(1, "PROBLEM +peers: .*doesn't lead to --listen-peer-urls", elsewhere)
+        self.check(1, "PROBLEM +peers: .*doesn't reach --listen-peer-urls", elsewhere)
         self.check(1, "PROBLEM +settings: --max-cluster-version", "--max-cluster-version=3.50")
 
     def test_self_signed_certificates(self):
@@ -178,8 +178,8 @@ class CheckBesidePeers(unittest.TestCase):
         self.addCleanup(cluster.close)
         member = cluster.start().members[0]
         member.stop()
-        self.check(0, "m2 can call this member", member=member)
-        self.check(1, "m2 can't call this member", f"--listen-peer-urls=http://127.0.0.1:{member.peer_port}", member=member)
+        self.check(0, "m2 can connect to this member", member=member)
+        self.check(1, "m2 can't connect to this member", f"--listen-peer-urls=http://127.0.0.1:{member.peer_port}", member=member)
 
     def test_removed_member(self):
         m1, = (m for m in self.others[0].json("member", "list")["members"] if m["name"] == "m1")

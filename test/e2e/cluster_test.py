@@ -158,7 +158,7 @@ class DeadLeader(unittest.TestCase):
         self.addCleanup(self.cluster.close)
 
     def test_a_dead_leader_is_not_waited_for(self):
-        words = "the leader's process has ended"
+        words = "the leader's process has exited"
         dead, other = self.cluster.followers()
         leader = self.cluster.leader()
         dead.kill()

@@ -67,7 +67,7 @@ class Compression(WalCase):
         overwrite(member, b"\x50   \x30\x77", bytes(6))  # the last LZ4 sequence, with the lease
         self.expect(0, "", harness.UTL, "defrag", "--data-dir", member.data_dir)
         new = f"--data-dir={member.data_dir}.new"
-        self.expect(0, "without a loss", harness.UTL, "recover", member.data_dir, "--yes", new, f"--name={member.name}",
+        self.expect(0, "without data loss", harness.UTL, "recover", member.data_dir, "--yes", new, f"--name={member.name}",
                     f"--initial-advertise-peer-urls={member.peer_url}")
         self.assertEqual(self.read(member.start(new).wait_ready()), [(b"k", value)])
         self.assertEqual(member.json("get", "k")["kvs"][0]["lease"], 0x77)

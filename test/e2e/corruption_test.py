@@ -66,7 +66,7 @@ class Corruption(unittest.TestCase):
                 database.write(data.replace(f"value-of-{member.name}".encode(), f"VALUE-of-{member.name}".encode()))
         cluster.start()
         for member in cluster.members:
-            self.assertTrue(member.has_said("starting again to repair"))
+            self.assertTrue(member.has_said("restarting to repair"))
             self.assertEqual(member.get(member.name * 400), f"value-of-{member.name}")
 
     def test_everything_that_is_replicated_can_be_compared(self):

@@ -64,7 +64,7 @@ class DataDir(unittest.TestCase):
             os.rename(self.data(server, "member/format-2"), self.data(server, "member/format-3"))
             with open(self.data(server, "member/snap/db"), "wb") as database:
                 database.write(b"the future" * 9999)
-            self.refused(server, "has format 3, and this release of Holdfast knows only up to 2")
+            self.refused(server, "has format 3, and this release of Holdfast supports only up to 2")
         data, before = self.data(server), contents(self.data(server))
         for command in (["check", data], ["defrag", "--data-dir", data], ["migrate", "--data-dir", data],
                         ["recover", data, "--yes", "--data-dir", data + ".new"], ["hashkv", data + "/member/snap/db"],

@@ -152,7 +152,7 @@ class Damage(unittest.TestCase):
         self.wait_for_repair(member)
         # The record can be read a moment before the repair is counted.
         harness_wait(lambda: member.metric('holdfast_backend_repairs_total{kind="record"}') >= 1, 30, member.log)
-        self.assertFalse(member.has_said("starting again"))
+        self.assertFalse(member.has_said("; restarting"))
         self.assert_findings(member, {"repaired-database": 1})
 
     def test_a_damaged_page_is_rebuilt_without_a_restart(self):
@@ -161,7 +161,7 @@ class Damage(unittest.TestCase):
         self.wait_for_repair(member)
         harness_wait(lambda: member.metric('holdfast_backend_repairs_total{kind="page"}') == 1, 30, member.log)
         self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0)
-        self.assertFalse(member.has_said("starting again"))
+        self.assertFalse(member.has_said("; restarting"))
         self.assert_findings(member, {"repaired-database": 1})
 
     def test_a_database_without_meta_pages_is_fetched_at_the_start(self):
@@ -263,7 +263,7 @@ class Damage(unittest.TestCase):
             status, output = self.recover(*directories[:2], *flags)
             self.assertEqual(status, 0, output)
             self.assertIn(f"{KEYS} keys", output)
-            self.assertNotIn("These damaged records", output)
+            self.assertNotIn("These corrupt records", output)
 
     def test_recover_takes_lost_pages_from_directories_that_are_corrupt_elsewhere(self):
         leader = self.start_restored(3)
@@ -288,7 +288,7 @@ class Damage(unittest.TestCase):
             status, output = self.recover(*given)
             self.assertEqual(status, 0, output)
             self.assertIn(f"{KEYS - 1} keys", output)
-            self.assertNotIn("These damaged records", output)
+            self.assertNotIn("These corrupt records", output)
         self.assertEqual([digests(directory) for directory in directories], before)
         # A record without any copy must not cost the others.
         overwrite(behind, b"ABCDEFGH", b"B")
@@ -388,7 +388,7 @@ class Damage(unittest.TestCase):
         zero_pages(leader, OVERFLOW_PAGE, unless=b"<value")  # the index snapshot
         status, output = self.recover(leader.data_dir, behind.data_dir)
         self.assertEqual(status, 0, output)
-        self.assertIn("without a loss", output)
+        self.assertIn("without data loss", output)
         self.assertIn(f"{KEYS - 1} keys", output)
 
     def test_recover_finds_large_values_without_index_and_branch_pages(self):
@@ -440,7 +440,7 @@ class Damage(unittest.TestCase):
         self.assertIn("Auth is off", output)
 
     def test_endurance_a_thousand_faults_under_load(self):
-        """In rounds of 1 to 20 faults. Prints the figures for docs/benchmarks.md."""
+        """In rounds of 1 to 20 faults. Prints the figures for docs/notes/experiments.md."""
         seed = int(os.environ.get("HOLDFAST_SEED", random.randrange(1 << 32)))
         print("HOLDFAST_SEED =", seed)
         chooser, seen, slowest = random.Random(seed), collections.Counter(), 0
@@ -473,7 +473,7 @@ class Damage(unittest.TestCase):
         writer.join()
         self.cluster.assert_equal_hashes(self)
         log = pathlib.Path(member.log_path).read_text()
-        print(dict(seen), f"slowest repair: {slowest:.1f} s; databases fetched:", log.count("replaced the damaged database"))
+        print(dict(seen), f"slowest repair: {slowest:.1f} s; databases fetched:", log.count("replaced the corrupt database"))
         self.assertGreater(seen["refused reads"], 0)
 
 

@@ -275,10 +275,10 @@ class Identity(AutoCase):
 
     def test_machines_from_one_image_choose_different_ids(self):
         first, second, _ = self.auto_cluster(3).members
-        self.expect_waiting(first.start(), "doesn't answer")
+        self.expect_waiting(first.start(), "doesn't respond")
         first.stop()
         shutil.copytree(first.data_dir, second.data_dir)
-        self.expect_waiting(second.start(), "doesn't answer")
+        self.expect_waiting(second.start(), "doesn't respond")
         with open(first.data_dir + "/next-member-id") as one, open(second.data_dir + "/next-member-id") as other:
             self.assertNotEqual(one.read(16), other.read(16))
 

@@ -73,7 +73,8 @@ class Taken(unittest.TestCase):
             [binary, "--name", "m", "--data-dir", self.data, "--listen-client-urls", clients, "--advertise-client-urls", self.client,
              "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", f"m={peer}", *flags],
             capture_output=True, text=True, timeout=30)
-        lines = [json.loads(line) for line in done.stderr.splitlines()]
+        log = done.stderr if binary == harness.HOLDFAST else done.stderr.replace("discovery failed", "failed to start")
+        lines = [json.loads(line) for line in log.splitlines()]
         told = [(line["level"], line["msg"], line["error"]) for line in lines if "error" in line]
         return done.returncode, told
 
@@ -87,17 +88,17 @@ class Taken(unittest.TestCase):
         return f"listen tcp {url.removeprefix('http://')}: bind: address already in use"
 
     def test_for_clients(self):
-        self.hold([("fatal", "discovery failed", self.error(self.taken))], self.taken, self.peer)
+        self.hold([("fatal", "failed to start", self.error(self.taken))], self.taken, self.peer)
 
     def test_for_peers(self):
         error = self.error(self.taken)
-        self.hold([("error", "creating peer listener failed", error), ("fatal", "discovery failed", error)],
+        self.hold([("error", "creating peer listener failed", error), ("fatal", "failed to start", error)],
                   self.client, self.taken)
 
     @unittest.skipUnless(os.path.exists("/proc/net/if_inet6"), "no IPv6")
     def test_by_ipv6(self):
         url = self.listen(socket.AF_INET6, ("::1", 0))
-        self.hold([("fatal", "discovery failed", self.error(url))], url, self.peer)
+        self.hold([("fatal", "failed to start", self.error(url))], url, self.peer)
 
     # If one port is in use, the other is released, and the next start is still a first start.
     def test_starts_once_the_port_is_free(self):

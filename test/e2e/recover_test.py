@@ -97,7 +97,7 @@ class Recover(unittest.TestCase):
         with open(glob.glob(leader.data_dir + "/member/wal/*.wal")[0], "r+b") as log:
             log.seek(200)
             log.write(b"damage")
-        self.assertIn("missing or damaged", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
+        self.assertIn("missing or corrupt", advice(leader.data_dir, leader.data_dir + ".copy", copies[0]))
 
     def test_a_script_does_not_give_up_committed_entries(self):
         member, = self.cluster(harness.HOLDFAST, flags=["--snapshot-count=5"]).members
@@ -177,8 +177,8 @@ class Recover(unittest.TestCase):
         for number, (damage, text) in enumerate([
                 (lambda d: os.remove(d / database), "The database can't be used"),
                 (lambda d: overwrite(d / database, 2 * os.sysconf("SC_PAGE_SIZE")), "The database can't be used"),
-                (lambda d: overwrite(next(d.glob("member/wal/*.wal")), 1000), "The log can't be used"),
-                (lambda d: shutil.rmtree(d / "member/wal"), "The log can't be used")]):
+                (lambda d: overwrite(next(d.glob("member/wal/*.wal")), 1000), "The WAL can't be used"),
+                (lambda d: shutil.rmtree(d / "member/wal"), "The WAL can't be used")]):
             with self.subTest(number):
                 copy = pathlib.Path(shutil.copytree(old, f"{old}{number}", ignore=shutil.ignore_patterns("*.tmp")))
                 damage(copy)

@@ -215,7 +215,7 @@ class Restore(unittest.TestCase):
             self.assertEqual(json.loads(run(UTL, "snapshot", "status", database, "-w", "json").stdout)["version"], stored)
         # An interrupted takeover leaves an empty database of Holdfast, which mustn't replace etcd's.
         write(os.path.join(os.path.dirname(database), "holdfast.lmdb"), b"")
-        self.assertIn("both etcd and Holdfast", run(UTL, "migrate", "--data-dir", data).stderr)
+        self.assertIn("both an etcd and a Holdfast", run(UTL, "migrate", "--data-dir", data).stderr)
         server.start()
         self.assertEqual(server.json("endpoint", "hashkv")[0]["HashKV"]["hash"], hashed)
 
@@ -284,7 +284,7 @@ class Restore(unittest.TestCase):
         write(log, content[:3000] + b"\xff" * 8 + content[3008:])
         code, text = check()
         self.assertEqual(code, 1)
-        self.assertIn("Log: can't be used.", text)
+        self.assertIn("WAL: can't be used.", text)
         self.assertIn("Database: good.", text)
         self.assertEqual(run(UTL, "check", server.folder).returncode, 1)
 

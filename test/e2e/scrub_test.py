@@ -129,7 +129,7 @@ class Scrub(WalCase):
         member = self.single()
         with writing(member):
             for _ in range(15):
-                self.expect(0, "Log: good", harness.UTL, "check", member.data_dir)
+                self.expect(0, "WAL: good", harness.UTL, "check", member.data_dir)
             self.scrub(member, 0, "no corruption found")
 
     def test_a_wal_is_repaired_without_a_restart(self):
@@ -227,6 +227,6 @@ class Scrub(WalCase):
         print(f"{megabytes} MB of values; bytes between members during the repair, including the writes: {transferred}")
         self.assertTrue(0 < transferred < min(10e6, megabytes * 1e6 / 4))
         self.assertEqual(member.get("large1234"), "<large 1234>")
-        self.assertFalse(member.has_said("starting again"))
+        self.assertFalse(member.has_said("; restarting"))
         self.assertEqual(member.metric('holdfast_backend_repairs_total{kind="database"}'), 0)
         cluster.assert_equal_hashes(self)

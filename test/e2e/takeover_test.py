@@ -73,15 +73,15 @@ class TakeOver(unittest.TestCase):
         result = subprocess.run([HOLDFAST, f"--data-dir={data}", f"--wal-dir={other.folder}/data/member/wal",
                                  f"--listen-client-urls={etcd.url}", f"--advertise-client-urls={etcd.url}",
                                  "--listen-peer-urls=http://127.0.0.1:0"], capture_output=True, text=True, timeout=60)
-        self.assertIn("is that of another cluster", result.stderr)
+        self.assertIn("belongs to another cluster", result.stderr)
         self.assertEqual(files_under(data), before)
         if harness.version_of(ETCD) >= (3, 6):
             result = subprocess.run([UTL, "migrate", f"--data-dir={data}", f"--wal-dir={other.folder}/data/member/wal",
                                      "--target-version=3.5", "--force"], capture_output=True, text=True)
-            self.assertIn("is that of another cluster", result.stderr)
+            self.assertIn("belongs to another cluster", result.stderr)
         result = subprocess.run([UTL, "recover", data, f"--old-wal-dirs={other.folder}/data/member/wal", f"--data-dir={data}.new",
                                  "--yes"], capture_output=True, text=True)
-        self.assertIn("knows none of the members", result.stderr)
+        self.assertIn("lists none of the members", result.stderr)
         self.assertFalse(os.path.exists(data + ".new"))
         subprocess.run([UTL, "snapshot", "restore", "--skip-hash-check", f"{data}/member/snap/db", f"--data-dir={data}.new"], check=True)
 
@@ -237,7 +237,7 @@ class TakeOver(unittest.TestCase):
 
         # The keys are in a snapshot, or only in the WAL, as in every cluster that is still small.
         for snapshot_count, reason in (("10", "it holds keys of etcd's v2 API"),
-                                       ("100000", "its log holds keys of etcd's v2 API, which would be lost (entry ")):
+                                       ("100000", "its WAL holds keys of etcd's v2 API, which would be lost (entry ")):
             with self.subTest(snapshot_count=snapshot_count):
                 etcd = self.member("--enable-v2", "--snapshot-count", snapshot_count)
                 etcd.etcdctl("put", "v3", "stays")
@@ -276,7 +276,7 @@ class TakeOver(unittest.TestCase):
         etcd.binary = HOLDFAST
         log = wait_for_end(etcd)
         self.assertGreater(size, 8192)
-        self.assertIn("is cut off", log)
+        self.assertIn("is truncated", log)
         self.assertIn(path, log)
 
 

@@ -64,7 +64,7 @@ class WalCorruption(WalCase):
 
     def check(self, member, starts, pattern):
         before = digests(member.data_dir)
-        self.expect(1, "Log: can't be used.*" + pattern, harness.UTL, "check", member.data_dir)
+        self.expect(1, "WAL: can't be used.*" + pattern, harness.UTL, "check", member.data_dir)
         self.expect(0 if starts else 1, pattern, harness.HOLDFAST, "check", *member.command()[1:])
         self.assertEqual(digests(member.data_dir), before)
 
@@ -168,7 +168,7 @@ class WalCorruption(WalCase):
                 contents = old.read_bytes()
                 member.start().wait_ready().stop()
                 old.write_bytes(contents)  # as after a crash during the repair
-            self.expect(0, "is etcd's now", harness.UTL, "migrate", "--data-dir", member.data_dir)
+            self.expect(0, "is now in etcd's format", harness.UTL, "migrate", "--data-dir", member.data_dir)
             self.assertEqual(len(segments(member)), 1)
             self.assertFalse(os.path.exists(member.data_dir + "/member/wal-witness"))
             member.binary = etcd

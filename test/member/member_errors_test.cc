@@ -268,9 +268,9 @@ TEST(MemberErrors, CorruptBackendOrUnusableKeyIsRefusedAtTheStart) {
     *world.image->state = healthy;
     return std::string(message(world.refused));
   };
-  EXPECT_EQ(refusal_with(backend::Bucket::lease, "1", "\xff"), "a lease record is damaged");
+  EXPECT_EQ(refusal_with(backend::Bucket::lease, "1", "\xff"), "a lease record is corrupt");
   EXPECT_THAT(refusal_with(backend::Bucket::meta, "consistent_index", std::string(8, '\1')),
-              testing::HasSubstr("entries that were synced are lost"));
+              testing::HasSubstr("entries that were fsynced are lost"));
   world.config.auth_token_type = "jwt";
   world.config.jwt = {.sign_method = "RS256", .public_key = "no key"};
   world.start();

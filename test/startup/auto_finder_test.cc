@@ -90,9 +90,9 @@ TEST_F(AutoFinderTest, BootstrapsOnlyIfAllAreEmptyAndAgree) {
       {[](cluster::MemberStatus& c) { c.state = State::unusable; }, "c has had data"},
       {[](cluster::MemberStatus& c) { c.state = State::starting; }, "c is starting"},
       {[](cluster::MemberStatus& c) { c.state = State::running; }, "c has data"},
-      {[](cluster::MemberStatus& c) { c.token = "other"; }, "c has another --initial-cluster-token"},
+      {[](cluster::MemberStatus& c) { c.token = "other"; }, "c has a different --initial-cluster-token"},
       {[](cluster::MemberStatus& c) { c.wanted.erase("b"); }, "c has another list"},
-      {[](cluster::MemberStatus& c) { c.name = "b"; }, "b answers at the URL of c"}};
+      {[](cluster::MemberStatus& c) { c.name = "b"; }, "b responds at the URL of c"}};
   make_empty("b", 2);
   start();
   for (const auto& [change, reason] : objections) {
@@ -203,6 +203,16 @@ TEST_F(AutoFinderTest, UnusableDataIsTriedAgainWhileNobodyCanHelp) {
   start(absl::DataLossError("input/output error"));
   run_rounds(100);
   EXPECT_ANY_THROW(run_rounds(100));
+}
+
+TEST_F(AutoFinderTest, DoesNotOfferToJoinOnceItsVolumeHasArrived) {
+  make_running(MemberId(1));
+  start();
+  run_rounds();
+  EXPECT_FALSE(finder->status().wanted.empty());
+  create_file(config.wal_path() + "/0.wal");
+  EXPECT_ANY_THROW(run_rounds());  // the restart
+  EXPECT_TRUE(finder->status().wanted.empty());
 }
 
 TEST_F(AutoFinderTest, AListCountsWhenItHasBeenReadTwice) {
