@@ -41,7 +41,7 @@ add_subdirectory(proto)
 foreach(library IN LISTS HOLDFAST_LIBRARIES)
   add_subdirectory(src/${library})
 endforeach()
-foreach(folder apps/console apps/offline apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-bench
+foreach(folder apps/console apps/offline apps/holdfast apps/holdfastctl apps/holdfastutl apps/holdfast-migrate apps/holdfast-bench
                dev/sim dev/holdfast-sim dev/raft-transcript dev/microbench)
   add_subdirectory(${folder})
 endforeach()

@@ -129,7 +129,7 @@ def test_a_crash_can_be_resolved_with_the_debug_symbols(architecture, tmp_path):
 @each_architecture
 def test_installers_find_etcd_in_the_archive(architecture, tmp_path):
     archive = released(f"etcd-v*-linux-{architecture}.tar.gz")
-    programs = [archive.name.removesuffix(".tar.gz") + name for name in ("/etcd", "/etcdctl", "/etcdutl")]
+    programs = [archive.name.removesuffix(".tar.gz") + name for name in ("/etcd", "/etcdctl", "/etcdutl", "/holdfast-migrate")]
     run("tar", "-xf", archive, *programs, cwd=tmp_path)
     run("dpkg-deb", "--extract", released(f"holdfast_*_{architecture}.deb"), tmp_path)
     assert (tmp_path / programs[0]).read_bytes() == (tmp_path / "usr/bin/holdfast").read_bytes()

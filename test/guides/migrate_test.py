@@ -1,0 +1,294 @@
+"""Tests holdfast-migrate with the etcd that $HOLDFAST_ETCD names, while a client writes. test/guest runs it under the real systemd."""
+import contextlib
+import itertools
+import shlex
+import shutil
+import time
+import unittest
+
+from machines import MEMBERS, TIMEOUT, Machines, harness
+
+SERIES = "%d.%d" % (harness.version_of(harness.ETCD)[:2] or (0, 0))
+DATA = "/var/lib/etcd/default"
+UNIT = "/etc/systemd/system/etcd.service"
+PID = "$(systemctl show --value --property=MainPID etcd)"
+ARGUMENTS = {"holdfast": "--yes", "etcd": "rollback --yes"}
+WRITER = "for ((i = 0; ; i++)); do holdfastctl put /w/$i v >/dev/null 2>&1 && echo /w/$i >>acknowledged; sleep 0.5; done"
+# Wraps the commands that change something. It runs $FAULT instead of the one whose number or text matches $AT.
+INJECTOR = r"""#!/bin/bash
+command=("/usr/bin/${0##*/}" "$@")
+if [[ ${command[*]} =~ bin/(mkdir|mv|sync|holdfastutl|systemctl\ (stop|start|restart|daemon-reload)) ]]; then
+  echo "${command[*]}" >>/run/steps
+  if [[ $(wc -l </run/steps) == "$AT" || ${command[*]} == $AT ]]; then touch /run/injected; eval "$FAULT"; exit; fi
+fi
+exec "${command[@]}"
+"""
+PROCEED = '"${command[@]}"'
+KILL = PROCEED + "; kill -KILL -$GROUP"
+
+
+def settings_of(member, members, scheme="http"):
+    client, peer = f"{scheme}://10.0.0.{member[1]}:2379", f"{scheme}://10.0.0.{member[1]}:2380"
+    return {"name": member, "listen-client-urls": client, "advertise-client-urls": client, "listen-peer-urls": peer,
+            "initial-advertise-peer-urls": peer, "initial-cluster": ",".join(f"{m}={scheme}://10.0.0.{m[1]}:2380" for m in members)}
+
+
+class Migrate(unittest.TestCase):
+    def setUp(self):
+        self.machines = self.enterContext(contextlib.closing(Machines(harness.ETCD)))
+        self.write("/root/faults/mv", INJECTOR)
+        self.sh("cd faults; chmod +x mv; for name in mkdir sync systemctl setpriv; do ln mv $name; done")
+
+    def sh(self, text, on="m1"):
+        return self.machines.run(on, text).strip()
+
+    def write(self, path, text, on="m1"):
+        self.sh(f"printf %s {shlex.quote(text)} | install -D -m 644 /dev/stdin {path}", on)
+
+    def until(self, condition, on="m1"):
+        self.sh(f"until {condition}; do sleep 0.3; done", on)
+
+    def start_debian(self, members=("m1",)):
+        for member in members:
+            lines = (f"ETCD_{key.upper().replace('-', '_')}={value}\n" for key, value in settings_of(member, members).items())
+            self.write("/etc/default/etcd", "".join(lines), member)
+        self.start(members)
+
+    def start(self, members, scheme="http", variables="", unit="etcd"):
+        for machine in *members, "admin":
+            urls = ",".join(f"{scheme}://10.0.0.{each[1]}:2379" for each in members if machine in (each, "admin"))
+            self.write("/etc/profile.d/holdfast.sh", f"export ETCDCTL_COMMAND_TIMEOUT=20s ETCDCTL_ENDPOINTS={urls} {variables}", machine)
+        for member in members:
+            self.sh(f"systemctl start --no-block {unit}", member)
+        self.sh(f"({WRITER}) </dev/null &", "admin")
+        self.until("holdfastctl endpoint health && test -s acknowledged", "admin")
+
+    def migrate(self, arguments="--yes", status=0, says="", on="m1", at="", fault=""):
+        """Runs the command in its own process group, and returns its exit status."""
+        script = shlex.quote(f"GROUP=$$ exec holdfast-migrate {arguments}")
+        output = self.sh(f"rm -f /run/steps /run/injected; AT={shlex.quote(str(at))} FAULT={shlex.quote(fault)} PATH=/root/faults:$PATH "
+                         f"setsid --wait bash -c {script} </dev/null; echo $?", on)
+        print(f"{on}: holdfast-migrate {arguments} {at} {fault}\n{output}", flush=True)
+        self.assertIn(status, (None, int(output.split()[-1])), output + self.machines.logs())
+        self.assertIn(says, output)
+        return int(output.split()[-1])
+
+    def assert_serves(self, server=None, on="m1", unit="etcd"):
+        """Checks for all acknowledged writes, including a new one. With `server`, also checks that the switch to it is complete."""
+        acknowledged = self.sh("n=$(wc -l <acknowledged); until (($(wc -l <acknowledged) > n)); do sleep 0.1; done; cat acknowledged", "admin")
+        keys = set(self.sh("holdfastctl get --prefix --keys-only /", on).split())
+        self.assertEqual(set(acknowledged.split()) - keys, set())
+        if server:
+            self.assertNotIn("/holdfast-migrate/lock", keys)
+            found = self.sh(f"readlink /proc/{PID.replace('etcd', unit)}/exe; find /etc/systemd -name 'zz-holdfast.conf' -printf %f", on)
+            self.assertEqual(found.split(), [f"/usr/bin/{server}"] + ["zz-holdfast.conf"] * (server == "holdfast"))
+
+    def switch(self, server, on="m1"):
+        self.migrate(ARGUMENTS[server], on=on)
+        self.assert_serves(server, on)
+
+    def assert_unchanged(self, says, arguments="--yes", status=1):
+        state = f"echo {PID}; find /etc/systemd/system -type f"
+        before = self.sh(state)
+        self.migrate(arguments, status, says)
+        self.assertEqual(self.sh(state), before)
+
+    def test_cluster_with_tls_auth_config_file_and_wal_dir(self):
+        peers = settings_of("m1", MEMBERS, "https")["initial-cluster"]
+        self.sh(f"cd /mnt; holdfastutl certs create --members={peers} --clients=root; chown -R etcd certs")
+        for member in MEMBERS:
+            settings, tls = settings_of(member, MEMBERS, "https"), f"/mnt/certs/members/{member}"
+            settings |= {"data-dir": "var/lib/etcd/relative, with spaces", "wal-dir": "/var/log/etcd/wal"}
+            for port, name, ca in ("client", "server", "ca"), ("peer", "peer", "peer-ca"):
+                settings[f"{port}-transport-security"] = {"cert-file": f"{tls}/{name}.crt", "key-file": f"{tls}/{name}.key",
+                                                          "trusted-ca-file": f"{tls}/{ca}.crt", "client-cert-auth": True}
+            self.write("/etc/etcd.yml", str(settings), member)
+            self.write("/etc/default/etcd", "DAEMON_ARGS='--config-file /etc/etcd.yml'", member)
+        root = "/mnt/certs/clients/root"
+        self.start(MEMBERS, "https", f"ETCDCTL_CACERT={root}/ca.crt ETCDCTL_CERT={root}/client.crt ETCDCTL_KEY={root}/client.key")
+        self.sh("holdfastctl user add root --no-password && holdfastctl auth enable")
+        self.assertIn("Check ETCDCTL_CACERT", self.sh("unset ETCDCTL_{CERT,KEY}; ! ETCDCTL_COMMAND_TIMEOUT=2s holdfast-migrate --yes"))
+        identities = self.sh("holdfastctl member list")
+        for server in ARGUMENTS:
+            for member in MEMBERS:
+                self.switch(server, member)
+            self.assert_unchanged("already runs", ARGUMENTS[server], 0)
+            self.assertEqual(self.sh("holdfastctl member list; find /var/{lib,log}/etcd ! -user etcd"), identities)
+        self.assertEqual(self.sh("cd /var/backups; holdfastutl snapshot status etcd-before-holdfast.db >/dev/null; stat -c %a *"), "600")
+        self.assertIn("max-cluster-version", self.sh("! HOLDFAST_MAX_CLUSTER_VERSION=9 holdfast check --running --config-file /etc/etcd.yml"))
+
+    def test_forms_of_units(self):
+        flags = [f"--{key}={value}" for key, value in settings_of("m1", ["m1"]).items()] + [f"--data-dir={DATA}"]
+        through_a_shell = f'User=etcd\nExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /usr/bin/etcd {" ".join(flags)}"'
+        continued_as_root = "ExecStart=/usr/bin/etcd \\\n  " + " \\\n  ".join(flags)
+        self.write("/etc/systemd/system/store.service", "[Service]\nType=notify\nExecStart=/bin/false\n")
+        for form in through_a_shell, continued_as_root:
+            self.write("/etc/systemd/system/store.service.d/override.conf", f"[Service]\nExecStart=\n{form}\n")
+            self.start(["m1"], unit="store") if form is through_a_shell else self.sh("systemctl restart store")
+            for server, arguments in ARGUMENTS.items():
+                self.migrate(f"--unit store {arguments}", says="WILL BE UNAVAILABLE")
+                self.assert_serves(server, unit="store")
+
+    def test_refusals_on_one_machine(self):
+        self.assert_unchanged("isn't running")
+        self.assert_unchanged("hasn't migrated", "rollback --yes")
+        self.start_debian()
+        self.assert_unchanged("Plan:", "--dry-run", 0)
+        self.assert_unchanged("invalid argument", "--yes --unit")
+        self.assert_unchanged("Add --yes", "")
+        self.assertIn("not confirmed", self.sh("! echo no | script -qec holdfast-migrate /dev/null"))
+        self.assertIn("as root", self.sh("! runuser -u etcd -- holdfast-migrate --yes"))
+        self.assertIn("on this machine", self.sh("! flock /run/holdfast-migrate.lock holdfast-migrate --yes"))
+        self.assertIn("binaries in /tmp", self.sh("cp /usr/bin/holdfast-migrate /tmp; ! /tmp/holdfast-migrate --yes"))
+        self.sh("mount -t tmpfs -o size=1M tmpfs /var/tmp; cp /etc/default/etcd saved; sleep 1")
+        self.assert_unchanged("MiB free", "--yes --snapshot=/var/tmp/new/snapshot")
+        self.assert_unchanged("can't save", "--yes --snapshot=/root/saved/snapshot")
+        self.sh(f"mv {DATA} {DATA}.moved")
+        self.assert_unchanged("isn't in its data directory")
+        self.sh(f"mv {DATA}.moved {DATA}")
+        for change in "echo ETCD_DATA_DIR=/var/lib/etcd/other >>", "rm":
+            self.sh(f"{change} /etc/default/etcd")
+            self.assert_unchanged("has changed")
+        self.sh("cp saved /etc/default/etcd; cp /usr/bin/etcd /tmp/etcd")
+        self.write("/tmp/wrapper", "exec /usr/bin/etcd")
+        for command, then, reason in [("/bin/sh /tmp/wrapper", "", "wrapper script"),
+                                      ("/usr/bin/timeout 1h /usr/bin/etcd", "", "container"),
+                                      ("/tmp/etcd", "install /usr/bin/etcd /tmp/etcd", "was replaced"),
+                                      ("/usr/bin/etcd --force-new-cluster", "", "force-new-cluster")]:
+            self.write(f"{UNIT}.d/override.conf", f"[Service]\nExecStart=\nExecStart={command}\n")
+            self.sh(f"systemctl restart etcd; {then}")
+            self.assert_unchanged(reason)
+        self.assert_serves("etcd")
+
+    def test_etcd_3_4_is_refused(self):
+        if harness.version_of("/usr/bin/etcd")[:2] != (3, 4):
+            self.skipTest("not for this release of etcd: only Debian 12 has 3.4")
+        shutil.copy("/usr/bin/etcd", self.machines.directory / "mnt")
+        self.sh("mount --bind /mnt/etcd /usr/bin/etcd")
+        self.start_debian()
+        self.assert_unchanged("runs etcd 3.4")
+
+    def test_refusals_in_a_cluster(self):
+        self.start_debian(MEMBERS)
+        self.until("holdfastctl member add m4 --learner --peer-urls=http://10.0.0.4:2380 >added")
+        self.assert_unchanged("learner")
+        self.until("holdfastctl member remove $(awk '/^Member/ { print $2 }' added)")
+        self.sh("""curl -fsS 10.0.0.1:2379/v3/maintenance/alarm -d '{"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 1}'""")
+        self.assert_unchanged("NOSPACE")
+        self.sh("holdfastctl alarm disarm")
+        for server, arguments in ARGUMENTS.items():
+            self.sh("systemctl stop etcd", "m3")
+            self.assert_unchanged("10.0.0.3:2379 is unhealthy", arguments)
+            self.sh("systemctl start etcd", "m3")
+            self.switch(server)
+
+    def test_pasted_on_all_members_at_once(self):
+        self.start_debian(MEMBERS)
+        for member in MEMBERS:  # whoever gets the lock waits before its first change
+            self.write("/root/pause/mkdir", '#!/bin/sh\nuntil [ -e /mnt/go ]; do sleep 0.1; done; exec /usr/bin/mkdir "$@"', member)
+        pastes = {member: self.machines.paste(member, "chmod +x pause/*; PATH=~/pause:$PATH holdfast-migrate --yes") for member in MEMBERS}
+        deadline = time.monotonic() + TIMEOUT
+        while sum("didn't finish there" in paste.output() for paste in pastes.values()) < 2:
+            self.assertLess(time.monotonic(), deadline, [paste.output() for paste in pastes.values()])
+            time.sleep(0.2)
+        self.sh("touch /mnt/go")
+        winner, = (member for member, paste in pastes.items() if paste.wait())
+        self.assert_serves("holdfast", winner)
+
+    def test_a_peer_fails_during_the_switch(self):
+        self.start_debian(MEMBERS)
+        self.migrate(status=3, says="Don't continue", at="*restart*", fault=PROCEED + "; ssh root@10.0.0.3 systemctl stop etcd")
+        self.assert_serves()
+        self.sh("systemctl start etcd", "m3")
+        self.migrate(status=1, says="on m1", on="m2")
+        self.switch("holdfast")
+
+    def test_rollback_without_a_quorum(self):
+        self.start_debian(["m1", "m2"])
+        for member in "m1", "m2":
+            self.switch("holdfast", member)
+        self.sh("systemctl stop etcd; ssh root@10.0.0.2 systemctl stop etcd </dev/null")
+        self.migrate("rollback --yes --timeout=2", 3, "quorum")
+        self.switch("etcd", "m2")
+        self.switch("etcd")
+
+    def at_each_step(self, fault, check):
+        """Injects the fault at the first step in both directions, then at the second, and so on. Repeating the command must succeed."""
+        for step in itertools.count(1):
+            faults = 0
+            for server, arguments in ARGUMENTS.items():
+                status = self.migrate(arguments, None, at=step, fault=fault)
+                if self.sh("find /run -maxdepth 1 -name injected"):
+                    faults += 1
+                    check(server, status)
+                self.switch(server)
+            if not faults:
+                return self.assertGreater(step, 8)
+
+    def test_failure_at_each_step(self):
+        def check(server, status):
+            previous, = set(ARGUMENTS) - {server}
+            self.assert_serves({1: previous, 2: previous, 3: None}[status])
+        self.start_debian()
+        self.at_each_step("false", check)
+
+    def test_kill_after_each_step(self):
+        self.start_debian(MEMBERS)
+        self.at_each_step(KILL, lambda server, _: self.switch("etcd"))
+
+    def test_crash_of_the_machine_after_each_step(self):
+        def reboot(*_):
+            self.sh("systemctl kill --signal=SIGKILL etcd; systemctl restart etcd")
+            self.assert_serves()
+        self.start_debian()
+        self.at_each_step(KILL, reboot)
+
+    def test_lost_terminal(self):
+        self.start_debian()
+        for server, arguments in ARGUMENTS.items():
+            self.migrate(f"{arguments} &>/dev/full", at="*bin/mv*", fault=f"kill -HUP -$GROUP; kill -INT -$GROUP; {PROCEED}")
+            self.assert_serves(server)
+
+    def test_holdfast_dies_after_it_has_acknowledged_a_write(self):
+        self.start_debian()
+        self.migrate(status=2, at="*restart*", fault=f"{PROCEED}; holdfastctl --endpoints=10.0.0.1:2379 put late write; kill -9 {PID}; false")
+        self.assert_serves("etcd")
+        self.assertEqual(self.sh("holdfastctl get late --print-value-only"), "write")
+
+    def test_rollback_of_interrupted_conversions(self):
+        self.start_debian()
+        for state in "mv db holdfast.lmdb", f"holdfastutl migrate --data-dir={DATA} && mv $(ls *.kept-* | tail -n 1) holdfast.lmdb":
+            self.switch("holdfast")
+            self.sh(f"systemctl stop etcd && cd {DATA}/member/snap && {state}")
+            self.switch("etcd")
+        self.switch("holdfast")
+
+    def test_disk_fills_after_the_check(self):
+        self.sh("mount -t tmpfs -o size=500M,uid=etcd tmpfs /var/lib/etcd")
+        self.start_debian()
+        fill = "fallocate -l $(($(df --output=avail -B1 /var/lib/etcd | tail -n 1) - %d)) /var/lib/etcd/filler; " + PROCEED
+        self.migrate(status=2, says="no space", at="*restart*", fault=fill % (1 << 20))
+        self.assert_serves("etcd")
+        self.assert_unchanged("MiB free")
+        self.sh("rm /var/lib/etcd/filler")
+        self.switch("holdfast")
+        self.migrate("rollback --yes", 2, at="*holdfastutl*", fault=fill % 0 + "; status=$?; rm /var/lib/etcd/filler; exit $status")
+        self.assert_serves("holdfast")
+
+    def test_rollback_without_data_or_etcd(self):
+        self.start_debian()
+        self.switch("holdfast")
+        self.assert_unchanged("Plan:", "rollback --dry-run", 0)
+        self.sh("mount --bind /dev/null /usr/bin/etcd")
+        self.assert_unchanged("is missing", "rollback --yes")
+        self.sh(f"umount /usr/bin/etcd; systemctl stop etcd; mv {DATA} {DATA}.moved")
+        self.assert_unchanged("would start empty", "rollback --yes")
+
+    def test_rollback_after_the_cluster_version_has_risen(self):
+        self.start_debian()
+        self.switch("holdfast")
+        self.assertIn(f'"etcdcluster":"{SERIES}.0"', self.sh("curl -fsS 10.0.0.1:2379/version"))
+        self.sh(f"sed -i '/^Environment/d; s/series=3.7/series=3.6/' {UNIT}.d/zz-holdfast.conf; systemctl restart etcd")
+        self.until("""curl -fsS 10.0.0.1:2379/version | grep '"etcdcluster":"3.7'""")
+        self.migrate("rollback --yes", 2, "downgrade")
+        self.assert_serves("holdfast")
