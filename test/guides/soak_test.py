@@ -1,7 +1,7 @@
 """Runs the reference deployment under a Kubernetes control plane and recurring faults, for HOLDFAST_SOAK_MINUTES (default 120).
 
 No acknowledged write or watch event may be lost, each fault must heal without an operator, and memory and disk use must stay flat.
-The samples go to build/soak.csv. HOLDFAST_SEED repeats an order of faults."""
+The samples and logs go to build/soak. HOLDFAST_SEED repeats an order of faults."""
 import collections
 import concurrent.futures
 import contextlib
@@ -14,6 +14,7 @@ import os
 import pathlib
 import random
 import re
+import shutil
 import statistics
 import subprocess
 import sys
@@ -26,11 +27,12 @@ from machines import MEMBERS, ROOT, Machines, harness
 
 sys.path.insert(0, str(ROOT / "tools/benchmarks"))
 import rpc  # noqa: E402
-from bench_kubernetes import PROGRAMS, ControlPlane, Failure  # noqa: E402
+from bench_kubernetes import PROGRAMS, ControlPlane, Failure, run  # noqa: E402
 
 MINUTES = float(os.environ.get("HOLDFAST_SOAK_MINUTES", "120"))
 SEED = int(os.environ.get("HOLDFAST_SEED") or time.time())
-WARM_UP_MINUTES = 40  # by then, the WAL has as many files as --max-wals keeps
+OUTPUT = ROOT / "build/soak"
+WARM_UP_MINUTES = 40  # by then, the WAL has as many files as --max-wals keeps, given at least ten writes a second
 SURVIVOR, *RESTARTED = MEMBERS  # a restart would hide a leak, so one process lasts for the whole run
 ADDRESSES = {member: f"10.0.0.{member[1:]}" for member in MEMBERS}
 Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb backup_mb descriptors writes")
@@ -116,6 +118,16 @@ class Churn:
             "replicas": self.REPLICAS, "strategy": {"type": "Recreate"}, "selector": {"matchLabels": {"app": "churn"}},
             "template": {"metadata": {"labels": {"app": "churn"}}, "spec": pod}}})
 
+    def describe(self):
+        return run(PROGRAMS / "kubectl", f"--kubeconfig={self.plane.kubeconfig}", f"--cache-dir={self.plane.folder}/cache", "get",
+                   "deployments,replicasets,pods,nodes", "--show-labels", "--output=wide", no_proxy="*", NO_PROXY="*")
+
+    def finish_deletions(self):
+        """The API server marks a pod and then deletes it. If a fault comes in between, it relies on the kubelet to delete the pod again."""
+        for pod in json.loads(self.plane.call("GET", self.PODS))["items"]:
+            if "deletionTimestamp" in pod["metadata"]:
+                self.plane.call("DELETE", f"{self.PODS}/{pod['metadata']['name']}")
+
     def step(self):
         assert all(process.poll() is None for process in self.plane.processes), (self.plane.folder / "log").read_text()[-3000:]
         call, labels = self.plane.call, {"rollout": str(self.rollouts)}
@@ -126,15 +138,18 @@ class Churn:
                 for pod in pods:
                     call("PATCH", f"{self.PODS}/{pod['metadata']['name']}/status", {"status": {"phase": "Running"}})
                 self.rollouts += 1
+            else:
+                self.finish_deletions()
 
 
 class Soak(unittest.TestCase):
     def setUp(self):
         harness.require(PROGRAMS.exists(), "no Kubernetes: micromamba is not installed")
+        OUTPUT.mkdir(exist_ok=True)
         print(f"HOLDFAST_SEED={SEED}")
         self.random, self.samples, self.workers, self.stopping = random.Random(SEED), [], [], threading.Event()
         self.machines = self.enterContext(contextlib.closing(Machines()))
-        self.addCleanup(lambda: print(self.machines.logs(15)))
+        self.addCleanup(self.save_logs)
         Guide("cluster.md").follow(self.machines, self.random)
         admin, self.proc = self.machines.directory / "admin", pathlib.Path(f"/proc/{self.machines.namespaces.pid}/root/proc")
         with open(self.proc / (admin / "pid").read_text().strip() / "ns/net") as network:  # all clients run on the admin host
@@ -143,7 +158,7 @@ class Soak(unittest.TestCase):
         self.plane = self.enterContext(contextlib.closing(ControlPlane(admin / "tmp")))
         self.plane.start([f"https://{address}:2379" for address in ADDRESSES.values()], tls, "--etcd-compaction-interval=2m", "--event-ttl=2m")
         self.churn, self.ledger = Churn(self.plane), Ledger(*tls)
-        self.csv = csv.writer(self.enterContext(open(ROOT / "build/soak.csv", "w", buffering=1, newline="")))
+        self.csv = csv.writer(self.enterContext(open(OUTPUT / "samples.csv", "w", buffering=1, newline="")))
         self.csv.writerow(Sample._fields)
         self.began = time.monotonic()
         pool = self.enterContext(concurrent.futures.ThreadPoolExecutor(4))
@@ -151,11 +166,16 @@ class Soak(unittest.TestCase):
         for step, pause in (self.ledger.write, 0.02), (self.ledger.watch, 0.1), (self.churn.step, 1), (self.sample, 10):
             self.workers.append(pool.submit(self.repeat, step, pause))
 
+    def save_logs(self):
+        for pattern in "m?/run/units/*.log", "admin/tmp/log":
+            for log in self.machines.directory.glob(pattern):
+                shutil.copy(log, OUTPUT / (log.name if log.suffix else "kubernetes.log"))
+
     def repeat(self, step, pause):
         while not self.stopping.wait(pause):
             step()
 
-    def wait_for(self, what, condition):
+    def wait_for(self, what, condition, details=str):
         deadline = time.monotonic() + 300
         while True:
             for worker in self.workers:
@@ -163,14 +183,11 @@ class Soak(unittest.TestCase):
                     worker.result()  # raises its failure
             if condition():
                 return
-            self.assertLess(time.monotonic(), deadline, f"waiting for {what}")
+            assert time.monotonic() < deadline, f"waiting for {what}\n{details()}"
             time.sleep(1)
 
     def retry(self, member, commands):
-        def succeeds():
-            paste = self.machines.paste(member, commands)
-            return paste.wait() or print(paste.output()[-500:], flush=True)
-        self.wait_for(commands, succeeds)
+        self.wait_for(commands, lambda: self.machines.paste(member, commands).wait(), lambda: self.machines.run(member, commands))
 
     def pid(self, member):
         return (self.machines.directory / member / f"run/units/holdfast@{member}.service.pid").read_text()
@@ -240,8 +257,13 @@ class Soak(unittest.TestCase):
         self.retry(SURVIVOR, "holdfastctl endpoint health && test $(holdfastctl member list | grep -c ', started, .*false$') = 3")
         rollouts = self.churn.rollouts
         self.keep_serving(60)
-        self.wait_for("a rollout", lambda: self.churn.rollouts > rollouts)
+        self.wait_for("a rollout", lambda: self.churn.rollouts > rollouts, self.churn.describe)
         self.assertEqual({each: self.pid(each) for each in others}, others, "a member has crashed")
+
+    def unexpected_findings(self):
+        report = json.loads(self.machines.run(SURVIVOR, "holdfastctl doctor -w json 2>/dev/null || true"))
+        return [each for each in report["findings"] if each["severity"] in ("critical", "warning")
+                and each["id"] not in ("repaired-database", "peer-restarts", "slow-disk")]
 
     def test_soak(self):
         faults, injected = [self.kill, self.pause, self.partition, self.wipe, self.corrupt, self.backup_outage], 0
@@ -251,6 +273,8 @@ class Soak(unittest.TestCase):
                 injected += 1
         self.stopping.set()
         concurrent.futures.wait(self.workers)
+        self.assertEqual(re.findall(r'apiserver_storage_consistency_checks_total.*"failure".*', self.plane.call("GET", "/metrics")), [],
+                         "the API server's watch cache has differed from the database")
         self.plane.close()
         ledger = self.ledger
         self.wait_for("the last events", lambda: ledger.watched == ledger.written or ledger.watch())
@@ -260,15 +284,15 @@ class Soak(unittest.TestCase):
         self.assertEqual(len(hashes), 1, "the members have diverged")
         self.retry(SURVIVOR, "holdfastctl scrub && holdfastctl backup verify $BACKUP")
         print(f"{injected} faults, {ledger.written} verified writes, {ledger.retries} retries, {self.churn.rollouts} rollouts, "
-              f"{ledger.watched_revision} revisions")
-        if MINUTES >= 2 * WARM_UP_MINUTES:
-            self.assertEqual(list(find_growth(self.samples)), [], "see build/soak.csv")
-        self.retry(SURVIVOR, "holdfastctl doctor")
+              f"{ledger.watched_revision} revisions", flush=True)
+        self.wait_for("doctor", lambda: not self.unexpected_findings(), self.unexpected_findings)
         harness.require(MINUTES >= 2 * WARM_UP_MINUTES, "the run is too short to show flat memory and disk use; the other checks passed")
+        self.assertEqual(list(find_growth(self.samples)), [], "see build/soak/samples.csv")
 
 
 class Growth(unittest.TestCase):
     def test_tells_a_leak_from_a_sawtooth(self):
         samples = [Sample(t, member, 50 + (member == SURVIVOR) * t / 120, 0, 300 + t % 600 / 10, t, 40, t)
                    for t in range(0, 7200, 10) for member in MEMBERS]
-        self.assertEqual(list(find_growth(samples)), [("anonymous_mb", SURVIVOR)])
+        with contextlib.redirect_stdout(None):
+            self.assertEqual(list(find_growth(samples)), [("anonymous_mb", SURVIVOR)])
