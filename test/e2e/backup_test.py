@@ -151,6 +151,17 @@ class Restore(BackupCase):
         self.assertEqual(revisions, sorted(set(revisions)))
         self.assertEqual(sorted(self.store.rglob("*")), before)
 
+    def test_doctor_doesnt_call_the_pause_after_a_restore_a_failure(self):
+        cluster = self.cluster().start()
+        member, = cluster.members
+        self.wait_for_backup(member)
+        destroy(cluster)
+        member.start("--restore-from-backup=latest", "--backup-interval=10s", state="auto").wait_until_said("previous owner is gone")
+        report = json.loads(self.run_tool(harness.CTL, "--endpoints", member.url, "doctor", "-w", "json", status=None))
+        finding, = (each for each in report["findings"] if each["id"].startswith("backup-"))
+        self.assertEqual((finding["id"], finding["severity"]), ("backup-old", "warning"))
+        self.assertIn("backup adopt", finding["advice"])
+
     def test_a_leftover_source_doesnt_replace_the_clusters_own_backup(self):
         cluster = self.cluster().start()
         member, = cluster.members
