@@ -167,6 +167,7 @@ Examples:
   holdfast-bench put --endpoint=127.0.0.1:2379 --connections=100 --streams=1 --duration=30s
   # Measure read latency at a fixed rate.
   holdfast-bench range --rate=1000
+  # Imitate kube-apiserver.
   holdfast-bench kubernetes --connections=200 --streams=1
   # Measure a disk's fsync latency.
   holdfast-bench sync --folder=/var/lib/holdfast

@@ -24,6 +24,8 @@ del /cache/ --prefix
 doctor
 # Collect a support bundle.
 doctor --bundle=support.tar.gz
+# Read the runbook for a finding.
+doctor --explain=no-answer
 downgrade enable 3.6
 downgrade validate 3.6
 du
@@ -78,6 +80,7 @@ txn --interactive
 txn <transaction.txt
 # Preview reverting a prefix to its state 15 minutes ago.
 undo --prefix=/app/ --to-time=15m --dry-run
+# Revert one key.
 undo --exact-key=/app/config --to-revision=1200
 # Restore a deleted Kubernetes namespace.
 undo --namespace=shop --to-time=2026-12-25T10:00:00Z

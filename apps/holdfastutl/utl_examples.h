@@ -31,6 +31,7 @@ hashkv backup.db --rev=1200
 migrate --data-dir=/var/lib/etcd
 # Compare two surviving data directories, and see what would be lost.
 recover old/m1 old/m2 --dry-run
+# Create the new cluster.
 recover old/m1 old/m2 --data-dir=recovered
 snapshot restore backup.db --data-dir=restored
 # For Kubernetes, raise the revision so that clients discard their caches.

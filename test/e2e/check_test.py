@@ -26,7 +26,7 @@ class Check(unittest.TestCase):
         self.assertRegex(result.stdout, pattern)
 
     def test_a_first_start_leaves_nothing(self):
-        self.check(0, r"(?s)disk: a sync in .* takes \d.*A start would create a new cluster with this member alone")
+        self.check(0, r"(?s)disk: fsync in .* takes \d.*A start would create a new cluster with this member alone")
         secure = self.member.url.replace("http", "https")
         self.check(0, "self-signed", "--auto-tls", f"--listen-client-urls={secure}", f"--advertise-client-urls={secure}")
         self.cluster.members += [Member(self.cluster, name, harness.HOLDFAST) for name in ("m2", "m3")]
@@ -142,8 +142,8 @@ class CheckBesidePeers(unittest.TestCase):
         self.check(0, r"(?s)ok +peers: m2 runs etcd 3.7.*ok +peers: m2 can connect to this member.*convert etcd's data")
         good = self.flags_for(self.authority.issue("good"), "client-")
         for problem, flags in [
-                ("can't talk to m2", self.flags_for(self.foreign_authority.issue("foreign"), "client-")),
-                ("can't talk to m2", self.flags_for(self.authority.issue("far", "IP:10.1.1.1"), "client-")),
+                ("can't communicate with m2", self.flags_for(self.foreign_authority.issue("foreign"), "client-")),
+                ("can't communicate with m2", self.flags_for(self.authority.issue("far", "IP:10.1.1.1"), "client-")),
                 ("m2 can't connect to this member .*bad certificate", [*self.flags_for(self.authority.issue("named", "DNS:other")), *good]),
                 ("m2 can't connect to this member .*no connection arrived", [f"--listen-peer-urls=https://127.0.0.1:{harness.free_ports(1)[0]}"])]:
             with self.subTest(flags):

@@ -33,9 +33,8 @@ class Help(unittest.TestCase):
     def test_help_and_version(self):
         shown = set()
         for root in ROOTS:
-            if os.path.exists(os.path.join(BIN, root.split()[0])):  # not every test run builds holdfast-bench
-                self.assertRegex(self.output(*root.split(), "--version"), r"[vV]ersion: \d")
-                shown |= self.check(*root.split())
+            self.assertRegex(self.output(*root.split(), "--version"), r"[vV]ersion: \d")
+            shown |= self.check(*root.split())
         for program in "holdfastctl", "holdfastutl":
             with open(os.path.join(os.path.dirname(__file__), "../../apps", program, f"{program[-3:]}_examples.h")) as file:
                 table = file.read().partition('R"(')[2]

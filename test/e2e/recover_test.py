@@ -136,7 +136,7 @@ class Recover(unittest.TestCase):
         alter(third, WRITTEN, WRITTEN)
         result = recover(first.data_dir, second.data_dir, third.data_dir, new, "--yes", "--name=m1",
                          f"--initial-advertise-peer-urls={first.peer_url}")
-        self.assertIn(f"{first.data_dir} differs in 1, first at revision 2. More copies", result.stdout, result.stderr)
+        self.assertIn(f"{first.data_dir} differs in 1, first at revision 2. It fails a checksum or disagrees", result.stdout, result.stderr)
         self.assertRegex(result.stdout, r"last written at 20\d\d-")
         self.assertEqual(first.start(new).wait_ready().get("key"), WRITTEN.decode())
 
