@@ -44,7 +44,7 @@ class Certs(unittest.TestCase):
         self.assertFalse(self.is_valid("clients/root/client.crt", "members/m1/peer-ca.crt"))
         for path, content in self.files().items():
             self.assertEqual(path.stat().st_mode & 0o777, 0o600, path)
-            self.assertEqual(b"PRIVATE KEY" in content, path.suffix in (".key", ".pem"), path)
+            self.assertEqual(b"BEGIN PRIVATE KEY" in content, path.suffix in (".key", ".pem"), path)  # PKCS #8, for Java
 
     def test_mistakes_change_nothing(self):
         before = self.files()
