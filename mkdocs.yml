@@ -17,11 +17,12 @@ markdown_extensions:
   - pymdownx.highlight
   - pymdownx.superfences
   - toc: {permalink: true, toc_depth: 3}
+extra: {homepage: index.html}
 extra_css: [site.css]
 hooks: [tools/mkdocs_hooks.py]
 nav:
   - Introduction:
-      - index.md
+      - Overview: index.md
       - why.md
       - differences.md
       - status.md
