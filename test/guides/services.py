@@ -17,14 +17,17 @@ kube-apiserver --etcd-servers=https://10.0.0.{1,2,3}:2379 \
   --etcd-cafile=$certs/ca.crt --etcd-certfile=$certs/client.crt --etcd-keyfile=$certs/client.key \
   --cert-dir=. --advertise-address=10.0.0.10 --service-cluster-ip-range=10.96.0.0/16 --token-auth-file=tokens \
   --service-account-issuer=test --service-account-{,signing-}key-file=accounts.key &>/run/units/api.log </dev/null & echo $! >>pids
-until kubectl get --raw /readyz; do sleep 2; done
+
+until curl -fsk --oauth2-bearer token https://127.0.0.1:6443/readyz; do sleep 1; done
+
 kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0 \
   --controllers=namespace,garbagecollector,serviceaccount &>/run/units/controllers.log </dev/null & echo $! >>pids
-until kubectl get serviceaccount default; do sleep 2; done
+
+until curl -fsk --oauth2-bearer token https://127.0.0.1:6443/api/v1/namespaces/default/serviceaccounts/default; do sleep 1; done
 """
 S3 = """
 mkdir -p buckets/my-bucket
-./rclone serve s3 --addr=:9000 --auth-key=id,secret buckets &>/run/units/s3.log </dev/null & echo $! >>pids
+./rclone serve s3 --addr=:9000 --auth-key=holdfast,secret buckets &>/run/units/s3.log </dev/null & echo $! >>pids
 until curl -s 127.0.0.1:9000; do sleep 1; done
 """
 SERVICES = {
@@ -42,7 +45,8 @@ def running(machines, names):
         for program in programs:
             harness.require(program.exists(), f"no {program.name}: `make test-long backup` installs it with micromamba")
             shutil.copy(program, directory)  # the machines' own mounts may hide the original
-        machines.run("admin", "cd /var/lib/services" + script)
+        for block in script.split("\n\n"):  # each has its own timeout
+            machines.run("admin", "cd /var/lib/services\n" + block)
     yield
     if names:
         machines.run("admin", "kill -KILL $(cat /var/lib/services/pids) && rm -rf /var/lib/services /etc/profile.d/holdfast.sh")
