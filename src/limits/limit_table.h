@@ -111,7 +111,7 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::snapshot_pause_seconds, "limit-snapshot-pause", "seconds",
      "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full or the database file "
      "has grown by 1 GiB (0: 60).",
-     "The download fails."},
+     "The request fails."},
     {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
      "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",
      "The longest-stalled transfer from the host that uses the most space is aborted. The same happens at 16 "
@@ -144,7 +144,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "logins."},
     {&Limits::hashed_password_cost, "limit-hashed-password-cost", "",
      "Highest bcrypt cost of a password that a client has hashed, unless --bcrypt-cost is higher (0: 15).",
-     "The download fails."},
+     "The request fails."},
     {&Limits::auth_memory, "limit-auth-memory", "bytes",
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",

@@ -213,11 +213,11 @@ TEST(DataDirectory, UnusableDirectoriesAreRefusedAndKept) {
       {without(kEtcdDatabase), "database file (/data/member/snap/db) of the backend is missing"},  // DIR-06
       {with_record("meta", "consistent_index", big_endian(3)),
        "database file (/data/member/snap/db index 3) does not match with snapshot (index 4)"},
-      {with_record("meta", "storageVersion", "3.8.0"), "its storage version 3.8.0 is newer than 3.7"},
-      {with_record("cluster", "clusterVersion", "3.8.0"), "its cluster version 3.8.0 is newer than 3.7"},
-      {with_record("lease", "1", "\xff"), "a record of the bucket \"lease\" is damaged"},
+      {with_record("meta", "storageVersion", "3.8.0"), "its storage version 3.8.0 is newer than this server's, 3.7"},
+      {with_record("cluster", "clusterVersion", "3.8.0"), "its cluster version 3.8.0 is newer than this server's, 3.7"},
+      {with_record("lease", "1", "\xff"), "a record of the bucket \"lease\" is corrupt"},
       {[](Directory& d) { d.write(kEtcdDatabase, backend::write_bbolt(database_at(5)).substr(0, 10'000)); },
-       "bbolt file /data/member/snap/db: is cut off"},
+       "bbolt file /data/member/snap/db: is truncated"},
       {[](Directory& d) { d.write_snap_file(R"({"Root":{"Children":{"1":{"Children":{"k":{}}}}}})"); },
        "it holds keys of etcd's v2 API"},
       {[](Directory& d) {

@@ -85,13 +85,13 @@ class AutoFinderTest : public testing::Test, env::NameResolver, env::RandomSourc
 
 TEST_F(AutoFinderTest, BootstrapsOnlyIfAllAreEmptyAndAgree) {
   const std::pair<std::function<void(cluster::MemberStatus&)>, std::string> objections[] = {
-      {[&](cluster::MemberStatus&) { remote.statuses.erase("http://c:1"); }, "c doesn't answer"},
+      {[&](cluster::MemberStatus&) { remote.statuses.erase("http://c:1"); }, "c doesn't respond"},
       {[&](cluster::MemberStatus&) { remote.statuses["http://c:1"] = absl::UnimplementedError(""); }, "c runs etcd"},
       {[](cluster::MemberStatus& c) { c.state = State::unusable; }, "c has had data"},
       {[](cluster::MemberStatus& c) { c.state = State::starting; }, "c is starting"},
       {[](cluster::MemberStatus& c) { c.state = State::running; }, "c has data"},
       {[](cluster::MemberStatus& c) { c.token = "other"; }, "c has a different --initial-cluster-token"},
-      {[](cluster::MemberStatus& c) { c.wanted.erase("b"); }, "c has another list"},
+      {[](cluster::MemberStatus& c) { c.wanted.erase("b"); }, "c has a different member list"},
       {[](cluster::MemberStatus& c) { c.name = "b"; }, "b responds at the URL of c"}};
   make_empty("b", 2);
   start();
