@@ -346,7 +346,8 @@ class MemberChecks {
                            error == other->dial_errors.end() ? "" : ": " + error->second);
     }
     add(severity, "member-down",
-        fmt::format("Member {}{} isn't responding: {}.{}", member.name(), at, cause_of(member.error), seen),
+        fmt::format("Member {}{} isn't responding: {}.{}", member.name(), at, cause_of(member.error),
+                    cluster_.is_from_member ? std::string() : seen),
         seen.empty() ? "It is unknown whether the other members can reach it." : consequence(member),
         fmt::format("Start the member, or restore its network connection.{}",
                     seen.empty()  ? " If it is running: " + advice_to_connect(member.error)
