@@ -101,6 +101,11 @@ constexpr size_t kBytesMax = 128 * 1024 * 1024;
 // entries with the log.
 constexpr size_t kOutboxBytes = 1024 * 1024;
 
+bool supersedes(const raft::Message& later, const raft::Message& earlier) {
+  return later.type == raft::MessageType::app && earlier.type == later.type && later.term == earlier.term &&
+         later.index == earlier.index && later.entries.size() >= earlier.entries.size();
+}
+
 // Dropped proposals aren't retransmitted, so they have a larger limit of their own.
 constexpr size_t kProposalBytesMax = 512 * 1024 * 1024;
 
@@ -192,6 +197,12 @@ bool StreamWriter::send(raft::Message& message) {
   if (waiting_.empty() && connection_->exchange->outbox_bytes() + encoded_.size() < kOutboxBytes) {
     encode(message);
     return true;
+  }
+  // While Raft probes a follower, it repeats the append after each heartbeat response, which every read causes. The
+  // copies would fill the queue, and a full queue makes Raft probe again.
+  if (!waiting_.empty() && supersedes(message, waiting_.back())) {
+    waiting_bytes(waiting_.back()) -= footprint(waiting_.back());
+    waiting_.pop_back();
   }
   const size_t bytes = footprint(message);
   const size_t bytes_max = scale_to_memory(message.type == raft::MessageType::prop ? kProposalBytesMax : kBytesMax,

@@ -585,7 +585,7 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
   glutton.open_stream(a.listener->port(), "/raft/stream/message");
   // 400 MB in all, one array in memory: what is held is in the queues of the transport.
   const SharedBytes megabyte(std::string(1 << 20, 'x'));
-  for (uint64_t i = 1; i <= 400; ++i) {
+  const auto append_after = [&](uint64_t i) {
     std::vector<Message> messages(1);
     Message& m = messages[0];
     m.type = MessageType::app;
@@ -595,7 +595,15 @@ TEST(Transport, StalledPeerHasBoundedQueueAndDoesNotBlockOthers) {
     m.index = Index(i);
     m.entries = {raft::Entry{.term = Term(1), .index = Index(i + 1), .data = megabyte}};
     a.transport->send(std::move(messages));
-  }
+  };
+  // Copies of one append take no room.
+  ASSERT_TRUE(eventually(
+      [&] { return a.log.count("established TCP streaming connection with remote peer stream-writer-type") >= 4; }));
+  for (int copy = 0; copy < 400; ++copy) append_after(0);
+  a.send(b.id, MessageType::vote, 1);
+  ASSERT_TRUE(b.host.wait([](const Notes& n) { return !indexes(n, MessageType::vote).empty(); }));
+  EXPECT_EQ(a.log.count("dropped internal Raft message since sending buffer is full"), 0);
+  for (uint64_t i = 1; i <= 400; ++i) append_after(i);
   // The queue is full before the end, and raft hears of it.
   EXPECT_TRUE(a.host.wait([](const Notes& n) { return n.unreachable_.contains(MemberId(3)); }));
   EXPECT_LT(a.listener->stats().response_bytes_held, 8u << 20);
