@@ -1,4 +1,4 @@
-// AuditLog writes one JSON line for each security-relevant event (--audit-log; docs/security.md):
+// AuditLog writes one JSON line for each security-relevant event (--audit-log; docs/audit.md):
 //   {"ts":"2026-01-02T15:04:05.000000Z","event":"change","user":"root","remote":"10.0.0.1:40312",
 //    "method":"/etcdserverpb.Auth/UserAdd","code":"OK","index":17,"request":{"name":"ann"}}
 // Passwords, tokens and values are never written, and long strings are truncated. Refusals beyond a limit are only counted.
