@@ -177,7 +177,7 @@ std::vector<recovery::Survivor> examine_all(Console& console, const RecoverOptio
     auto survivor = recovery::examine(console.wal_environment(), paths, backend_reader(console));
     // It isn't skipped: after a typo, or without its volume, the best copy would be missing.
     if (directories.size() > 1 && absl::IsNotFound(survivor.status()))
-      survivor = failed_precondition(fmt::format("{}. Check the path. If its data is permanently lost, omit {}",
+      survivor = failed_precondition(fmt::format("{}. Check the path. Omit {} only if its data is permanently lost",
                                                  message(survivor.status()), directories[i]));
     survivors.push_back(value_of(std::move(survivor)));
     print_survivor(survivors.back());

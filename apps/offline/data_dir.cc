@@ -61,7 +61,7 @@ absl::StatusOr<bool> belongs_to_etcd(Console& console, const DataDir& dir) {
         "{} contains both an etcd and a Holdfast database; start holdfast on it once to select the valid one",
         dir.path));
   return absl::NotFoundError(
-      fmt::format("{} isn't a data directory: there isn't a database in {}", dir.path, dir.paths().snap_dir()));
+      fmt::format("{} isn't a data directory: there is no database in {}", dir.path, dir.paths().snap_dir()));
 }
 
 absl::StatusOr<std::unique_ptr<env::File>> lock_log(Console& console, const DataDir& dir) {

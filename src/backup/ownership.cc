@@ -107,7 +107,7 @@ OwnershipDecision decide_ownership(const Manifest& manifest, const OwnershipEvid
     if (evidence.adopts && manifest.is_contested()) return {Action::adopt, each->name, "adoption"};
     return {Action::resume, each->name};
   }
-  if (!evidence.is_current) return pause_because("this member has no quorum, or is behind");
+  if (!evidence.is_current) return {Action::wait, "", "this member has no quorum, or is behind"};
   const bool is_restored = record.origin.repository == manifest.id;
   if (evidence.adopts) return {Action::adopt, is_restored ? record.origin.timeline : "", "adoption"};
   if (record.repository != 0 && record.repository != manifest.id)

@@ -103,7 +103,8 @@ Examples:
 Options:
   Each flag is shown with its default. You can also set a flag with an environment variable, such as
   ETCD_DATA_DIR or HOLDFAST_DATA_DIR for --data-dir. When you use --config-file, all other flags and
-  these variables are ignored. Durations in that file are in nanoseconds (600000000000 for 10m).
+  these variables are ignored, except HOLDFAST_MAX_CLUSTER_VERSION. Durations in that file are in
+  nanoseconds (600000000000 for 10m).
 )";
   for (const auto& [group, heading] : kGroups) {
     text += fmt::format("\n{}:\n", heading);
@@ -127,7 +128,8 @@ Flags marked "Holdfast only" don't exist in etcd. To test a configuration withou
 | Environment variable | `ETCD_DATA_DIR=/var/lib/holdfast/m1` or `HOLDFAST_DATA_DIR=/var/lib/holdfast/m1` |
 | YAML or JSON file, named by `--config-file` | `data-dir: /var/lib/holdfast/m1` |
 
-**When you use `--config-file`, Holdfast ignores all other flags and their environment variables.** In the file:
+**When you use `--config-file`, Holdfast ignores all other flags and their environment variables**, except
+`HOLDFAST_MAX_CLUSTER_VERSION`. In the file:
 
 - Durations are in nanoseconds: write `5000000000` for 5s. The backup settings also accept a unit.
 - Certificate settings belong in the `client-transport-security` and `peer-transport-security` sections.

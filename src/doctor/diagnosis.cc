@@ -479,7 +479,7 @@ class ClusterChecks {
           "Free space on that disk (`df`, `du`).");
     if (member.is_own_view && member.view && member.view->has_slow_disk)
       add_slow_disk(fmt::format(
-          "Disk I/O on {} stalled: a WAL or database write took longer than the election timeout.", member.name()));
+          "Disk I/O on {} has stalled: a WAL or database write took longer than the election timeout.", member.name()));
   }
 
   void check_backup(const MemberReport& member) {
@@ -533,7 +533,8 @@ class ClusterChecks {
       add(Severity::critical, "missing-files",
           fmt::format("{} is running, but its files were deleted or moved: {}.", member.name(),
                       absl::StrJoin(member.inspection.missing_files(), ", ")),
-          "The member still has the files open, but will lose its data when it restarts.",
+          "The member still has the files open, but won't find them after a restart. Without other members, "
+          "you would then need a snapshot.",
           fmt::format("First run {}. If the files were only renamed, rename them back. Otherwise replace one member at "
                       "a time. {}",
                       command_(fmt::format("snapshot save {:x}.db", member.member.id()), member.endpoint),

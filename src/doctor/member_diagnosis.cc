@@ -531,12 +531,12 @@ std::vector<Finding> diagnose_members(const ClusterReport& report, const AdviceC
 }
 
 std::optional<std::string_view> advice_for_tls(const std::string& cause) {
-  if (mentions(cause, {"remote error", "alert", "certificate required"}))
+  if (mentions(cause, {"remote error", " alert ", "certificate required"}))
     return "The server requires a client certificate that it trusts. Pass one with --cert and --key.";
   if (mentions(cause, {"x509", "certificate"}))
     return "Pass the CA that signed the server certificate with --cacert, and connect to a name or address listed in "
            "the certificate.";
-  if (mentions(cause, {"tls", "TLS", "preface"}))
+  if (mentions(cause, {"tls:", "TLS", "preface"}))
     return "Check the endpoint's scheme (http:// or https://), and whether it requires --cert.";
   return std::nullopt;
 }

@@ -63,8 +63,8 @@ std::string wait_for_leader(const cluster::MemberStatus& self, const cluster::Me
     return fmt::format("{} isn't in the desired member list of the leader {}", self.name, leader.name);
   if (!leader.is_auto)
     return fmt::format(
-        "the leader {} runs without --initial-cluster-state=auto, so transfer leadership to a member that has this "
-        "setting and a --leader-priority above 0",
+        "the leader {} runs without --initial-cluster-state=auto, so a member that has this setting and a "
+        "--leader-priority above 0 must become the leader",
         leader.name);
   return fmt::format("the leader {} hasn't added this member yet{}", leader.name,
                      leader.waits_for.empty() ? "" : " (" + leader.waits_for + ")");
