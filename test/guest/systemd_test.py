@@ -143,6 +143,25 @@ class Packages(unittest.TestCase):
         wait_for("holdfast", "ActiveState", "active")
         assert value() == "etcd"
 
+    def test_migration_and_rollback(self):
+        self.addCleanup(machine.attempt, "systemctl stop consumer; apt-mark unhold etcd-server; rm -r /etc/systemd/system/etcd.service.d")
+        override("etcd", "[Service]\nExecStartPre=test ! ( -e /run/fault -a -e /etc/systemd/system/etcd.service.d/zz-holdfast.conf )")
+        run(f"{INSTALL_ETCD}; dpkg -i {NEW}; systemd-run --unit=consumer --property=Requires=etcd.service sleep infinity")
+        consumer = show("consumer", "MainPID")
+
+        def state():
+            return run("readlink /proc/$(systemctl show -P MainPID etcd)/exe; apt-mark showhold").split() + [value()]
+        assert "/etc/default/etcd has changed" in fails("touch /etc/default/etcd; holdfast-migrate --yes")
+        assert "runs etcd again" in fails("systemctl restart --job-mode=ignore-requirements etcd; touch /run/fault; holdfast-migrate --yes")
+        assert state() == ["/usr/bin/etcd", "etcd"]
+        run(f"rm /run/fault; holdfast-migrate --yes; {CTL} put k mine")
+        assert show("consumer", "MainPID") == consumer
+        fails(f"{APT} purge etcd-server")
+        reboot()
+        assert state() == ["/usr/bin/holdfast", "etcd-server", "mine"]
+        run("holdfast-migrate rollback --yes")
+        assert state() == ["/usr/bin/etcd", "mine"]
+
     def test_stopped_etcd_its_data_or_its_port(self):
         run(f"{INSTALL_ETCD}; systemctl disable --now etcd; dpkg -i {NEW}")
         self.assert_off()

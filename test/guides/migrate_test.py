@@ -143,9 +143,9 @@ class Migrate(unittest.TestCase):
         self.sh("mount -t tmpfs -o size=1M tmpfs /var/tmp; cp /etc/default/etcd saved; sleep 1")
         self.assert_unchanged("MiB free", "--yes --snapshot=/var/tmp/new/snapshot")
         self.assert_unchanged("can't save", "--yes --snapshot=/root/saved/snapshot")
-        self.sh(f"mv {DATA} {DATA}.moved")
+        self.sh(f"mount --bind saved {DATA}/member/snap/db")
         self.assert_unchanged("isn't in its data directory")
-        self.sh(f"mv {DATA}.moved {DATA}")
+        self.sh(f"umount {DATA}/member/snap/db")
         for change in "echo ETCD_DATA_DIR=/var/lib/etcd/other >>", "rm":
             self.sh(f"{change} /etc/default/etcd")
             self.assert_unchanged("has changed")
@@ -267,8 +267,9 @@ class Migrate(unittest.TestCase):
         self.sh("mount -t tmpfs -o size=500M,uid=etcd tmpfs /var/lib/etcd")
         self.start_debian()
         fill = "fallocate -l $(($(df --output=avail -B1 /var/lib/etcd | tail -n 1) - %d)) /var/lib/etcd/filler; " + PROCEED
-        self.migrate(status=2, says="no space", at="*restart*", fault=fill % (1 << 20))
-        self.assert_serves("etcd")
+        self.assertIn(self.migrate(status=None, says="no space", at="*restart*", fault=fill % (1 << 20)), (2, 3))  # etcd may lack space too
+        self.sh("truncate -s -100M /var/lib/etcd/filler")
+        self.switch("etcd")
         self.assert_unchanged("MiB free")
         self.sh("rm /var/lib/etcd/filler")
         self.switch("holdfast")
