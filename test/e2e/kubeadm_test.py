@@ -1,4 +1,5 @@
 """Runs docs/kubeadm.md with the real kubeadm and kube-apiserver on one node. `make test-long kubeadm` installs them."""
+import functools
 import hashlib
 import json
 import os
@@ -10,17 +11,18 @@ import threading
 import unittest
 
 import harness
+import kubernetes_release
 import network
 import reference_etcd
 from cluster_harness import harness_wait
 
 BUILD = reference_etcd.ROOT / "build"
-OLD, NEW = (BUILD / f"kubernetes-{series}" / "bin" for series in ("1.33", "1.34"))
+OLD, NEW = kubernetes_release.PREVIOUS_PROGRAMS, kubernetes_release.PROGRAMS
 ETCD = BUILD / "etcd-3.5.16" / "etcd"
 MANIFESTS = pathlib.Path("/etc/kubernetes/manifests")
 GUIDE = (reference_etcd.ROOT / "docs" / "kubeadm.md").read_text()
 NEW_CLUSTER, MOVED_CLUSTER = re.findall(r"(?ms)^```yaml\n(.*?)^```", GUIDE)
-_, FETCH, UPLOAD, MOVE, COMPARE, UPGRADE, UPLOAD_AGAIN, RETURN = re.findall(r"(?ms)^```sh\n(.*?)^```", GUIDE)
+_, PREPARE, FETCH, UPLOAD, MOVE, COMPARE, UPGRADE, RETURN = re.findall(r"(?ms)^```sh\n(.*?)^```", GUIDE)
 NODE, ADDRESS = "node1", "10.0.0.1"
 
 
@@ -32,6 +34,7 @@ def setUpModule():
                " && ip link set other up && ip route add default via 10.0.0.254")
 
 
+@functools.cache
 def version_of(folder):
     return subprocess.run([folder / "kubeadm", "version", "-o", "short"], check=True, capture_output=True,
                           text=True).stdout.strip().split("+")[0].split("-")[0]
@@ -84,7 +87,7 @@ class Kubelet(threading.Thread):
     @staticmethod
     def program_of(image):
         if "/kube-apiserver:" in image:
-            return (OLD if ":v1.33" in image else NEW) / "kube-apiserver"
+            return (OLD if image.endswith(version_of(OLD)) else NEW) / "kube-apiserver"
         if "/etcd:" in image:
             return harness.HOLDFAST if "holdfast" in image else ETCD
         return None
@@ -164,7 +167,7 @@ class Kubeadm(unittest.TestCase):
         self.assertEqual(kubectl("get", "secrets", "-o", "name").stdout.split(), self.secrets)
 
     def upgrade(self):
-        command = re.sub(r"v1\.34\S+", version_of(NEW), UPGRADE.rstrip())
+        command = re.sub(r"v1\.\d+\S+", version_of(NEW), UPGRADE.rstrip())
         self.sh(f"{command} --force --yes --skip-phases=preflight,kubelet-config,addon,post-upgrade", NEW)
         self.assertEqual(self.kubelet.processes["kube-apiserver"].args[0], NEW / "kube-apiserver")
 
@@ -179,8 +182,15 @@ class Kubeadm(unittest.TestCase):
         self.assert_runs(ETCD)
         self.sh(FETCH)
         configuration = self.folder / "cluster.yaml"
-        configuration.write_text(re.sub(r"(?m)^etcd:\n( .*\n)+", MOVED_CLUSTER, configuration.read_text()))
-        self.sh(UPLOAD + MOVE + COMPARE)
+        original = configuration.read_text()
+        configuration.write_text(re.sub(r"(?m)^etcd:\n( .*\n)+", MOVED_CLUSTER, original))
+        self.sh(UPLOAD)
+        for block in "", MOVE, COMPARE:
+            print(self.sh(PREPARE + block))
         self.assert_runs(harness.HOLDFAST)
-        self.sh(UPLOAD_AGAIN + RETURN)
+        self.assertIn("rollback failed", self.sh(PREPARE + RETURN.replace("--timeout", "--wal-dir /missing --timeout")))
+        self.assert_runs(harness.HOLDFAST)
+        print(self.sh(PREPARE + RETURN))
         self.assert_runs(ETCD)
+        configuration.write_text(original)
+        self.sh(UPLOAD)
