@@ -1,14 +1,24 @@
 """Upgrades clusters from the previous release of Holdfast, and repairs corruption while both releases run."""
+import hashlib
 import os
 import pathlib
+import subprocess
 
 import harness
 from auto_case import AutoCase, voters_of, wipe
-from disk_faults_test import connect, database, overwrite, value_of, zero_around, zero_meta_pages, zero_page
+from disk_faults_test import connect, overwrite, value_of, zero_around, zero_meta_pages, zero_page
+from history import Load
 from monitor_case import ctl
 
 PREVIOUS = os.environ["HOLDFAST_PREVIOUS"]
+PREVIOUS_UTL = PREVIOUS + "utl"
 KEYS = 200
+POD = "/registry/pods/default/pod"
+POD_VALUE = b"k8s\0" + b"terminationMessagePath /dev/termination-log " * 50  # compressed since 0.2.0
+
+
+def files_of(member):
+    return {file: hashlib.sha1(file.read_bytes()).digest() for file in pathlib.Path(member.data_dir).rglob("*") if file.is_file()}
 
 
 class Upgrade(AutoCase):
@@ -49,12 +59,75 @@ class Upgrade(AutoCase):
         for member in cluster.start().members:
             self.assert_has_all_keys(member)
 
-    def test_a_downgrade_is_refused(self):
-        member = self.upgrade(self.start_previous(self.new_cluster(1)).members[0])
-        member.stop()
-        member.binary, before = PREVIOUS, pathlib.Path(database(member)).read_bytes()
+    def test_rolling_upgrade_under_load(self):
+        cluster = self.new_cluster(3)
+        for number, member in enumerate(cluster.members, 1):
+            member.number, member.binary = number, PREVIOUS
+        load = Load(cluster.start().members)
+        self.addCleanup(load.abandon)
+        load.wait_for_progress(200, 120)
+        for member in cluster.members:
+            self.upgrade(member)
+            for leader in cluster.members:
+                cluster.leader().etcdctl("move-leader", leader.hex_id())
+                load.wait_for_progress(100, 120)
+            cluster.assert_equal_hashes(self)
+        load.finish(self, cluster)  # checks linearizability and the watches
+
+    def assert_downgrade_is_refused(self, member):
+        member.binary, before = PREVIOUS, files_of(member)
         self.assertIn("has format 2", member.start_in_vain())
-        self.assertEqual(pathlib.Path(database(member)).read_bytes(), before)
+        for command in "defrag", "migrate":
+            self.assertIn(b"has format 2", subprocess.run([PREVIOUS_UTL, command, "--data-dir", member.data_dir], capture_output=True).stderr)
+        self.assertEqual(files_of(member), before)
+
+    def test_a_downgrade_in_place_is_refused(self):
+        member = self.upgrade(self.start_previous(self.new_cluster(1)).members[0])
+        for stop in member.kill, member.stop:
+            stop()
+            self.assert_downgrade_is_refused(member)
+            self.assert_has_all_keys(self.upgrade(member))
+
+    def upgrade_and_use_new_features(self, cluster):
+        directory = pathlib.Path(self.start_previous(cluster).folder)
+        (directory / "backup").mkdir()
+        (directory / "quotas").write_text("/registry/pods/ limit=1MB\n")
+        backup = f"--backup-url={directory}/backup"
+        for member in cluster.members:
+            member.stop()
+            member.binary = harness.HOLDFAST
+            member.start(backup, "--backup-unencrypted", "--backup-interval=1s", f"--prefix-quotas-file={directory}/quotas").wait_ready()
+        with connect(cluster.leader()) as client:
+            client.Put(key=POD.encode(), value=POD_VALUE)
+        for command in ["defrag", "--cluster"], ["scrub"], ["backup", "snapshot"], ["backup", "verify", backup]:
+            self.eventually(lambda words=command: ctl(member, *words), lambda result: result.returncode == 0)
+        return cluster
+
+    def assert_has_old_and_new_keys(self, member):
+        self.assert_has_all_keys(member)
+        self.assertEqual(ctl(member, "get", POD, "--print-value-only").stdout, POD_VALUE.decode() + "\n")
+
+    def test_a_downgrade_by_replacing_the_members(self):
+        cluster = self.upgrade_and_use_new_features(self.auto_cluster(3))
+        for index, member in enumerate(cluster.members):
+            other = cluster.members[index - 1]
+            before = self.eventually(lambda other=other: voters_of(other), bool)
+            member.stop()
+            self.assert_downgrade_is_refused(member)
+            wipe(member)
+            self.wait_for_new_id(member.start(), other, before)
+            self.assert_has_old_and_new_keys(member)
+            cluster.assert_equal_hashes(self)
+
+    def test_a_downgrade_by_restoring_a_snapshot(self):
+        cluster = self.upgrade_and_use_new_features(self.new_cluster(1))
+        member, snapshot = cluster.members[0], f"{cluster.folder}/snapshot.db"
+        ctl(member, "snapshot", "save", snapshot)
+        wipe(member)
+        subprocess.run([PREVIOUS_UTL, "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}", f"--name={member.name}",
+                        f"--initial-cluster={member.name}={member.peer_url}", f"--initial-advertise-peer-urls={member.peer_url}"], check=True)
+        member.binary = PREVIOUS
+        self.assert_has_old_and_new_keys(member.start().wait_ready())
 
     def test_a_wiped_member_of_either_release_rejoins(self):
         new, old, other = self.start_previous(self.auto_cluster(3)).members
