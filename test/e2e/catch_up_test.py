@@ -75,7 +75,7 @@ class CatchUp(unittest.TestCase):
         self.catch_up_from_files(harness.ETCD_37)
 
     def test_endurance_a_minute_of_absence_under_load(self):
-        """Prints the figures for docs/benchmarks.md."""
+        """Prints the figures for docs/notes/experiments.md."""
         cluster = Cluster(*[harness.HOLDFAST] * 3, flags=["--election-timeout=3000"]).start()
         self.addCleanup(cluster.close)
         leader, behind = cluster.leader(), cluster.followers()[0]

@@ -11,13 +11,14 @@ import tempfile
 import unittest
 
 import harness
+import kubernetes_release
 import network
 import reference_etcd
 from authority import Authority
 from cluster_harness import harness_wait
 from control_plane import DOMAIN, ControlPlane
 
-KUBERNETES = reference_etcd.ROOT / "build" / "kubernetes-1.34" / "bin"
+KUBERNETES = kubernetes_release.PROGRAMS
 HELM = reference_etcd.ROOT / "build" / "helm" / "bin" / "helm"
 CHART = reference_etcd.ROOT / "contrib" / "helm" / "holdfast"
 MANIFESTS = reference_etcd.ROOT / "contrib" / "kubernetes"

@@ -4,12 +4,12 @@ import pathlib
 import tempfile
 
 import harness
+import kubernetes_release
 import network
-import reference_etcd
 from control_plane import ControlPlane
 from monitor_case import MonitorCase
 
-KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
+KUBERNETES = kubernetes_release.PROGRAMS
 TENANT = "/api/v1/namespaces/tenant"
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
 

@@ -4,13 +4,13 @@ import pathlib
 import tempfile
 
 import harness
+import kubernetes_release
 import network
-import reference_etcd
 from cluster_harness import harness_wait
 from control_plane import ControlPlane
 from monitor_case import MonitorCase, ctl
 
-KUBERNETES = reference_etcd.ROOT / "build/kubernetes-1.34/bin"
+KUBERNETES = kubernetes_release.PROGRAMS
 SHOP, APPS, CAKES = "/api/v1/namespaces/shop", "/apis/apps/v1/namespaces/shop", "/apis/example.com/v1/namespaces/shop/cakes"
 VOLUMES, CLAIMS = "/api/v1/persistentvolumes", SHOP + "/persistentvolumeclaims"
 KEPT = [CLAIMS, CAKES, SHOP + "/secrets", SHOP + "/services", SHOP + "/serviceaccounts", APPS + "/statefulsets", APPS + "/deployments",
