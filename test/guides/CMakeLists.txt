@@ -7,6 +7,6 @@ holdfast_python_test(migrate migrate_test.py NEEDS programs PARTS guides TIMEOUT
 list(REMOVE_ITEM etcd_releases debian)  # may be 3.4
 foreach(release IN LISTS etcd_releases)
   holdfast_etcd_path(etcd ${release})
-  holdfast_python_test(migrate_${release} migrate_test.py SELECT "tls_auth or has_risen or dies" NEEDS programs PARTS etcd-releases
+  holdfast_python_test(migrate_${release} migrate_test.py SELECT "tls_auth or has_risen or dies" NEEDS programs PARTS guides
                        ENVIRONMENT HOLDFAST_ETCD=${etcd} TIMEOUT 900)
 endforeach()

@@ -1,6 +1,7 @@
 """Tests holdfast-migrate with the etcd that $HOLDFAST_ETCD names, while a client writes. test/guest runs it under the real systemd."""
 import contextlib
 import itertools
+import json
 import shlex
 import shutil
 import time
@@ -284,6 +285,18 @@ class Migrate(unittest.TestCase):
         self.assert_unchanged("is missing", "rollback --yes")
         self.sh(f"umount /usr/bin/etcd; systemctl stop etcd; mv {DATA} {DATA}.moved")
         self.assert_unchanged("would start empty", "rollback --yes")
+        self.sh(f"mv {DATA}.moved {DATA}; mv {DATA}/member/wal /root/wal")
+        self.assert_unchanged("there is no WAL", "rollback --yes")
+        self.sh(f"mv /root/wal {DATA}/member; echo ETCD_DATA_DIR=/var/lib/etcd/other >>/etc/default/etcd")
+        self.assert_unchanged("has changed since the migration", "rollback --yes")
+
+    def test_a_setting_cannot_add_lines_to_the_unit(self):
+        self.start_debian()
+        settings = settings_of("m1", ["m1"]) | {"data-dir": DATA, "name": "m1\nnote     data: name=ExecStartPre=+/bin/false"}
+        self.write("/etc/etcd.yml", json.dumps(settings))
+        self.sh("echo DAEMON_ARGS=--config-file=/etc/etcd.yml >/etc/default/etcd; systemctl restart etcd")
+        self.migrate(status=None)
+        self.assertNotIn("\nExecStartPre", self.sh("systemctl cat etcd"))
 
     def test_rollback_after_the_cluster_version_has_risen(self):
         self.start_debian()
@@ -291,5 +304,5 @@ class Migrate(unittest.TestCase):
         self.assertIn(f'"etcdcluster":"{SERIES}.0"', self.sh("curl -fsS 10.0.0.1:2379/version"))
         self.sh(f"sed -i '/^Environment/d; s/series=3.7/series=3.6/' {UNIT}.d/zz-holdfast.conf; systemctl restart etcd")
         self.until("""curl -fsS 10.0.0.1:2379/version | grep '"etcdcluster":"3.7'""")
-        self.migrate("rollback --yes", 2, "downgrade")
+        self.migrate("rollback --yes", *((1, "isn't etcd 3.6") if SERIES == "3.7" else (2, "downgrade")))
         self.assert_serves("holdfast")
