@@ -30,10 +30,14 @@ class Step:
         return MEMBERS if place.startswith("each member") else re.findall(r"\b(m\d|admin)\b", place) or [default]
 
 
+def words_of(text):
+    """Omits words with digits, because IDs, sizes, times and the leader differ from run to run."""
+    return set(re.findall(r"\b[A-Za-z_]{2,}\b", text))
+
+
 def resembles(documented, actual):
-    """Compares words without digits, because IDs, sizes, times and the leader differ from run to run."""
-    expected, found = (set(re.findall(r"\b[A-Za-z_]{2,}\b", text)) for text in (documented, actual))
-    return bool(documented.strip()) and bool(actual.strip()) and len(expected & found) >= 0.8 * len(expected)
+    expected = words_of(documented)
+    return bool(documented.strip()) and bool(actual.strip()) and len(expected & words_of(actual)) >= 0.8 * len(expected)
 
 
 class Guide:
@@ -105,7 +109,9 @@ class Guide:
         assert machines.run(member, MEMBER_STATE) == before, f"pasted on {member} by mistake, the block changes that member"
 
     def check_output(self, step, output):
-        if not (match := step.match) or resembles(match["output"], output):
+        if (match := step.match) and (missing := words_of(match["output"]) - words_of(output)):
+            print(f"note: {self.page}:{step.line} shows {sorted(missing)}, but the output is:\n{output}")
+        if not match or resembles(match["output"], output):
             return
         assert os.environ.get("HOLDFAST_REWRITE") and output.strip(), f"the page shows other output (see HOLDFAST_REWRITE):\n{output}"
         lines = textwrap.indent("".join(line.rstrip() + "\n" for line in output.strip("\n").splitlines()), match["indent"])

@@ -37,14 +37,16 @@ class Paste:
 
 
 class Machines:
-    def __init__(self, etcd=harness.ETCD_37):
+    def __init__(self, etcd=harness.ETCD_37, storage="memory"):
+        """With `storage="disk"`, /var/lib is on the real disk, which doctor reports as slow if other tests are running."""
         harness.require(harness.have("ip", "curl") and etcd and subprocess.run(["unshare", "--net", "true"]).returncode == 0,
                         "needs root, ip, curl and etcd 3.7")
-        self.temporary = tempfile.TemporaryDirectory(dir="/var/tmp")  # /tmp may be a tmpfs, which members report
+        self.temporary = tempfile.TemporaryDirectory(dir="/var/tmp")  # /tmp may be a tmpfs
         self.directory = pathlib.Path(self.temporary.name)
         self.namespaces = subprocess.Popen(
             ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", ROOT / "test/guides/machines.sh"], cwd=self.directory,
-            env={"PATH": "/usr/bin:/usr/sbin", "SOURCE": ROOT, "PROGRAMS": harness.PROGRAMS, "ETCD_PROGRAMS": pathlib.Path(etcd).parent},
+            env={"PATH": "/usr/bin:/usr/sbin", "SOURCE": ROOT, "PROGRAMS": harness.PROGRAMS, "ETCD_PROGRAMS": pathlib.Path(etcd).parent,
+                 "STORAGE": storage},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self.namespaces.stdout.readline() == b"ready\n"
 
@@ -58,6 +60,7 @@ class Machines:
         return Paste(["nsenter", f"--mount={namespaces}/mnt", f"--pid={namespaces}/pid_for_children",
                       "nsenter", f"--target={pid}", "--net", "--mount", "--uts",
                       "env", "-i", "-C", "/root", "HOME=/root", "PATH=/usr/bin:/usr/sbin", "LANG=C.UTF-8", f"terminal={terminal}",
+                      "HOLDFAST_ALLOW_VOLATILE_STORAGE=1",
                       "bash", "--noediting", "--rcfile", "/srv/source/test/guides/terminal.bashrc", "-i"], text)
 
     def run(self, machine, text):

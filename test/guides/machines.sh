@@ -34,6 +34,7 @@ boot() {
     mkdir -p "$1$directory"
     mount --bind "$1$directory" $directory
   done
+  [[ $STORAGE = disk || $1 = admin ]] || mount -t tmpfs -o mode=755,size=8G tmpfs /var/lib
   chmod 1777 /tmp /var/tmp
   rm -rf /etc/{holdfast,default/etcd,profile.d/holdfast.sh,systemd/system}
   mkdir -p /etc/{holdfast,systemd/system} /run/units

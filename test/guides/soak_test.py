@@ -148,7 +148,7 @@ class Soak(unittest.TestCase):
         OUTPUT.mkdir(exist_ok=True)
         print(f"HOLDFAST_SEED={SEED}")
         self.random, self.samples, self.workers, self.stopping = random.Random(SEED), [], [], threading.Event()
-        self.machines = self.enterContext(contextlib.closing(Machines()))
+        self.machines = self.enterContext(contextlib.closing(Machines(storage="disk")))
         self.addCleanup(self.save_logs)
         Guide("cluster.md").follow(self.machines, self.random)
         admin, self.proc = self.machines.directory / "admin", pathlib.Path(f"/proc/{self.machines.namespaces.pid}/root/proc")
