@@ -36,9 +36,9 @@ struct Exit {
 using Arguments = std::vector<std::string>;
 
 struct Command {
-  std::string usage;        // name and arguments: "get [options] <key> [range_end]"
-  std::string summary;      // one line for the parent's list
-  std::string description;  // for the command's own help, which shows the summary if this is empty
+  std::string usage;                          // name and arguments: "get [options] <key> [range_end]"
+  std::string summary;                        // one line for the parent's list
+  std::string description;                    // for the command's own help, which shows the summary if this is empty
   std::string group;                          // heading in the parent's list
   std::vector<Flag> flags;                    // of this command alone
   std::vector<Flag> family_flags;             // of this command and all below it

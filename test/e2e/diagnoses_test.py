@@ -169,7 +169,7 @@ class Diagnoses(MonitorCase):
         pathlib.Path(third.data_dir + ".slow").touch()
         self.expect(first, {"slow-disk": "m3 takes .* measured just now", "clocks-differ": "and m3 .* 30 s"})
         pathlib.Path(third.data_dir + ".stuck").touch()
-        self.expect(first, {"member-behind": "m3", "slow-disk": "m3 stalled"}, SHORT, load=lambda: self.load(first, 6000))
+        self.expect(first, {"member-behind": "m3", "slow-disk": "m3 has stalled"}, SHORT, load=lambda: self.load(first, 6000))
         # The console shows the same lag.
         self.eventually(lambda: post(first, "holdfast/overview")["members"], lambda members: [
             member["name"] for member in members if int(member.get("entries_behind", 0)) > 5000] == ["m3"])
