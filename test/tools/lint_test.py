@@ -63,6 +63,13 @@ class Lint(unittest.TestCase):
         self.write("src/a.cc", FAULTY.replace("divide", "again"))
         self.assertFalse(self.passes())
 
+    def test_reworded_strings_are_skipped(self):
+        self.write("src/a.h", 'f("old", 1);\n')
+        self.commit("string")
+        for code, is_checked in ('f("new \\" "\n  "text", 1);', False), ('f("new", 2);', True), ('f("new", "text", 1);', True):
+            (self.root / "src/a.h").write_text(f"#pragma once\n{code}\n")
+            self.assertEqual("src/a.h" in self.lint.changed_lines("HEAD"), is_checked, code)
+
     def test_a_header_is_checked_through_a_source_file(self):
         self.write("src/a.h", "int defined_in_a_header = 1;\n")
         self.assertFalse(self.passes())
