@@ -7,6 +7,7 @@
 
 #include "apps/holdfastctl/cluster_past.h"
 #include "apps/holdfastctl/ctl_commands.h"
+#include "apps/holdfastctl/kubernetes_object.h"
 #include "apps/holdfastctl/namespace_plan.h"
 #include "apps/holdfastctl/undo_writer.h"
 #include "base/errors.h"

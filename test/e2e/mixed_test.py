@@ -61,7 +61,7 @@ class Mixed(unittest.TestCase):
             leader.start().wait_ready()
             leader = self.cluster.leader()
 
-    @unittest.skipIf(VERSION == (3, 7, 4), "not for this release of etcd: Holdfast reports the same version")
+    @unittest.skipIf(VERSION == (3, 7, 5), "not for this release of etcd: Holdfast reports the same version")
     def test_doctor_notes_the_versions(self):
         _, ours = self.start(self.etcd, harness.HOLDFAST)
         findings = {f["id"]: f["problem"] for f in json.loads(ctl(ours, "doctor", "-w", "json").stdout)["findings"]}
