@@ -203,7 +203,7 @@ class DataDir(unittest.TestCase):
         server.etcdctl("put", "k", "v")
         server.stop()
         shutil.rmtree(self.data(server, "member", "wal"))
-        self.refused(server, "log")
+        self.refused(server, "WAL")
 
     def test_wal_dir_keeps_what_is_there(self):
         """It is a link to a directory with other files."""
