@@ -150,7 +150,7 @@ class Salvager {
   env::FileSystem& files_;
   const std::string& directory_;
   std::string path_;  // of the current segment
-  std::optional<SegmentReader> segment_;
+  std::unique_ptr<SegmentReader> segment_;
   uint64_t used_bytes_ = 0;  // only zeros follow
   Position at_;              // of the next record
   Position verified_;        // the end of the last valid record
@@ -168,7 +168,7 @@ class Salvager {
 std::optional<FramedRecord> Salvager::record_at(uint64_t offset) {
   const uint64_t begin = offset + kFrameBytes;
   if (begin > segment_->size()) return std::nullopt;
-  const std::optional<Frame> frame = decode_frame(wire::read_le64(segment_->bytes_at(offset, kFrameBytes).data()));
+  const std::optional<Frame> frame = decode_frame(wire::read_le64(&segment_->bytes_at(offset, kFrameBytes).front()));
   if (!frame) return std::nullopt;
   const uint64_t end = begin + frame->record_bytes + frame->pad_bytes;
   if (end > segment_->size()) return std::nullopt;
@@ -318,7 +318,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
   RETURN_IF_ERROR(file.status());
   const absl::StatusOr<uint64_t> size = (*file)->size();
   RETURN_IF_ERROR(size.status());
-  segment_.emplace(*std::move(file), *size);
+  segment_ = std::make_unique<SegmentReader>(*std::move(file), *size);
   used_bytes_ = segment_->size_without_trailing_zeros();
   search_budget_ = 8 * *size;
   const std::optional<FramedRecord> header = record_at(0);
