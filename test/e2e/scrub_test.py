@@ -201,6 +201,15 @@ class Scrub(WalCase):
         self.assertIn("found 1 leases", ctl(member.start().wait_ready(), "lease", "list").stdout)
         self.assertEqual([member.metric(f'holdfast_backend_repairs_total{{kind="{kind}"}}') for kind in ("page", "database")], [1, 0])
 
+    def test_a_quick_repair_is_followed_by_a_pass(self):
+        member = fill(self.new_cluster(2).start().members[0])
+        commit(member)
+        self.scrub(member, 0, "no corruption found")
+        passes = member.metric(PASSES)
+        overwrite(member, b"<mark 7>", b"!")
+        self.eventually(lambda: ctl(member, "get", "k", "--prefix").returncode, lambda status: status == 0)
+        self.eventually(lambda: member.metric(PASSES), lambda now: now > passes)
+
     def test_corruption_that_remains_is_an_error(self):
         member = fill(self.single(ON_REQUEST))
         commit(member)
