@@ -41,6 +41,7 @@ void CorruptionReport::add_record(std::string_view key) {
   else if (!records_.contains(key))
     structure_.Update(corruption_error(fmt::format("more than {} records fail their checksums", kRecordsMax)));
   empty_.store(false, std::memory_order_release);
+  was_reported_ = true;
 }
 
 void CorruptionReport::remove_record(std::string_view key) {
@@ -54,6 +55,7 @@ void CorruptionReport::add_to_structure(const absl::Status& corruption, uint64_t
   if (generation != generation_) return;
   structure_.Update(corruption);
   empty_.store(false, std::memory_order_release);
+  was_reported_ = true;
 }
 
 void CorruptionReport::reset(std::set<std::string, std::less<>> records) {

@@ -51,6 +51,8 @@ class CorruptionReport {
   uint64_t generation() const { return generation_.load(std::memory_order_acquire); }
 
   bool empty() const { return empty_.load(std::memory_order_acquire); }
+  // Returns true if any corruption was reported since the last call, even if it has been repaired. For the scrubber.
+  bool take_reported() const { return was_reported_.exchange(false); }
   // Returns the first `limit` keys of corrupt records that are greater than `after`.
   std::vector<std::string> records(size_t limit = SIZE_MAX, std::string_view after = {}) const;
   size_t record_count() const;
@@ -62,6 +64,7 @@ class CorruptionReport {
   std::set<std::string, std::less<>> records_ ABSL_GUARDED_BY(mutex_);
   absl::Status structure_ ABSL_GUARDED_BY(mutex_);
   std::atomic<bool> empty_ = true;
+  mutable std::atomic<bool> was_reported_ = false;
   std::atomic<uint64_t> generation_ = 0;
 };
 

@@ -111,7 +111,6 @@ void DatabaseRepair::step_down() {
 
 void DatabaseRepair::report_record(const std::string& key) {
   parts_.bulk.post([this, key] {
-    parts_.on_corrupt_record();
     backend::RevisionKey id;
     backend::parse_revision_key(key, id);
     const std::optional<std::string> name = parts_.member.store()->find_key(id.revision);

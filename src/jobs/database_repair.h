@@ -33,8 +33,6 @@ class DatabaseRepair : public PeriodicJob {
     server::StepDown step_down;
     env::Metrics& metrics;
     Logger& log;
-    // Runs on `bulk`. A repair can end before the scrubber has noticed the corruption.
-    std::function<void()> on_corrupt_record = [] {};
   };
   // `advice` tells the operator how to recover. It is logged if the database is corrupt and the cluster has no other
   // member.

@@ -94,7 +94,7 @@ bool Scrubber::is_pass_due() {
     return is_urgent_ = true;
   }
   const bool is_corrupt = corrupt_segment_ || !parts_.member.backend()->corruption().empty();
-  if (is_corrupt) suspect_corruption();
+  if (parts_.member.backend()->corruption().take_reported() || is_corrupt) suspect_corruption();
   if (progress_.phase != Phase::idle || parts_.executor.now() < next_step_ ||
       config_.scrub_interval <= env::Duration::zero())
     return false;

@@ -438,9 +438,6 @@ void MemberJobs::add_disk_monitors() {
                                                                                    .get_statuses = get_statuses,
                                                                                    .metrics = environment.metrics,
                                                                                    .log = environment.log}));
-  const auto request_scrub = [this] {
-    if (jobs::Scrubber* const job = scrubber) job->suspect_corruption();
-  };
   if (config.maintains_database)
     add(std::make_unique<jobs::DatabaseRepair>(jobs::DatabaseRepair::Parts{.executor = executors.timers,
                                                                            .bulk = executors.bulk,
@@ -450,8 +447,7 @@ void MemberJobs::add_disk_monitors() {
                                                                            .thresholds = config.thresholds,
                                                                            .step_down = step_down_on(executors.timers),
                                                                            .metrics = environment.metrics,
-                                                                           .log = environment.log,
-                                                                           .on_corrupt_record = request_scrub},
+                                                                           .log = environment.log},
                                                startup::advice_without_peers(config)));
   if (config.maintains_database)
     scrubber = &add(std::make_unique<jobs::Scrubber>(
