@@ -8,6 +8,7 @@
 // one iteration of an I/O thread's event loop.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 
@@ -135,6 +136,24 @@ struct Thresholds {
   // The results of applied entries are passed to the waiting requests in batches of up to this many, to save thread
   // wake-ups. The first result of a batch then waits for about 100 us at most.
   size_t response_batch_size = 128;
+
+  // --- memory for repairs and migration ---
+
+  // Entries that a repair loads from the member's own WAL: about the most that it writes after a snapshot.
+  size_t salvaged_bytes() const { return std::max<size_t>(snapshot_log_bytes + backlog_bytes(), 16 << 20); }
+  // Entries that a repair fetches from peers before it tries another log, or downloads a database.
+  size_t fetched_entry_bytes() const { return 2 * snapshot_log_bytes; }
+  // One response with entries. Each reads a whole segment, so it has several pieces if memory allows.
+  size_t donated_entry_bytes() const {
+    return std::clamp(snapshot_log_bytes / 4, repair_piece_bytes, 8 * repair_piece_bytes);
+  }
+  // One response with the records of gaps. They must be filled at once, so larger gaps need a download of the database.
+  size_t donated_gap_bytes() const { return std::clamp<size_t>(snapshot_log_bytes / 2, 6 << 20, 32 << 20); }
+  // Unapplied entries in a WAL from etcd: a quarter of the memory, and unlimited from 4 GiB on.
+  size_t migrated_entry_bytes() const {
+    return snapshot_log_bytes == Thresholds().snapshot_log_bytes ? SIZE_MAX
+                                                                 : std::max<size_t>(4 * snapshot_log_bytes, 48 << 20);
+  }
 
   // --- leases ---
 

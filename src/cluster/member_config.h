@@ -144,7 +144,7 @@ struct MemberConfig {
     const uint64_t entries = std::max<uint64_t>(snapshot_catchup_entries, 1);
     thresholds.catchup_entry_bytes =
         std::clamp<uint64_t>(memory_bytes / 16 / entries, 1, thresholds.catchup_entry_bytes);
-    wal_segment_bytes = std::min(wal_segment_bytes, memory_bytes / 8);  // a repair reads a segment whole
+    wal_segment_bytes = std::min(wal_segment_bytes, memory_bytes / 8);
   }
 
   std::string member_dir() const { return data_dir + "/member"; }

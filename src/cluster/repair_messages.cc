@@ -211,9 +211,7 @@ void send_repair_request(RemoteCluster& remote, const RemoteCluster::Request& to
 RepairResponse donate_records(const RepairRequest& request, const Thresholds& thresholds,
                               absl::FunctionRef<void(const backend::Gap&, backend::Visitor)> scan) {
   constexpr size_t kRecordOverheadBytes = 128;
-  // Gaps must be filled all at once. If they don't fit into memory, the requester downloads the database instead.
-  const size_t gap_bytes_max = std::clamp<size_t>(thresholds.snapshot_log_bytes / 2, 6 << 20, 32 << 20);
-  const size_t bytes_max = request.gaps.empty() ? thresholds.repair_piece_bytes : gap_bytes_max;
+  const size_t bytes_max = request.gaps.empty() ? thresholds.repair_piece_bytes : thresholds.donated_gap_bytes();
   std::vector<backend::Gap> gaps = request.gaps;
   for (const std::string& key : request.keys) gaps.push_back({.from = key, .to = key + '\0', .records_max = 1});
   RepairResponse response;
@@ -232,10 +230,8 @@ RepairResponse donate_records(const RepairRequest& request, const Thresholds& th
 
 absl::StatusOr<RepairResponse> donate_entries(env::FileSystem& files, const MemberConfig& config,
                                               const RepairRequest& request) {
-  // Each request reads a whole segment, so the response has several pieces if memory allows.
-  const size_t piece = config.thresholds.repair_piece_bytes;
   auto fragments = wal::read_fragments(files, config.wal_path(), request.first, request.index,
-                                       std::clamp<size_t>(config.thresholds.snapshot_log_bytes / 4, piece, 8 * piece));
+                                       config.thresholds.donated_entry_bytes());
   if (!fragments.ok()) return fragments.status();
   return RepairResponse{.fragments = *std::move(fragments)};
 }

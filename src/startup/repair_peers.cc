@@ -132,9 +132,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
   const auto salvage = [&](wal::Collected collected) {
     return wal::salvage(files, config.wal_path(), config.witness_path(), 0, collected);
   };
-  // About the most that this member writes after a snapshot. A WAL from etcd or a larger container can have far more.
-  const uint64_t bytes_max =
-      std::max<uint64_t>(config.thresholds.snapshot_log_bytes + config.thresholds.backlog_bytes(), 16 << 20);
+  const uint64_t bytes_max = config.thresholds.salvaged_bytes();  // a WAL from etcd can have far more
   auto salvaged = salvage({.bytes_max = bytes_max});
   RETURN_IF_ERROR(salvaged.status());
   const auto self = wal::decode_metadata(salvaged->metadata);
