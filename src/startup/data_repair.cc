@@ -25,6 +25,8 @@ constexpr env::Duration kRepairWarningInterval = std::chrono::seconds(10);
 constexpr int kPatienceElectionTimeouts = 10;
 constexpr int kQueuedRequestsMax = 16;
 constexpr uint64_t kTornTailRequestsMax = 8;
+constexpr size_t kDownloadAttempts = 3;
+constexpr size_t kFetchedBytesMax = 1 << 30;
 
 size_t bytes_in(const wal::LogFragments& fragments) {
   size_t bytes = 0;
@@ -168,16 +170,22 @@ void DataRepair::finish(absl::Status status) {
   std::exchange(done_, nullptr)(std::move(status));
 }
 
-// Ends the round unless the download succeeds.
-void DataRepair::fetch_database(Index needed, const std::string& obstacle,
-                                UniqueFunction<void(raft::Snapshot)> fetched) {
+std::vector<std::string> DataRepair::database_donors(Index needed) const {
   std::vector<std::string> urls;
   for (const auto& [url, applied] : survey_.running)
     if (applied >= needed) urls.push_back(url);
+  return urls;
+}
+
+// Ends the round unless the download succeeds.
+void DataRepair::fetch_database(Index needed, const std::string& obstacle,
+                                UniqueFunction<void(raft::Snapshot)> fetched) {
+  const std::vector<std::string> urls = database_donors(needed);
   if (urls.empty() || parts_.executor.now() < next_download_) return end_round(obstacle);
   const std::string& url = urls[downloads_++ % urls.size()];
   is_waiting_ = false;
   parts_.on_progress("fetching the database from " + url);
+  parts_.environment.logger.info("fetching the database", {{"peer-url", url}, {"reason", obstacle}});
   fetcher_.fetch(url, needed,
                  [this, url, fetched = std::move(fetched)](absl::StatusOr<raft::Snapshot> snapshot) mutable {
                    if (snapshot.ok()) return fetched(*std::move(snapshot));
@@ -238,8 +246,11 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
   const Index known = above == fragments.entries.begin() ? Index(0) : std::prev(above)->second.index;
   const Index after =
       std::max(bases_.back().metadata.index, std::min(known, missing - std::min(window, missing.value)));
-  // Beyond this, a snapshot is the better way to catch up.
-  const bool has_memory = fetched_bytes_ < std::max<uint64_t>(2 * config_.thresholds.snapshot_log_bytes, 24 << 20);
+  // A database needs less memory than many entries, and so may a later target. But the entries may be the only copy.
+  const bool can_download = !database_donors(missing).empty() && downloads_ < kDownloadAttempts;
+  const bool has_alternative = can_download || (target + 1 < plan_.targets.size() && !is_overdue());
+  const bool has_memory =
+      fetched_bytes_ < (has_alternative ? config_.thresholds.fetched_entry_bytes() : kFetchedBytesMax);
   peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
               {.kind = Kind::entries, .index = missing, .first = after + 1},
               [this, target, requests, missing](RepairPeers::Responses responses) {
@@ -270,7 +281,7 @@ void DataRepair::on_log_incomplete() {
     entries.erase(entries.begin(), entries.lower_bound({snapshot.metadata.index, Term()}));
     fetched_bytes_ = 0;
     bases_ = {std::move(snapshot)};
-    begin_round();
+    recover_log();  // a new survey would move the target by all that was written during the download
   });
 }
 

@@ -58,6 +58,7 @@ class DataRepair {
   void give_up(std::string_view reason);
   bool is_overdue() const;
   bool should_ask_again() const;
+  std::vector<std::string> database_donors(Index needed) const;
   void fetch_database(Index needed, const std::string& obstacle, UniqueFunction<void(raft::Snapshot)> fetched);
 
   bool may_drop_torn_tail() const;
@@ -95,7 +96,7 @@ class DataRepair {
   // The current round.
   RepairPeers::Survey survey_;
   bool has_failed_request_ = false;  // in this round
-  size_t fetched_bytes_ = 0;         // of the entries from peers that are in memory
+  size_t fetched_bytes_ = 0;         // see Thresholds::fetched_entry_bytes()
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
 };

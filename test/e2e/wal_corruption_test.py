@@ -107,6 +107,26 @@ class WalCorruption(WalCase):
         self.recover(0, f"{KEYS} keys", members)
         self.recover(1, "the end of the WAL of .*m1 is lost", members[:2])
 
+    def lagging(self):
+        """Returns a cluster's members, and a command that writes. The first one is stopped, and lags by more than a repair fetches."""
+        members = first, *others = self.killed(3)
+        first.prefix = ["env", "HOLDFAST_TEST_THRESHOLDS=small"]
+        for member in others:
+            member.prefix = first.prefix
+            member.start()
+        write = [harness.BENCH, "put", f"--endpoint=127.0.0.1:{others[0].wait_ready().client_port}", "--value-size=50000", "--timeout=60s"]
+        subprocess.run([*write, "--requests=200"], check=True)
+        return members, write
+
+    def test_a_repair_downloads_the_database_once_although_clients_write(self):
+        (first, *_), write = self.lagging()
+        lose_end(first, 5)
+        with subprocess.Popen([*write, "--requests=10000"]) as writer:
+            first.start()
+            self.eventually(lambda: first.has_said("repaired the WAL"), bool)
+            writer.kill()
+        self.assertEqual(first.times_said("fetching the database"), 1)
+
     def test_a_single_member_names_recover(self):
         for harm, loss in (zero_entry, "no directory has"), (lose_end, "the end of the WAL"):
             member, = self.killed(1)
