@@ -60,6 +60,16 @@ class SegmentReader {
     }
     return std::string_view(window_).substr(offset - window_offset_, length);
   }
+  // A large range is first checked in pieces, so that a false length can't enlarge the window.
+  bool has_crc(uint64_t offset, uint64_t length, uint32_t before, uint32_t expected) {
+    if (length > 2 * kWindowBytes) {
+      uint32_t crc = before;
+      for (uint64_t done = 0; done < length; done += kWindowBytes)
+        crc = crc32c_extend(crc, bytes_at(offset + done, std::min(kWindowBytes, length - done)));
+      if (crc != expected) return false;
+    }
+    return crc32c_extend(before, bytes_at(offset, length)) == expected;
+  }
   uint64_t size_without_trailing_zeros() {
     for (uint64_t end = size_; end != 0;) {
       const uint64_t begin = (end - 1) / kWindowBytes * kWindowBytes;
@@ -136,7 +146,8 @@ class Salvager {
     return segment_->bytes_at(record.data_offset, record.data_bytes);
   }
   bool follows(const FramedRecord& record, uint32_t crc) {
-    return record.crc == (record.type == RecordType::crc ? crc : crc32c_extend(crc, data_of(record)));
+    if (record.type == RecordType::crc) return record.crc == crc;
+    return segment_->has_crc(record.data_offset, record.data_bytes, crc, record.crc);
   }
   std::optional<SyncPoint> sync_point_in(const FramedRecord& record);
   bool is_followed_by_fsync(uint64_t& offset, uint32_t crc);
