@@ -2,18 +2,18 @@
 rule_files: [../../contrib/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
-  - name: one of three members is down
+  - name: one of three members has been down for hours
     interval: 1m
     input_series:
-      - {series: 'up{job="etcd", instance="a"}', values: '1x20'}
-      - {series: 'up{job="etcd", instance="b"}', values: '1x20'}
-      - {series: 'up{job="etcd", instance="c"}', values: '1x5 0x14'}
-      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: '1x20'}
-      - {series: 'etcd_server_has_leader{job="etcd", instance="b"}', values: '1x20'}
+      - {series: 'up{job="etcd", instance="a"}', values: '1x200'}
+      - {series: 'up{job="etcd", instance="b"}', values: '1x200'}
+      - {series: 'up{job="etcd", instance="c"}', values: '1x5 0x194'}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="a"}', values: '1x200'}
+      - {series: 'etcd_server_has_leader{job="etcd", instance="b"}', values: '1x200'}
       - {series: 'etcd_server_has_leader{job="etcd", instance="c"}', values: '1x5'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 15m
+        eval_time: 3h
         exp_samples:
           - {labels: 'ALERTS{alertname="EtcdMemberDown", alertstate="firing", job="etcd", instance="c", severity="warning"}', value: 1}
           - {labels: 'ALERTS{alertname="EtcdMajorityAtRisk", alertstate="firing", job="etcd", severity="critical"}', value: 1}

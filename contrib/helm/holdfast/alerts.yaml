@@ -48,7 +48,7 @@ groups:
 
       - alert: EtcdMemberDown
         # A target that is down has no metrics of etcd any more, so it is found by its last ones.
-        expr: up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[1h])
+        expr: up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[7d])
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -66,8 +66,9 @@ groups:
 
       - alert: EtcdMajorityAtRisk
         expr: >-
-          count by (job) (up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[1h]))
-          >= on (job) (floor((count by (job) (max_over_time(etcd_server_has_leader[1h])) - 1) / 2) > 0)
+          count by (job) (up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[7d]))
+          >= on (job) (floor((count by (job) (max_over_time(etcd_server_has_leader[1h])
+          or max_over_time(etcd_server_has_leader[7d]) and on (job, instance) up) - 1) / 2) > 0)
         for: 3m
         labels: {severity: critical}
         annotations:
