@@ -22,6 +22,7 @@ LOADS = {
     "put-100": "Writes, 100 clients",
     "put-100-tls": "Writes, 100 clients, TLS",
     "put": "Writes, pipelined",
+    "put-keys": "Writes to 10,000 keys, pipelined",
     "put-tls": "Writes, pipelined, TLS",
     "lists": "Writes, pipelined, while 2 clients count keys",
     "range-100": "Reads, 100 clients",
@@ -39,13 +40,16 @@ LOADS = {
 CHARTED = [LOADS[name] for name in ("control-plane", "cluster-put-100", "cluster-put", "put-1", "put-100", "range-100")]
 # The heading of each table, and its rows: label, measurement, figure and unit.
 TABLES = {
-    "cpu": ("CPU time per operation", [(label, name, "cpu", " µs") for name, label in LOADS.items()]),
+    "cpu": ("CPU time per operation", [(label, name, "cpu", " µs") for name, label in LOADS.items()] + [
+        ("Writes, pipelined, with watchers that keep up", "watch-put", "synced", " µs"),
+        ("Writes, pipelined, with stalled watchers", "watch-put", "stuck", " µs")]),
     "throughput": ("Throughput", [(label, name, "rate", "/s") for name, label in LOADS.items()]),
     "latency": ("Elapsed time", [
         ("The whole Kubernetes workload", "control-plane", "seconds", " s"),
         ("Write, 1 client, median", "put-1", "p50", " µs"),
         ("Write, 3 members, 1 client, median", "cluster-put-1", "p50", " µs"),
         ("Write, 3 members, 1 client, p99", "cluster-put-1", "p99", " µs"),
+        ("Write to a random key, pipelined, median", "put-keys", "p50", " µs"),
         ("Write to a random key, pipelined, p99", "put-keys", "p99", " µs"),
         ("Write at 2,000/s, p99", "compaction", "quiet", " µs"),
         ("Write at 2,000/s during a compaction, p99", "compaction", "busy", " µs"),
@@ -59,7 +63,8 @@ TABLES = {
         ("Anonymous memory with a million keys", "memory", "RssAnon", " MiB"),
         ("Resident memory after a restart", "memory", "after restart", " MiB"),
         ("Peak anonymous memory of a joining member", "catch-up", "receiver peak", " MiB"),
-        ("Memory per watcher", "watch-memory", "bytes", " B"),
+        ("Extra anonymous memory of the leader meanwhile", "catch-up", "sender", " MiB"),
+        ("Memory per watcher, all on one key", "watch-memory", "bytes", " B"),
         ("Empty data directory", "small", "empty", " MiB"),
         ("Wake-ups per second when idle", "small", "wakes", ""),
         ("Disk writes per put, at 5 puts/s", "small", "bytes", " kB"),
@@ -130,7 +135,9 @@ class Page:
         main = sorted((rows[0] for rows in workloads), key=Row.ratio)
         losses = sorted((row for rows in [*self.tables.values(), *workloads] for row in rows if round(row.ratio(), 2) < 1), key=Row.ratio)
         median = f"The median ratio of these {len(main)} workloads is {statistics.median(map(Row.ratio, main)):.1f}.\n\n" if main else ""
-        return {"conditions": "\n".join(f"- {each}" for each in self.results["conditions"]),
+        cancelled = dict.fromkeys(f"{server} cancelled watchers in this {name.format('N')}, and so did less work."
+                                  for (name, figure, server), values in self.samples.items() if figure.startswith("cancelled") and any(values))
+        return {"conditions": "\n".join(f"- {each}" for each in [*self.results["conditions"], *cancelled]),
                 "workloads": median + self.table("Workload", main),
                 "losses": self.table("Measurement", losses) if losses else "etcd won none of the comparisons in this page's tables.",
                 **{name: self.table(TABLES[name][0], rows) for name, rows in self.tables.items()}}
