@@ -32,7 +32,8 @@ from bench_kubernetes import PROGRAMS, ControlPlane, Failure, run  # noqa: E402
 MINUTES = float(os.environ.get("HOLDFAST_SOAK_MINUTES", "120"))
 SEED = int(os.environ.get("HOLDFAST_SEED") or time.time())
 OUTPUT = ROOT / "build/soak"
-WARM_UP_MINUTES = 40  # by then, the WAL has as many files as --max-wals keeps, given at least ten writes a second
+WARM_UP_MINUTES = 40
+WAL_SEGMENTS_MAX = 5  # --max-wals. They are counted instead of measured, because one is larger than the tolerance.
 SURVIVOR, *RESTARTED = MEMBERS  # a restart would hide a leak, so one process lasts for the whole run
 ADDRESSES = {member: f"10.0.0.{member[1:]}" for member in MEMBERS}
 Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb backup_mb descriptors writes")
@@ -42,13 +43,13 @@ def find_growth(samples):
     """Compares the two halves of the time after warm-up. The figures are sawtooth curves with spikes, so it uses the 90th percentile."""
     samples = [each for each in samples if each.seconds >= WARM_UP_MINUTES * 60]
     halves = samples[:len(samples) // 2], samples[len(samples) // 2:]
-    for figure in "anonymous_mb", "data_mb", "descriptors":
+    for figure, tolerance in ("anonymous_mb", 8), ("data_mb", 40), ("descriptors", 8):  # a database may keep 32 MiB free
         early, late = ({member: statistics.quantiles([getattr(each, figure) for each in half if each.member == member], n=10)[-1]
                         for member in MEMBERS} for half in halves)
         for member in MEMBERS:
             print(f"{figure} of {member}: {early[member]:.0f}, then {late[member]:.0f}")
             before = early[member] if member == SURVIVOR else max(early.values())  # the others keep starting from zero
-            if late[member] > 1.1 * before + 8:
+            if late[member] > 1.1 * before + tolerance:
                 yield figure, member
 
 
@@ -146,6 +147,7 @@ class Soak(unittest.TestCase):
     def setUp(self):
         harness.require(PROGRAMS.exists(), "no Kubernetes: micromamba is not installed")
         OUTPUT.mkdir(exist_ok=True)
+        self.enterContext(contextlib.redirect_stdout(self.enterContext(open(OUTPUT / "soak.log", "w", buffering=1))))
         print(f"HOLDFAST_SEED={SEED}")
         self.random, self.samples, self.workers, self.stopping = random.Random(SEED), [], [], threading.Event()
         self.machines = self.enterContext(contextlib.closing(Machines(storage="disk")))
@@ -197,7 +199,7 @@ class Soak(unittest.TestCase):
 
     def sample(self):
         def megabytes(directory):
-            return int(subprocess.run(["du", "-sm", directory], capture_output=True).stdout.split()[0])
+            return int(subprocess.run(["du", "-sm", "--exclude=*.wal", directory], capture_output=True).stdout.split()[0])
         backup = megabytes(self.machines.directory / "mnt")  # it grows, because the retention period is a week
         for member in MEMBERS:
             with contextlib.suppress(OSError, LookupError):  # the member is down
@@ -273,8 +275,9 @@ class Soak(unittest.TestCase):
                 injected += 1
         self.stopping.set()
         concurrent.futures.wait(self.workers)
-        self.assertEqual(re.findall(r'apiserver_storage_consistency_checks_total.*"failure".*', self.plane.call("GET", "/metrics")), [],
-                         "the API server's watch cache has differed from the database")
+        checks = set(re.findall(r'apiserver_storage_consistency_checks_total.*status="(\w+)"', self.plane.call("GET", "/metrics")))
+        self.assertNotIn("failure", checks, "the API server's watch cache has differed from the database")
+        print(f"results of the API server's consistency checks: {sorted(checks)}")
         self.plane.close()
         ledger = self.ledger
         self.wait_for("the last events", lambda: ledger.watched == ledger.written or ledger.watch())
@@ -286,8 +289,10 @@ class Soak(unittest.TestCase):
         print(f"{injected} faults, {ledger.written} verified writes, {ledger.retries} retries, {self.churn.rollouts} rollouts, "
               f"{ledger.watched_revision} revisions", flush=True)
         self.wait_for("doctor", lambda: not self.unexpected_findings(), self.unexpected_findings)
+        self.wait_for("the WAL purge", lambda: all(len(list(self.data_dir(m).glob("member/wal/*.wal"))) <= WAL_SEGMENTS_MAX for m in MEMBERS))
         harness.require(MINUTES >= 2 * WARM_UP_MINUTES, "the run is too short to show flat memory and disk use; the other checks passed")
         self.assertEqual(list(find_growth(self.samples)), [], "see build/soak/samples.csv")
+        self.assertIn("success", checks)
 
 
 class Growth(unittest.TestCase):
