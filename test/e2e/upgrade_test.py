@@ -109,6 +109,7 @@ class Upgrade(AutoCase):
 
     def test_a_downgrade_by_replacing_the_members(self):
         cluster = self.upgrade_and_use_new_features(self.auto_cluster(3))
+        cluster.leader().put("key", "value")
         for index, member in enumerate(cluster.members):
             other = cluster.members[index - 1]
             before = self.eventually(lambda other=other: voters_of(other), bool)
