@@ -365,7 +365,7 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
                     bool is_confirmed) {
   const Replacement plan = make_plan(session, arguments, peer_urls);
   write(plan_text(plan));
-  if (!is_confirmed) cli::confirm("Go on?");
+  if (!is_confirmed) cli::confirm("Continue?");
   write(fmt::format("If this command is interrupted, run it again{}: it continues.\n",
                     plan.old ? fmt::format(" with the old member's ID, {:x}", plan.old->id()) : ""));
   const pb::ResponseHeader& header = plan.members.header();
@@ -387,7 +387,7 @@ void replace_member(CommandContext& session, const cli::Arguments& arguments, co
   }
   if (member.name().empty())
     write(variables_for(members, member.id(), plan.name, peer_urls) +
-          "\nStart the new member with these environment variables.\n");
+          "\nStart the new member with these environment variables, or with the same settings in its --config-file.\n");
   write(fmt::format("Waiting until {} has started and received the data.\n", plan.name));
   promote_when_ready(session, MemberId(plan.old ? plan.old->id() : 0), member, plan.name);
   write(change_text(member.id(), "promoted in", header));

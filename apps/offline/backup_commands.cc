@@ -115,7 +115,8 @@ void verify_backup(BackupAccess& access, bool is_trial) {
   for (const backup::StoredTimeline& timeline : chosen_timelines(access, false)) {
     const bool is_needed = !timeline.info.has_ended || !access.timeline.empty();
     const backup::Verification found = expect_value(backup::verify(access.reader(), timeline));
-    fmt::print("{}: {} objects are intact\n", timeline.info.name, found.objects);
+    fmt::print("{}: {} {} intact\n", timeline.info.name, found.objects,
+               found.objects == 1 ? "object is" : "objects are");
     for (const absl::Status& fault : found.faults)
       fmt::print("  {}: {}\n", is_needed ? "error" : "warning", message(fault));
     for (const auto& [first, last] : found.ranges)

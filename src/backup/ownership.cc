@@ -18,8 +18,9 @@ constexpr std::string_view kLacksWrites =
 
 OwnershipDecision not_the_owner(Action action, std::string_view why) {
   return {action, "",
-          fmt::format(
-              "{}. Give this cluster its own --backup-url, or make it the owner with `holdfastctl backup adopt`", why)};
+          fmt::format("{}. Give this cluster its own --backup-url, or, if no other copy of it is running and it has "
+                      "the data that you want to keep, make it the owner with `holdfastctl backup adopt`",
+                      why)};
 }
 
 OwnershipDecision pause_because(std::string_view why) {

@@ -71,7 +71,7 @@
 {{- $clientCA := include "holdfast.storedFile" (list . $clientFiles.secret $clientFiles.ca) }}
 {{- $sameCA := and $peerCA $clientCA (or (contains $peerCA $clientCA) (contains $clientCA $peerCA)) }}
 {{- if or $sameSecret $sameIssuer $sameCA }}
-{{- fail "auth.peer and auth.client share a CA, so the client port's certificate would open the peer port. Give the peers their own CA. To accept the risk, set auth.peer.allowInsecure=true" }}
+{{- fail "auth.peer and auth.client share a CA, so the client port's certificate would open the peer port. Give the peers their own CA, in a Secret of its own. To accept the risk, set auth.peer.allowInsecure=true" }}
 {{- end }}
 {{- end }}
 
