@@ -107,10 +107,13 @@ class StartCheck {
     if (const auto identity = wal::read_metadata({files_, clock_, quiet, metrics}, settings_.wal_path()); identity.ok())
       report_.note(fmt::format("identity={}/{}", identity->cluster_id.value, identity->node_id.value));
     report_.note("name=" + settings_.name);
-    report_.note("data-dir=" + settings_.data_dir);
-    report_.note("wal-dir=" + settings_.wal_path());
+    std::error_code ignored;
+    report_.note("data-dir=" + std::filesystem::absolute(settings_.data_dir, ignored).string());
+    report_.note("wal-dir=" + std::filesystem::absolute(settings_.wal_path(), ignored).string());
     if (!config_.advertise_client_urls.empty()) report_.note("endpoint=" + config_.advertise_client_urls[0].text());
-    if (!config_.config_file.empty()) report_.note("config-file=" + config_.config_file);
+    for (char** variable = environ; *variable != nullptr; ++variable)
+      if (const std::string_view text = *variable; text.starts_with("HOLDFAST_"))
+        report_.note(fmt::format("variable={}", text.substr(0, text.find('='))));
     return "accept these settings. The data and the peers weren't checked";
   }
 

@@ -151,8 +151,10 @@ class Packages(unittest.TestCase):
 
         def state():
             return run("readlink /proc/$(systemctl show -P MainPID etcd)/exe; apt-mark showhold").split() + [value()]
-        assert "/etc/default/etcd has changed" in fails("touch /etc/default/etcd; holdfast-migrate --yes")
-        assert "runs etcd again" in fails("systemctl restart --job-mode=ignore-requirements etcd; touch /run/fault; holdfast-migrate --yes")
+        pending = "/etc/systemd/system/etcd.service"  # systemd doesn't notice this file until a reload
+        run(f"sed s,etcd/default,etcd/other, /lib/systemd/system/etcd.service >{pending}")
+        assert "would use other files" in fails(f"trap 'rm {pending}; systemctl daemon-reload' EXIT; holdfast-migrate --yes")
+        assert "runs etcd again" in fails("touch /run/fault; holdfast-migrate --yes")
         assert state() == ["/usr/bin/etcd", "etcd"]
         run(f"rm /run/fault; holdfast-migrate --yes; {CTL} put k mine")
         assert show("consumer", "MainPID") == consumer

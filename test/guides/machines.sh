@@ -37,7 +37,7 @@ boot() {
   [[ $STORAGE = disk || $1 = admin ]] || mount -t tmpfs -o mode=755,size=8G tmpfs /var/lib
   chmod 1777 /tmp /var/tmp
   rm -rf /etc/{holdfast,default/etcd,profile.d/holdfast.sh,systemd/system}
-  mkdir -p /etc/{holdfast,systemd/system} /run/units
+  mkdir -p /etc/{holdfast,systemd/system} /run/{units,systemd/system}
   cp source/contrib/systemd/holdfast.yml /etc/holdfast
   for user in holdfast etcd; do
     id $user &>/dev/null || useradd --system --user-group --no-log-init $user

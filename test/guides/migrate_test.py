@@ -18,7 +18,7 @@ WRITER = "for ((i = 0; ; i++)); do holdfastctl put /w/$i v >/dev/null 2>&1 && ec
 # Wraps the commands that change something. It runs $FAULT instead of the one whose number or text matches $AT.
 INJECTOR = r"""#!/bin/bash
 command=("/usr/bin/${0##*/}" "$@")
-if [[ ${command[*]} =~ bin/(mkdir|mv|sync|holdfastutl|systemctl\ (stop|start|restart|daemon-reload)) ]]; then
+if [[ ${command[*]} =~ bin/(mkdir|mv|sync|holdfastutl|systemctl\ (stop|start\ etcd|restart|daemon-reload)) ]]; then
   echo "${command[*]}" >>/run/steps
   if [[ $(wc -l </run/steps) == "$AT" || ${command[*]} == $AT ]]; then touch /run/injected; eval "$FAULT"; exit; fi
 fi
@@ -141,18 +141,19 @@ class Migrate(unittest.TestCase):
         self.assertIn("as root", self.sh("! runuser -u etcd -- holdfast-migrate --yes"))
         self.assertIn("on this machine", self.sh("! flock /run/holdfast-migrate.lock holdfast-migrate --yes"))
         self.assertIn("binaries in /tmp", self.sh("cp /usr/bin/holdfast-migrate /tmp; ! /tmp/holdfast-migrate --yes"))
-        self.sh("mount -t tmpfs -o size=1M tmpfs /var/tmp; cp /etc/default/etcd saved; sleep 1")
+        self.sh("mount -t tmpfs -o size=1M tmpfs /var/tmp; cp /etc/default/etcd saved")
         self.assert_unchanged("MiB free", "--yes --snapshot=/var/tmp/new/snapshot")
         self.assert_unchanged("can't save", "--yes --snapshot=/root/saved/snapshot")
         self.sh(f"mount --bind saved {DATA}/member/snap/db")
-        self.assert_unchanged("isn't in its data directory")
+        self.assert_unchanged("would use other files")
         self.sh(f"umount {DATA}/member/snap/db")
-        for change in "echo ETCD_DATA_DIR=/var/lib/etcd/other >>", "rm":
-            self.sh(f"{change} /etc/default/etcd")
-            self.assert_unchanged("has changed")
+        for variable in "ETCD_DATA_DIR", "ETCD_WAL_DIR":
+            self.sh(f"(cat saved; echo {variable}=/var/lib/etcd/other) >/etc/default/etcd")
+            self.assert_unchanged("would use other files")
         self.sh("cp saved /etc/default/etcd; cp /usr/bin/etcd /tmp/etcd")
         self.write("/tmp/wrapper", "exec /usr/bin/etcd")
         for command, then, reason in [("/bin/sh /tmp/wrapper", "", "wrapper script"),
+                                      ("/bin/sh -c 'exec /usr/bin/etcd 2>/tmp/log'", "", "redirections"),
                                       ("/usr/bin/timeout 1h /usr/bin/etcd", "", "container"),
                                       ("/tmp/etcd", "install /usr/bin/etcd /tmp/etcd", "was replaced"),
                                       ("/usr/bin/etcd --force-new-cluster", "", "force-new-cluster")]:
@@ -160,6 +161,15 @@ class Migrate(unittest.TestCase):
             self.sh(f"systemctl restart etcd; {then}")
             self.assert_unchanged(reason)
         self.assert_serves("etcd")
+
+    def test_a_deleted_drop_in_is_noticed(self):
+        self.write(f"{UNIT}.d/data.conf", "[Service]\nEnvironment=ETCD_DATA_DIR=/var/lib/etcd/%p\n")
+        self.start_debian()
+        for server, arguments in ARGUMENTS.items():
+            self.sh(f"mv {UNIT}.d/data.conf .")
+            self.assert_unchanged("would use other files", arguments)
+            self.sh(f"mv data.conf {UNIT}.d")
+            self.switch(server)
 
     def test_etcd_3_4_is_refused(self):
         if harness.version_of("/usr/bin/etcd")[:2] != (3, 4):
@@ -288,7 +298,21 @@ class Migrate(unittest.TestCase):
         self.sh(f"mv {DATA}.moved {DATA}; mv {DATA}/member/wal /root/wal")
         self.assert_unchanged("there is no WAL", "rollback --yes")
         self.sh(f"mv /root/wal {DATA}/member; echo ETCD_DATA_DIR=/var/lib/etcd/other >>/etc/default/etcd")
-        self.assert_unchanged("has changed since the migration", "rollback --yes")
+        self.assert_unchanged("etcd would use /var/lib/etcd/other", "rollback --yes")
+        self.sh(f"echo HOLDFAST_DATA_DIR={DATA} >>/etc/default/etcd")
+        self.assert_unchanged("HOLDFAST_DATA_DIR", "rollback --yes")
+        self.sh("sed -i /DATA_DIR/d /etc/default/etcd; mount --bind /bin/false /usr/bin/holdfast")
+        self.assert_unchanged("--trust-settings", "rollback --yes")
+        self.migrate("rollback --yes --trust-settings")
+        self.assert_serves("etcd")
+
+    def test_rollback_stops_etcd_on_an_outdated_copy(self):
+        self.start_debian()
+        self.sh(f"systemctl stop etcd; cp -a {DATA} {DATA}.old; systemctl start etcd; for i in {{1..200}}; do holdfastctl put k v; done")
+        self.switch("holdfast")
+        self.sh(f"systemctl stop etcd; mount --bind {DATA}.old {DATA}")
+        self.migrate("rollback --yes", 3, "Stopped etcd at revision")
+        self.sh("! systemctl is-active etcd")
 
     def test_a_setting_cannot_add_lines_to_the_unit(self):
         self.start_debian()
