@@ -3,6 +3,7 @@
 #include <openssl/x509.h>
 
 #include <algorithm>
+#include <bit>
 #include <filesystem>
 #include <memory>
 #include <set>
@@ -20,6 +21,7 @@
 #include "config/flag_table.h"
 #include "fmt/format.h"
 #include "monitor.pb.h"
+#include "os/resources.h"
 #include "tls/certificate_issuer.h"
 #include "tls/tls.h"
 
@@ -51,6 +53,12 @@ std::string describe_compaction(const cluster::AutoCompaction& compaction) {
 }
 
 // Those that only a restart changes.
+// Each member must apply what the largest one accepts. The value is rounded, because equal machines differ slightly.
+std::string describe_memory() {
+  const uint64_t mebibytes = std::bit_ceil(os::available_memory() >> 20);
+  return mebibytes > 1024 ? "over 1024 MiB" : fmt::format("up to {} MiB", mebibytes);
+}
+
 std::map<std::string, std::string> fixed_settings(const config::ServerConfig& config,
                                                   const cluster::MemberConfig& member) {
   std::map<std::string, std::string> settings = {
@@ -59,6 +67,7 @@ std::map<std::string, std::string> fixed_settings(const config::ServerConfig& co
       {"--auth-token", member.auth_token_type == "jwt" ? "jwt " + member.jwt.sign_method : member.auth_token_type},
       {"--quota-backend-bytes", std::to_string(api::Quota(config.quota_backend_bytes).limit_bytes())},
       {"--auto-compaction-retention", describe_compaction(member.auto_compaction)},
+      {"the memory limit", describe_memory()},
       {"--backup-url", fingerprint(trim(config.backup_url, "/"))}};
   for (const std::string flag : {"quota-like-etcd", "max-request-bytes", "max-txn-ops", "client-cert-user-uri-prefix"})
     settings["--" + flag] = flag_text(config, flag);
