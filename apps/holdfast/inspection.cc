@@ -171,6 +171,15 @@ doctor::MemberReport Inspection::inspect() {
          "Kubernetes can't create objects, but can still update and delete them.",
          "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
          "--quota-backend-bytes on all members."});
+  if (const uint64_t used = parts_.member.prefix_quotas().index_bytes(),
+      limit = parts_.settings.limits.index_memory.value;
+      used > limit / 4 * 3)
+    findings.push_back(
+        {100 * used > limits::kNewKeysPercent * limit ? cluster::Severity::critical : cluster::Severity::warning,
+         "index-full",
+         fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", self.name, 100 * used / limit),
+         "The member rejects new keys at 90%, and all puts at 100%, so that it doesn't run out of memory.",
+         "Give all members more memory. Or compact the history, and delete keys in small batches."});
   const double interval = env::in_seconds(parts_.config.scrub_interval);
   const double unscrubbed =
       static_cast<double>(self.unix_ms) / 1e3 - report.metrics["holdfast_scrub_last_completed_timestamp_seconds"];

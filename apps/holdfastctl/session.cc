@@ -56,6 +56,7 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (const std::string reason = client::connection_error(status); !reason.empty())
     return fmt::format("Can't connect to {}: {}\n{}", fmt::join(endpoints, ","), reason,
                        doctor::advice_for_tls(reason).value_or("Check --endpoints, and that the server is running."));
+  if (status == limits::index_full_error()) return fmt::format("See `{} doctor --explain index-full`.", program);
   if (status == limits::live_data_full_error()) return fmt::format("`{} du` shows what fills the database.", program);
   if (limits::is_quota_refusal(status))
     return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);

@@ -55,6 +55,7 @@ class GuardedLessor : public mvcc::LeaseAttacher {
 
   // Returns all leases as Lessor::list() does, but sorts them without holding the lock. Any thread.
   std::vector<LeaseId> list() const;
+  size_t memory_bytes() const ABSL_NO_THREAD_SAFETY_ANALYSIS { return lessor_.memory_bytes(); }  // any thread
 
   // --- apply owner only ---
 

@@ -121,7 +121,7 @@ bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t 
   constexpr size_t kBatchesMax = 16;
   const size_t limit = options_.proposed_bytes.value;
   if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
-  if (std::cmp_greater(bytes, room_.growth)) return false;
+  if (std::cmp_greater(bytes, room_.growth) || refuses_new_keys()) return false;
   if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
   Batch& batch = batches_.back();
   batch.expires = now + options_.batch_timeout;
@@ -139,6 +139,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
       visit_changes(proposal, [&](const KeyChange& change) { bytes += change.keeps_value ? kCopyBytesMin : 0; });
   }
   room_ = parts_.database_room();
+  index_bytes_ = parts_.index_bytes();
   if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
   if (admit_unchecked(proposals, bytes, now)) return;
@@ -307,6 +308,21 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return fits;
 }
 
+// Until the limit is reached, Kubernetes can still delete objects and renew leases.
+[[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal) const {
+  const bool has_room = index_bytes_ <= options_.index_memory.value;
+  if (proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), api::Command::lease_grant))
+    return has_room;
+  if (compacted_ == parts_.store()->current_revision()) return true;  // only a later compaction frees its tombstones
+  bool fits = true;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    if (!change.is_put || change.key == "compact_rev_key") return;  // kube-apiserver writes it before each compaction
+    const bool is_new = usage_of_key(*index_, change.key).keys == 0;
+    fits = fits && has_room && (!is_new || change.key.starts_with("/registry/masterleases/"));
+  });
+  return fits;
+}
+
 // Queries the index only if the prefix could be full with all that was written anywhere since the last time.
 PrefixGate::Verdict PrefixGate::judge(const Claim& claim, limits::WriteKind kind) {
   Account& account = *claim.account;
@@ -349,6 +365,10 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
 }
 
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
+  if (refuses_new_keys() && !fits_index(proposal)) {
+    options_.index_memory.count_action();
+    return void(parts_.waits.fail(proposal.id, limits::index_full_error()));
+  }
   claims_.clear();
   size_t cost = cost_of(proposal);
   int64_t largest_put = 0;

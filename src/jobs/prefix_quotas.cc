@@ -97,10 +97,12 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
                                    .store = [this] { return parts_.member.store(); },
                                    .waits = parts_.waits,
                                    .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
-                                   .database_room = [this] { return database_room(); }},
-      consensus::PrefixGate::Options{
-          parts_.config.limits.proposed_bytes, kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
-          kFlowPeriodHeartbeats * parts_.config.heartbeat_interval, parts_.config.thresholds.backlog_bytes() / 2});
+                                   .database_room = [this] { return database_room(); },
+                                   .index_bytes = [this] { return index_bytes(); }},
+      consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
+                                     kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
+                                     kFlowPeriodHeartbeats * parts_.config.heartbeat_interval,
+                                     parts_.config.thresholds.backlog_bytes() / 2, parts_.config.limits.index_memory});
   parts_.raft.executor().post(
       [&raft = parts_.raft, gate = std::move(gate)]() mutable { raft.set_gate(std::move(gate)); });
 }
@@ -171,6 +173,10 @@ std::shared_ptr<const limits::PrefixRules> PrefixQuotas::rules() const {
 limits::DatabaseRoom PrefixQuotas::database_room() const {
   const auto own_quota = static_cast<int64_t>(compacts_at_bytes(parts_.config));
   return jobs::database_room(std::min(own_quota, parts_.peers.smallest_quota()), parts_.member);
+}
+
+uint64_t PrefixQuotas::index_bytes() const {
+  return parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
 }
 
 void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {

@@ -8,6 +8,7 @@
 #include <string>
 #include <vector>
 
+#include "apply/guarded_lessor.h"
 #include "base/mutex.h"
 #include "cluster/member_config.h"
 #include "consensus/member_info.h"
@@ -26,6 +27,7 @@ class PrefixQuotas final : public PeriodicJob {
     const cluster::MemberConfig& config;
     const consensus::MemberInfo& member;
     const PeerCache& peers;
+    const apply::GuardedLessor& leases;
     consensus::RaftOwner& raft;
     consensus::WaitTable& waits;
     server::AuthPrecheck& auth_precheck;
@@ -50,6 +52,7 @@ class PrefixQuotas final : public PeriodicJob {
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
   limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
+  uint64_t index_bytes() const;                // what counts towards --limit-index-memory
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;

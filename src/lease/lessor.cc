@@ -56,6 +56,7 @@ struct Lessor::Item {
   uint32_t size = 0;
 
   std::string_view key() const { return {reinterpret_cast<const char*>(this + 1), size}; }
+  size_t memory_bytes() const { return 56 + size; }  // including its slots in two sets
 
   static Item* make(std::string_view key) {
     void* space = ::operator new(sizeof(Item) + key.size());
@@ -68,6 +69,8 @@ struct Lessor::Item {
 };
 
 struct Lessor::Lease {
+  static constexpr size_t kMemoryBytes = 144;  // including its slots in the map and the queue
+
   struct ByKey {
     using is_transparent = void;
     static std::string_view key(std::string_view given) { return given; }
@@ -118,6 +121,7 @@ void Lessor::clear() {
   for (Item* item : items_) Item::destroy(item);
   items_.clear();
   leases_.clear();
+  memory_bytes_ = 0;
   queue_.clear();
   scheduled_.clear();
 }
@@ -133,6 +137,7 @@ absl::StatusOr<LeaseRecord> Lessor::grant(LeaseId id, int64_t ttl, env::Instant 
   auto [it, is_new] = leases_.try_emplace(id.value);
   if (!is_new) return error(EtcdError::lease_exist);
   it->second = std::make_unique<Lease>();
+  memory_bytes_ += Lease::kMemoryBytes;
   Lease& lease = *it->second;
   lease.id = id;
   lease.ttl = std::max(ttl, options_.ttl_min);
@@ -149,10 +154,12 @@ bool Lessor::revoke(LeaseId id) {
   for (Item* item : lease->items) {
     CHECK(item->lease == lease);
     items_.erase(item);
+    memory_bytes_ -= item->memory_bytes();
     Item::destroy(item);
   }
   queue_erase(*lease);
   leases_.erase(id.value);
+  memory_bytes_ -= Lease::kMemoryBytes;
   return true;
 }
 
@@ -176,6 +183,7 @@ bool Lessor::attach(LeaseId id, std::string_view key) {
   } else {
     item = Item::make(key);
     items_.insert(item);
+    memory_bytes_ += item->memory_bytes();
   }
   item->lease = lease;
   lease->items.insert(item);
@@ -187,6 +195,7 @@ void Lessor::detach(std::string_view key) {
   if (it == items_.end()) return;
   Item* item = *it;
   items_.erase(it);
+  memory_bytes_ -= item->memory_bytes();
   item->lease->items.erase(item);
   Item::destroy(item);
 }
@@ -207,6 +216,7 @@ void Lessor::restore(const std::vector<LeaseRecord>& records) {
     lease->remaining_ttl = record.remaining_ttl;
     leases_[record.id.value] = std::move(lease);
   }
+  memory_bytes_ = leases_.size() * Lease::kMemoryBytes;
 }
 
 std::optional<LeaseStatus> Lessor::status(LeaseId id, env::Instant now) const {
@@ -258,6 +268,9 @@ std::vector<LeaseId> Lessor::list_of(Expiries expiries) {
 }
 
 bool Lessor::is_consistent() const {
+  size_t bytes = leases_.size() * Lease::kMemoryBytes;
+  for (const Item* item : items_) bytes += item->memory_bytes();
+  if (bytes != memory_bytes_) return false;
   size_t listed = 0;
   for (const auto& [id, lease] : leases_) {
     if (lease->id.value != id) return false;

@@ -11,6 +11,7 @@
 // renew, promote, demote and read. Since only the apply owner changes keys, it may call lease_of() without the lock.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <memory>
 #include <optional>
@@ -146,6 +147,8 @@ class Lessor {
 
   bool contains(LeaseId id) const { return leases_.contains(id.value); }
   size_t size() const { return leases_.size(); }
+  // An estimate for the leases and their copies of the keys. Any thread, even during a change.
+  size_t memory_bytes() const { return memory_bytes_; }
   std::optional<LeaseStatus> status(LeaseId id, env::Instant now) const;
   // Returns the lease's keys in ascending order; empty if there is no such lease.
   std::vector<std::string> keys_of(LeaseId id) const;
@@ -199,6 +202,7 @@ class Lessor {
 
   const LessorOptions options_;
   bool primary_ = false;
+  std::atomic<size_t> memory_bytes_ = 0;
   absl::flat_hash_map<int64_t, std::unique_ptr<Lease>> leases_;
   absl::flat_hash_set<Item*, ItemHash, ItemEqual> items_;
   IndexedHeap<Lease*, ByDue> queue_;            // filled on the primary only

@@ -50,6 +50,7 @@ struct Limits {
   Limit login_memory{64 << 20};
   Limit hashed_password_cost{15};
   Limit auth_memory{128 << 20};
+  Limit index_memory{uint64_t{1} << 44};
   Limit audit_refusals{100};
   Limit alarms{256};
   Limit metric_series{4096};
@@ -102,8 +103,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "Connections that the peer ports may take from the clients' limit, in addition to 37 of their own (0: an eighth).",
      "As for `--limit-client-connections`, but without the wait."},
     {&Limits::lease_connections, "limit-lease-connections", "connections",
-     "Connections over which a follower renews leases at the leader (0: one per 32 file descriptors, from 16 to "
-     "1,024).",
+     "Connections over which a follower renews leases at the leader (0: 1/32 of the default "
+     "--limit-client-connections, from 16 to 1,024).",
      "Renewals wait for a free connection."},
     {&Limits::open_snapshots, "limit-open-snapshots", "snapshots", "Concurrent snapshot downloads by clients (0: 64).",
      "A new download replaces one from the host with the most downloads. If it comes from that host, it fails with "
@@ -147,6 +148,10 @@ inline constexpr LimitRow kLimitTable[] = {
      "The request fails."},
     {&Limits::auth_memory, "limit-auth-memory", "bytes",
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
+    {&Limits::index_memory, "limit-index-memory", "bytes",
+     "Memory for the key index and the leases (0: half of the container's memory, or less below 128 MiB).",
+     "At 90%, new keys fail with `database space exceeded`; at 100%, so do updates and lease grants. Reads, deletes "
+     "and compactions continue."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",
      "Refused anonymous requests that the audit log records per host and minute. The limit is three times as high for "
      "all hosts together, and ten times as high per user. Logins, administrative requests and other requests count "
@@ -156,6 +161,9 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::metric_series, "limit-metric-series", "series", "Time series per metric (0: 4,096).",
      "Further series are merged into `overflow=\"true\"`.", true},
 };
+
+// The part of --limit-index-memory that new keys may fill.
+inline constexpr uint64_t kNewKeysPercent = 90;
 
 // A member refuses to start with less memory.
 inline constexpr uint64_t kMemoryBytesMin = 100'000'000;

@@ -171,6 +171,11 @@ absl::Status live_data_full_error() {
                   kRefusalText));
 }
 
+absl::Status index_full_error() {
+  return absl::ResourceExhaustedError(
+      fmt::format("{}the key index nearly fills --limit-index-memory; give the members more memory", kRefusalText));
+}
+
 bool is_quota_refusal(const absl::Status& status) {
   return absl::IsResourceExhausted(status) && message(status).starts_with(kRefusalText);
 }

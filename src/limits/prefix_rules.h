@@ -30,10 +30,11 @@ struct DatabaseRoom {
   int64_t for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes, std::string_view value) const;
 };
 
-// The errors for a write that `prefix` or the DatabaseRoom is too small for. They have the code of EtcdError::no_space,
-// and extend its text.
+// The errors for a write that `prefix`, the DatabaseRoom or --limit-index-memory is too small for. They have the code
+// of EtcdError::no_space, and extend its text.
 absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes);
 absl::Status live_data_full_error();
+absl::Status index_full_error();
 bool is_quota_refusal(const absl::Status& status);
 
 // One line of the file, such as "/tenants/*/ limit=500MB weight=2".

@@ -175,6 +175,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                     .config = dependencies.config,
                                     .member = shared.view,
                                     .peers = peer_cache_,
+                                    .leases = state.machine->leases(),
                                     .raft = *consensus.raft,
                                     .waits = shared.waits,
                                     .auth_precheck = services.auth_precheck,

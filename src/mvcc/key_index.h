@@ -99,6 +99,7 @@ class KeyIndex {
                absl::FunctionRef<void(const Record&)> ignored);
 
   size_t size() const;
+  size_t memory_bytes() const { return tree_.memory_bytes(); }  // an estimate; takes no lock
   int64_t alive() const {
     return alive_.load(std::memory_order_relaxed);
   }  // keys whose newest revision isn't a tombstone

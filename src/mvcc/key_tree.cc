@@ -12,6 +12,8 @@ namespace {
 
 // Entries are scattered in memory, so a scan loads them before they are needed.
 constexpr size_t kAhead = 12;
+// A key's share of a half-full leaf, and the allocator's rounding.
+constexpr size_t kKeyOverheadBytes = 32;
 
 size_t common_prefix(std::string_view a, std::string_view b) {
   const size_t limit = std::min(a.size(), b.size());
@@ -263,10 +265,16 @@ void KeyTree::recount(Node& node) {
   }
 }
 
+void KeyTree::account(size_t bytes_before, size_t bytes_after) {
+  memory_bytes_.store(memory_bytes() + bytes_after - bytes_before, std::memory_order_relaxed);
+}
+
 void KeyTree::update(std::string_view key, absl::FunctionRef<void(KeyVersions&)> change, Expected expected) {
   const auto [leaf, entry] = find_or_insert(key, expected);
   const Usage before = entry->usage();
+  const size_t bytes_before = entry->memory_bytes();
   change(*entry);
+  account(bytes_before, entry->memory_bytes());
   Summary growth = summary_of(*entry);
   growth.usage = growth.usage - before;
   for (Node* node = leaf; node != nullptr; node = node->parent) node->summary.add(growth);
@@ -317,6 +325,7 @@ KeyTree::Place KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split
   Leaf* target = &leaf;
   KeyVersions* entry = KeyVersions::create(key).release();
   ++size_;
+  account(0, kKeyOverheadBytes);
   if (leaf.count == kFanout) {
     auto* right = new Leaf;
     right->is_last = std::exchange(leaf.is_last, false);
@@ -398,6 +407,7 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
     if (i == leaf->count || leaf->entries[i]->key() != key) return false;
     for (Node* above = leaf; above != nullptr; above = above->parent)
       above->summary.usage = above->summary.usage - leaf->entries[i]->usage();
+    account(kKeyOverheadBytes + leaf->entries[i]->memory_bytes(), 0);
     KeyVersions::destroy(leaf->entries[i]);
     close_gap(leaf->entries, i, leaf->count);
     close_gap(leaf->heads, i, leaf->count);
@@ -493,7 +503,13 @@ void KeyTree::visit(std::string_view from, std::string_view end, Filter enters, 
 }
 
 void KeyTree::update_from(std::string_view from, Filter enters, absl::FunctionRef<bool(KeyVersions&)> change) {
-  traverse(*root_, from, {}, {.enters = enters, .visit = change, .recounts = true});
+  const auto visit = [&](KeyVersions& entry) {
+    const size_t bytes_before = entry.memory_bytes();
+    const bool continues = change(entry);
+    account(bytes_before, entry.memory_bytes());
+    return continues;
+  };
+  traverse(*root_, from, {}, {.enters = enters, .visit = visit, .recounts = true});
 }
 
 Usage KeyTree::usage(std::string_view from, std::string_view end) const {
@@ -514,6 +530,12 @@ void KeyTree::check() const {
   size_t count = 0;
   check_below(root_, {}, {}, 1, leaf_depth, count);
   CHECK(count == size_);
+  size_t bytes = 0;
+  visit({}, {}, everything, [&](const KeyVersions& entry) {
+    bytes += kKeyOverheadBytes + entry.memory_bytes();
+    return true;
+  });
+  CHECK(bytes == memory_bytes());
 }
 
 void KeyTree::check_below(const Node* node, std::string_view low, std::string_view high, size_t depth,

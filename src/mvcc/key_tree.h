@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <array>
+#include <atomic>
 #include <cstddef>
 #include <cstdint>
 #include <memory>
@@ -29,6 +30,8 @@ class KeyTree {
   KeyTree& operator=(const KeyTree&) = delete;
 
   size_t size() const { return size_; }
+  // An estimate for the entries and nodes. Any thread, even during a change.
+  size_t memory_bytes() const { return memory_bytes_.load(std::memory_order_relaxed); }
   // Returns nullptr if the key isn't there. Entries don't move until they are erased.
   const KeyVersions* find(std::string_view key) const;
   // Loads the memory that a lookup of these keys needs into the cache, for all keys at the same time. This is faster
@@ -90,6 +93,7 @@ class KeyTree {
   static void recount(Node& node);
   struct Traversal;
   static bool traverse(Node& node, std::string_view from, std::string_view end, const Traversal& traversal);
+  void account(size_t bytes_before, size_t bytes_after);
   Place find_or_insert(std::string_view key, Expected expected);
   Leaf* likely_leaf_for(std::string_view key) const;
   Leaf* leaf_for(std::string_view key) const;
@@ -105,6 +109,7 @@ class KeyTree {
 
   Node* root_;
   size_t size_ = 0;
+  std::atomic<size_t> memory_bytes_ = 0;
 };
 
 }  // namespace holdfast::mvcc

@@ -162,6 +162,7 @@ void KeyVersions::drop_before(size_t position) {
   revisions.erase(revisions.begin(), revisions.begin() + static_cast<ptrdiff_t>(position));
   if (revisions.capacity() > 4 * revisions.size()) revisions.shrink_to_fit();
   std::erase_if(older_->ended, [&](const Ended& ended) { return ended.tombstone < position; });
+  if (older_->ended.capacity() > 4 * older_->ended.size()) older_->ended.shrink_to_fit();
   for (Ended& ended : older_->ended) ended.tombstone -= position;
 }
 

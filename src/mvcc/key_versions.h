@@ -70,6 +70,14 @@ class KeyVersions {
   std::optional<RevisionPair> keep(int64_t at) const;
 
   size_t revision_count() const { return (older_ ? older_->revisions.size() : 0) + 1; }
+  // The size of the entry's allocations, with average spare capacity. 0 until it has a revision.
+  size_t memory_bytes() const {
+    if (mod_main_ == 0) return 0;
+    const size_t own = sizeof(*this) + key_bytes_;
+    if (!older_) return own;
+    return own + sizeof(Older) +
+           (older_->revisions.size() * sizeof(Past) + older_->ended.size() * sizeof(Ended)) * 3 / 2;
+  }
   Usage usage() const {
     if (mod_main_ == 0) return {};
     const int64_t newest = revision_bytes(key_bytes_, value_bytes_);

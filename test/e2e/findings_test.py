@@ -410,6 +410,19 @@ class HostsStoresAndClients(FindingsCase):
         yield self.eventually(lambda: post(self.observer, "kv/put", key="aw==", value="x" * 20_000), lambda result: "code" in result)
         self.observer.etcdctl("compaction", "--physical", str(self.observer.status()["header"]["revision"]))
 
+    @fault("index-full")
+    def test_long_keys_fill_the_index(self):
+        self.start("--limit-index-memory=2000000")
+        for number in range(30):
+            result = post(self.observer, "kv/put", key=encoded(f"k{number}" + "x" * 100_000))
+        self.assertIn("header", post(self.observer, "lease/grant", TTL=60))
+        for key in "compact_rev_key", "k0" + "x" * 100_000:
+            self.assertIn("header", post(self.observer, "kv/put", key=encoded(key)))
+        yield self.assertIn("--limit-index-memory", result["message"])
+        for write in ("del", "--prefix", "k"), ("put", "any", "key"):
+            self.observer.etcdctl(*write)
+            self.observer.etcdctl("compaction", "--physical", str(self.observer.status()["header"]["revision"]))
+
     @fault("growth-refused")
     def test_kubernetes_fills_the_database(self):
         self.start("--quota-backend-bytes=10000000")

@@ -120,6 +120,39 @@ class MemoryLimit(unittest.TestCase):
             client.Txn(success=copies)
         self.check("ignore_value")
 
+    def test_many_keys_are_refused_before_the_index_fills_the_memory(self):
+        for key_bytes, lease in (8, 0), (8, 1), (1000, 1):
+            member, = self.create(1)
+            self.limit(member)
+            self.cluster.start()
+            client = rpc.Client(f"127.0.0.1:{member.client_port}")
+            self.addCleanup(client.close)
+            client.LeaseGrant(ID=1, TTL=3600)
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                for first in range(0, LIMIT // (key_bytes + 80), 100):
+                    client.Txn(success=[{"request_put": {"key": (b"%08d" % n).ljust(key_bytes), "lease": lease}}
+                                        for n in range(first, first + 100)])
+            for begin, end in (0, 1000), (1000, 1001):  # a compaction keeps the tombstones of its own revision
+                revision = client.DeleteRange(key=b"%08d" % begin, range_end=b"%08d" % end).header.revision
+            client.Compact(revision=revision, physical=True)
+            client.Put(key=b"one write follows any compaction")
+            client.Put(key=b"accepted")
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                for n in range(LIMIT // 10_000):
+                    client.Txn(success=[{"request_put": {"key": (b"%08d" % key).ljust(key_bytes), "lease": lease}} for key in range(1001, 1101)])
+            self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory", client.LeaseGrant, TTL=60)
+            member.kill()
+            member.start().wait_ready()
+            self.check(f"{first} keys of {key_bytes} bytes, lease {lease}")
+            self.doCleanups()
+
+    def test_doctor_reports_unequal_limits(self):
+        members = self.create(2)
+        self.limit(members[0])
+        self.cluster.start()
+        report = subprocess.run([harness.CTL, f"--endpoints={members[0].url}", "doctor"], capture_output=True, text=True).stdout
+        self.assertIn("disagree on the memory limit", report)
+
     def test_etcd_with_too_many_unapplied_entries_is_refused(self):
         harness.require(harness.ETCD_37, harness.NO_ETCD)
         self.create(2, "--election-timeout=10000", binary=harness.ETCD_37)
