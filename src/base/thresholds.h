@@ -149,8 +149,9 @@ struct Thresholds {
   }
   // One response with the records of gaps. They must be filled at once, so larger gaps need a download of the database.
   size_t donated_gap_bytes() const { return std::clamp<size_t>(snapshot_log_bytes / 2, 6 << 20, 32 << 20); }
-  // Unapplied entries in a WAL from etcd: a quarter of the memory, and unlimited from 4 GiB on.
-  size_t migrated_entry_bytes() const {
+  // The most unapplied entries that a member loads at startup, from etcd's WAL or as the last resort of a repair: a
+  // quarter of the memory, and unlimited from 4 GiB on.
+  size_t unapplied_entry_bytes() const {
     return snapshot_log_bytes == Thresholds().snapshot_log_bytes ? SIZE_MAX
                                                                  : std::max<size_t>(4 * snapshot_log_bytes, 48 << 20);
   }

@@ -131,7 +131,7 @@ bool writes_keys(const raft::Entry& entry) {
 
 // Raft holds unapplied entries in memory. Holdfast limits them, but an etcd leader without a quorum doesn't.
 absl::Status check_unapplied_fit(const cluster::MemberConfig& config, uint64_t bytes) {
-  if (bytes <= config.thresholds.migrated_entry_bytes()) return absl::OkStatus();
+  if (bytes <= config.thresholds.unapplied_entry_bytes()) return absl::OkStatus();
   return refused(config, fmt::format("its WAL has {} MiB of unapplied entries. Run etcd with a quorum until it has "
                                      "applied them, or give every member at least {} MiB of memory",
                                      bytes >> 20, (4 * bytes >> 20) + 1));

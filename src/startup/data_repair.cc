@@ -219,6 +219,7 @@ void DataRepair::recover_log() {
   // The peers that have responded may have what the torn tail held.
   if (local_.log.end == wal::LogEnd::torn) std::ranges::reverse(plan_.targets);
   missing_ = Index(UINT64_MAX);
+  lacks_memory_ = false;
   complete_log(0, 0);
 }
 
@@ -249,8 +250,11 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
   // A database needs less memory than many entries, and so may a later target. But the entries may be the only copy.
   const bool can_download = !database_donors(missing).empty() && downloads_ < kDownloadAttempts;
   const bool has_alternative = can_download || (target + 1 < plan_.targets.size() && !is_overdue());
+  const Thresholds& thresholds = config_.thresholds;
   const bool has_memory =
-      fetched_bytes_ < (has_alternative ? config_.thresholds.fetched_entry_bytes() : kFetchedBytesMax);
+      fetched_bytes_ < (has_alternative ? thresholds.fetched_entry_bytes()
+                                        : std::min(thresholds.unapplied_entry_bytes(), kFetchedBytesMax));
+  lacks_memory_ = lacks_memory_ || !has_memory;
   peers_.send(has_memory ? survey_.donors : std::vector<std::string>(),
               {.kind = Kind::entries, .index = missing, .first = after + 1},
               [this, target, requests, missing](RepairPeers::Responses responses) {
@@ -272,7 +276,10 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
 }
 
 void DataRepair::on_log_incomplete() {
-  const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
+  const std::string obstacle =
+      lacks_memory_
+          ? "the missing entries don't fit into this member's memory, so it needs a peer's database or more memory"
+          : fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
   if (may_drop_torn_tail()) return drop_torn_tail();
   if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
