@@ -178,8 +178,8 @@ doctor::MemberReport Inspection::inspect() {
         {100 * used > limits::kNewKeysPercent * limit ? cluster::Severity::critical : cluster::Severity::warning,
          "index-full",
          fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", self.name, 100 * used / limit),
-         "The member rejects new keys at 90%, and all puts at 100%, so that it doesn't run out of memory.",
-         "Give all members more memory. Or compact the history, and delete keys in small batches."});
+         "The member rejects new keys at 90%, and updates at 100%, so that it doesn't run out of memory.",
+         "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."});
   const double interval = env::in_seconds(parts_.config.scrub_interval);
   const double unscrubbed =
       static_cast<double>(self.unix_ms) / 1e3 - report.metrics["holdfast_scrub_last_completed_timestamp_seconds"];

@@ -52,13 +52,13 @@ std::string describe_compaction(const cluster::AutoCompaction& compaction) {
   return mode == cluster::AutoCompaction::Mode::periodic ? go_duration(period) : fmt::format("{} revisions", revisions);
 }
 
-// Those that only a restart changes.
 // Each member must apply what the largest one accepts. The value is rounded, because equal machines differ slightly.
 std::string describe_memory() {
   const uint64_t mebibytes = std::bit_ceil(os::available_memory() >> 20);
   return mebibytes > 1024 ? "over 1024 MiB" : fmt::format("up to {} MiB", mebibytes);
 }
 
+// Returns the settings that only a restart changes.
 std::map<std::string, std::string> fixed_settings(const config::ServerConfig& config,
                                                   const cluster::MemberConfig& member) {
   std::map<std::string, std::string> settings = {

@@ -140,6 +140,8 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   }
   room_ = parts_.database_room();
   index_bytes_ = parts_.index_bytes();
+  const bool may_refuse = has_rules() || room_.growth != INT64_MAX || index_bytes_ > options_.index_memory.value / 2;
+  if (std::exchange(may_refuse_, may_refuse) != may_refuse) parts_.on_may_refuse(may_refuse);
   if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
   if (admit_unchecked(proposals, bytes, now)) return;
@@ -308,17 +310,19 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   return fits;
 }
 
-// Until the limit is reached, Kubernetes can still delete objects and renew leases.
+// The size of a value doesn't matter to the index, so only a new key counts as growth.
 [[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal) const {
-  const bool has_room = index_bytes_ <= options_.index_memory.value;
+  const int64_t left = index_bytes_ <= options_.index_memory.value ? INT64_MAX : 0;
   if (proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), api::Command::lease_grant))
-    return has_room;
-  if (compacted_ == parts_.store()->current_revision()) return true;  // only a later compaction frees its tombstones
+    return left > 0;
+  // A compaction keeps the tombstones of its own revision, so one write must be able to precede the next compaction.
+  if (compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
+  const limits::DatabaseRoom room{.growth = 0, .update = left, .deletion = left};
   bool fits = true;
   visit_changes(proposal, [&](const KeyChange& change) {
-    if (!change.is_put || change.key == "compact_rev_key") return;  // kube-apiserver writes it before each compaction
-    const bool is_new = usage_of_key(*index_, change.key).keys == 0;
-    fits = fits && has_room && (!is_new || change.key.starts_with("/registry/masterleases/"));
+    if (!change.is_put) return;
+    const int64_t bytes = stored_bytes(*index_, change);
+    fits = fits && room.for_put(change.key, usage_of_key(*index_, change.key).keys * bytes, bytes, {}) > 0;
   });
   return fits;
 }

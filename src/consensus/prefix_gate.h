@@ -45,6 +45,8 @@ class PrefixGate {
     std::function<void(const limits::PrefixRule&, std::string_view prefix, int64_t used_bytes)> on_refused;
     std::function<limits::DatabaseRoom()> database_room;
     std::function<uint64_t()> index_bytes = [] { return 0; };
+    // Called with true well before a write can be refused because of its keys, and with false once none can.
+    std::function<void(bool)> on_may_refuse = [](bool) {};
   };
   struct Options {
     limits::Limit proposed_bytes;  // writes are queued while this many bytes are proposed but not yet applied
@@ -156,6 +158,7 @@ class PrefixGate {
   mvcc::CompactionProgress compaction_progress_;  // read before the prefixes are measured
   limits::DatabaseRoom room_;
   uint64_t index_bytes_ = 0;
+  std::optional<bool> may_refuse_;
   const mvcc::KeyIndex* index_ = nullptr;
   std::vector<Claim> claims_;
 };

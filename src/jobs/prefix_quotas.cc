@@ -87,18 +87,20 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   for (const limits::PrefixRule& rule : state_.rules->all())
     state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;
   next_measurement_ = {};
-  parts_.auth_precheck.set_checks_permissions(!state_.rules->all().empty());
+  if (!state_.rules->all().empty()) parts_.auth_precheck.set_checks_permissions(true);  // before the gate's first write
   install_gate(state_.rules);
 }
 
 void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules) {
   auto gate = std::make_unique<consensus::PrefixGate>(
-      consensus::PrefixGate::Parts{.rules = std::move(rules),
-                                   .store = [this] { return parts_.member.store(); },
-                                   .waits = parts_.waits,
-                                   .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
-                                   .database_room = [this] { return database_room(); },
-                                   .index_bytes = [this] { return index_bytes(); }},
+      consensus::PrefixGate::Parts{
+          .rules = std::move(rules),
+          .store = [this] { return parts_.member.store(); },
+          .waits = parts_.waits,
+          .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
+          .database_room = [this] { return database_room(); },
+          .index_bytes = [this] { return index_bytes(); },
+          .on_may_refuse = std::bind_front(&server::AuthPrecheck::set_checks_permissions, &parts_.auth_precheck)},
       consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                      kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
                                      kFlowPeriodHeartbeats * parts_.config.heartbeat_interval,

@@ -1,8 +1,9 @@
 // AuthPrecheck rejects the writes of callers that aren't existing users before they are proposed. etcd writes them to every member's WAL, and
 // rejects them only when it applies them.
 //
-// While prefix quotas are configured, it also checks a user's permission for the keys. Otherwise a forbidden write
-// would use up the prefix's share of write throughput, and its error would reveal how full the prefix is. Thread-safe.
+// While consensus::PrefixGate may refuse writes, it also checks a user's permission for the keys. Otherwise a forbidden
+// write would use up the prefix's share of write throughput, and its error would reveal whether the key exists or how
+// full the prefix is. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -27,7 +28,7 @@ class AuthPrecheck {
   }
   const auth::Permissions& permissions() const { return auth_; }
 
-  // Turns the check of key permissions on or off. It is turned on while there are prefix quota rules.
+  // Turns the check of key permissions on or off.
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:

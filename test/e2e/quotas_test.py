@@ -85,6 +85,23 @@ class Quotas(MonitorCase):
         self.assertEqual(member.metric('holdfast_prefix_quota_refusals_total{rule="line 1"}'), 2)
         self.assertEqual(post(member, "maintenance/status", token=token)["raftIndex"], before)
 
+    def test_a_full_index_spares_the_control_plane_and_reveals_no_key(self):
+        member = self.single("--limit-index-memory=1000000")
+        lease, secret = "/registry/leases/default/operator", "/bob/secret"
+        for key in lease, secret:
+            put(member, key, "v")
+        enable_auth(member)
+        alice, root = (post(member, "auth/authenticate", name=name, password="pw")["token"] for name in ("alice", "root"))
+
+        def error_of(token, key):
+            return post(member, "kv/put", token=token, key=encoded(key)).get("message", "")
+        self.assertEqual([error_of(root, letter * 350_000) for letter in "abc"], [""] * 3)
+        self.assertIn("--limit-index-memory", error_of(root, secret))
+        for key in lease, "/registry/leases/kube-system/new", "/registry/masterleases/10.0.0.1", "compact_rev_key":
+            self.assertEqual(error_of(root, key), "")
+        for key in secret, "/bob/absent":
+            self.assertIn("permission denied", error_of(alice, key))
+
     def test_a_backlog_on_one_connection_is_read_so_that_others_can_overtake_it(self):
         rules = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()), "rules")
         rules.write_text("bench/ weight=1")
