@@ -85,8 +85,10 @@ nav:
       - holdfastctl.md
       - holdfastutl.md
       - metrics.md
+      - api.md
       - access.md
       - client.md
+  - Evidence:
       - benchmarks.md
       - conformance.md
   - Release notes: "repository/CHANGELOG.md"  # see the hooks
