@@ -16,7 +16,7 @@ option(HOLDFAST_BUILD_TESTS "Build the tests (needs GoogleTest, grpc++, lld and 
 option(HOLDFAST_BUILD_MICROBENCHMARKS "Build raft-bench and wal-bench (needs Google Benchmark)" OFF)
 option(HOLDFAST_CCACHE "Compile through ccache" OFF)
 option(HOLDFAST_SYSTEM_PACKAGES_ONLY "Use the libraries in /usr, and none in /usr/local or on PATH" OFF)
-option(HOLDFAST_STATIC "Link the programs statically (needs the static version of each library)" OFF)
+option(HOLDFAST_STATIC "Link the binaries statically (needs the static version of each library)" OFF)
 option(HOLDFAST_MUTANTS "Build with planted bugs, for tools/mutants alone" OFF)
 option(HOLDFAST_FUZZ "Build libFuzzer targets (needs clang)" OFF)
 set(HOLDFAST_DEBUG_LEVEL 1 CACHE STRING "Debug information: 0 for none, 1 for line numbers, 2 for variables")

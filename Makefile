@@ -31,24 +31,32 @@ packed = $(programs) holdfast-bench holdfast-client
 .PHONY: help deps build release image demo run cluster check test coverage hostile package docs bench lint tidy fuzz clean
 
 help:
-	@echo 'make demo      three members survive a crash, corruption, a wiped disk and an accidental delete'
-	@echo 'make run       a member in ./default.etcd; ARGS="--name=..." for flags'
-	@echo 'make cluster   three members on this machine until Ctrl-C (development build); ARGS="--snapshot-count=..." for flags'
-	@echo 'make build     optimized holdfast, holdfastctl and holdfastutl in build/release/bin'
-	@echo 'make release   archives, packages, images and the Helm chart for amd64 and arm64, in dist; built on Debian 13'
-	@echo 'make package   Debian packages in build/release/packages; ARCH=arm64 cross-compiles, in build/arm64'
-	@echo 'make image     OCI archive for docker load, podman load; ARCH=arm64 cross-compiles'
-	@echo 'make check     T=NAME builds and runs one test; PRESET=debug, test (optimized), asan or tsan'
-	@echo 'make test      unit tests, simulator and core end-to-end tests (development build)'
-	@echo 'make test-long [PART...]  all other tests; tools/run-tests --help lists the parts'
-	@echo 'make coverage  the lines that the tests reach, for each library and in build/coverage/html'
-	@echo 'make hostile   honest clients beside hostile ones: latencies and memory, beside etcd; ARGS="--seconds=2 NAME"'
-	@echo 'make bench     figures beside etcd (docs/benchmarks.md)'
-	@echo 'make docs      the documentation site in build/site'
-	@echo 'make lint      clang-format, and clang-tidy on changed lines; ARGS=--all for all'
-	@echo 'make tidy      the house rules'
-	@echo 'make fuzz      every fuzz target for SECONDS_EACH of CPU time (default 60)'
-	@echo 'make deps      install the Debian packages that `make test` needs'
+	@echo 'Try it:'
+	@echo '  make demo        Show three members surviving a crash, corruption, a wiped disk and an accidental delete'
+	@echo '  make cluster     Run three local members until Ctrl-C (development build); ARGS="FLAG..." adds server flags'
+	@echo '  make run         Run one member with its data in ./default.etcd; ARGS="FLAG..." adds server flags'
+	@echo
+	@echo 'Build:'
+	@echo '  make build       Build optimized binaries in build/release/bin'
+	@echo '  make package     Build Debian packages in build/release/packages; ARCH=arm64 cross-compiles into build/arm64'
+	@echo '  make image       Build a container image for `docker load` or `podman load`; ARCH=arm64 cross-compiles'
+	@echo '  make release     Build all release files for amd64 and arm64 in dist, using Debian 13'
+	@echo '  make docs        Build the documentation site in build/site'
+	@echo '  make clean       Delete build and dist'
+	@echo
+	@echo 'Test:'
+	@echo '  make test        Run the unit tests, the simulator and the core end-to-end tests (development build)'
+	@echo '  make check       Build and run the test T=NAME; PRESET=debug, test (optimized), asan or tsan selects the build'
+	@echo '  make test-long   Run the long tests, or only the parts that you name; `tools/run-tests --help` lists them'
+	@echo '  make coverage    Report line coverage by library, and in build/coverage/html'
+	@echo '  make fuzz        Run every fuzz target for SECONDS_EACH seconds of CPU time (default: 60)'
+	@echo '  make lint        Run clang-format, and clang-tidy on changed lines; ARGS=--all checks all lines'
+	@echo '  make tidy        Check the coding rules in HACKING.md'
+	@echo '  make deps        Install the Debian packages that `make test` needs'
+	@echo
+	@echo 'Measure:'
+	@echo '  make bench       Compare performance with etcd; see docs/benchmarks.md'
+	@echo '  make hostile     Compare latency and memory use with etcd while under attack; ARGS="--seconds=2 NAME" runs one attack'
 
 deps:
 	@tools/install-deps build dev test

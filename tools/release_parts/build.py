@@ -62,7 +62,7 @@ class Build:
                 fail(f"there is no {self.folder}/bin/{name}; `make release` builds it")
         header = run("readelf", "-hlW", self.folder / "bin/holdfast")
         if "program interpreter" in header:
-            fail(f"the programs in {self.folder} aren't static")
+            fail(f"the binaries in {self.folder} aren't static")
         self.architecture, self.machine = MACHINES[re.search(r"Machine:\s+(.*)", header)[1].strip()]
         self.version = re.search(r"(?m)^CMAKE_PROJECT_VERSION:\w+=(.+)$", (self.folder / "CMakeCache.txt").read_text())[1]
         self.name = f"holdfast-v{self.version}-linux-{self.architecture}"

@@ -70,8 +70,8 @@ def libraries_of(build):
 
 def licenses(build):
     """Returns a text with the notices of all libraries, and the licences to which these refer."""
-    parts = ["Holdfast's programs contain the libraries below, unchanged, as Debian has built them. Their source code is at\n"
-             "https://snapshot.debian.org/package/NAME/VERSION/. To link the programs with another version of a library, install\n"
+    parts = ["Holdfast's binaries contain the libraries below, unchanged, as Debian has built them. Their source code is at\n"
+             "https://snapshot.debian.org/package/NAME/VERSION/. To link the binaries with another version of a library, install\n"
              "that version and run `make build` in Holdfast's source code.\n"]
     parts += [f"{each.source} {each.version} ({each.license})\n\n{each.copyright}" for each in libraries_of(build)]
     for name in sorted(set(re.findall(r"/usr/share/common-licenses/([\w.-]*\w)", "".join(parts)))):
