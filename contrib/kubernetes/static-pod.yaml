@@ -1,7 +1,7 @@
-# A member as a static pod of a control plane node, in the place of the etcd that kubeadm sets up. Put in the node's name and
-# addresses, and copy this file to /etc/kubernetes/manifests/etcd.yaml. kubeadm makes the certificates
+# A static pod that replaces kubeadm's etcd on a control plane node. Fill in the node's name and addresses, and copy
+# this file to /etc/kubernetes/manifests/etcd.yaml. kubeadm creates the certificates
 # (`kubeadm init phase certs`). On a node that runs etcd, the member takes over its data directory.
-# docs/kubeadm.md lets kubeadm write the pod instead, which also lasts through `kubeadm upgrade`.
+# docs/kubeadm.md shows how to let kubeadm write the manifest instead, so that the change survives `kubeadm upgrade`.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,10 +16,10 @@ spec:
   hostNetwork: true
   priorityClassName: system-node-critical
   priority: 2000001000
-  # SIGTERM hands leadership over before the member ends.
+  # On SIGTERM, a leader transfers its leadership before it exits.
   terminationGracePeriodSeconds: 30
   securityContext:
-    # kubeadm's keys may be read by root alone. The member gets no other right of root.
+    # Only root can read kubeadm's keys. The member gets no other root privileges.
     runAsUser: 0
     runAsGroup: 0
     seccompProfile:
@@ -81,7 +81,7 @@ spec:
       volumeMounts:
         - name: etcd-data
           mountPath: /var/lib/etcd
-        # File by file: the folder also holds the CA's key, which a member must not read.
+        # Mount the files individually: the directory also holds the CA's key, which a member must not read.
         - {name: etcd-certs, readOnly: true, subPath: ca.crt, mountPath: /etc/kubernetes/pki/etcd/ca.crt}
         - {name: etcd-certs, readOnly: true, subPath: server.crt, mountPath: /etc/kubernetes/pki/etcd/server.crt}
         - {name: etcd-certs, readOnly: true, subPath: server.key, mountPath: /etc/kubernetes/pki/etcd/server.key}

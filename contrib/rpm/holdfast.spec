@@ -1,4 +1,4 @@
-# tools/release_parts/packages.py puts the files of the Debian package into the source folder, and adds the changelog.
+# tools/release_parts/packages.py puts the files of the Debian package into the source directory, and adds the changelog.
 # The scripts are in Lua, so that the package can be installed into an empty root. They do nothing there.
 %global __os_install_post %{nil}
 %global _build_id_links none
@@ -15,7 +15,7 @@ AutoReqProv: no
 %description
 Holdfast stores the configuration and the coordination data of a distributed
 system. It has etcd's API, peer protocol and flags. This package contains the
-server, the client, and the tool for the files of a stopped member.
+server, the client, and a tool for offline maintenance.
 
 %package client
 Summary: Command line client for Holdfast and etcd
@@ -26,7 +26,7 @@ AutoReqProv: no
 This package contains only the client. It creates no service and no user.
 
 %package as-etcd
-Summary: The program names of etcd for Holdfast
+Summary: The command names of etcd for Holdfast
 Group: System Environment/Daemons
 License: Apache-2.0
 BuildArch: noarch

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: holdfast
-description: A cluster of Holdfast, a replacement for etcd, that replaces lost members and scales by itself
+description: Holdfast, an etcd replacement, as a cluster that replaces lost members automatically
 type: application
 version: 0.2.0
 appVersion: 0.2.0

@@ -16,7 +16,7 @@ groups:
           description: Run `holdfastctl doctor` for the details and a suggested fix.
 
       - alert: HoldfastFinding
-        # The ID repaired-* lasts until a restart, and has an alert of its own. Members that run etcd are always unknown.
+        # The repaired-* findings last until a restart, and have their own alert. Checks of etcd members are always unknown.
         expr: >-
           max by (job, id, member) (holdfast_finding{severity="warning", id!~"repaired-.*"}
           or holdfast_finding{severity="unknown", member!=""})
@@ -47,7 +47,7 @@ groups:
           description: The other members have a leader. Check the network between this member and the others, and their peer certificates.
 
       - alert: EtcdMemberDown
-        # A target that is down has no metrics of etcd any more, so it is found by its last ones.
+        # A target that is down exports no metrics, so recognize members by their metrics from the last seven days.
         expr: up == 0 and on (job, instance) max_over_time(etcd_server_has_leader[7d])
         for: 3m
         labels: {severity: warning}
@@ -87,7 +87,7 @@ groups:
             CORRUPT: the members have diverged. Run `holdfastctl doctor` before you replace any member.
 
       - alert: EtcdDatabaseNearlyFull
-        # etcd counts the whole file, Holdfast what is in use.
+        # etcd counts the whole file towards the quota; Holdfast counts only the space in use.
         expr: (holdfast_server_quota_used_ratio or etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes) > 0.8
         for: 10m
         labels: {severity: warning}

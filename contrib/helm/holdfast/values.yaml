@@ -1,17 +1,18 @@
-# The names are those of Bitnami's etcd chart where they mean the same. docs/helm.md explains how to use them.
+# Values have the same names as their equivalents in Bitnami's etcd chart. docs/helm.md explains how to use them.
 # bitnami.yaml lists Bitnami's other values and their replacements. values.schema.json rejects all other names.
-# Of `global`, the chart reads imageRegistry, imagePullSecrets and
+# From `global`, the chart reads imageRegistry, imagePullSecrets and
 # compatibility.openshift.adaptSecurityContext (auto, force, or the default: disabled).
 
 # Number of pods. 0 stops the cluster and keeps its members.
 replicaCount: 3
-# Number of members, if it must be lower than replicaCount for a while; see "Scaling" in docs/helm.md. 0: replicaCount.
+# Number of members, if it must temporarily be lower than replicaCount; see "Scaling" in docs/helm.md.
+# 0 means that every pod is a member.
 memberCount: 0
 
 image:
   registry: ""
   repository: holdfast
-  tag: ""  # the chart's appVersion
+  tag: ""  # defaults to the chart's appVersion
   digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
@@ -36,7 +37,7 @@ auth:
   rbac:
     # The members create the root user and enable authentication before they serve clients.
     create: true
-    rootPassword: ""  # without it and existingSecret, the chart generates one and keeps it
+    rootPassword: ""  # if this and existingSecret are empty, the chart generates a password and keeps it
     existingSecret: ""
     existingSecretPasswordKey: etcd-root-password
   token:
@@ -44,7 +45,7 @@ auth:
     type: ""  # simple (the default) or jwt, which the following values configure
     privateKey:
       filename: jwt-token.pem
-      existingSecret: ""  # without it, the chart generates an RSA key
+      existingSecret: ""  # if empty, the chart generates an RSA key
     signMethod: RS256
     ttl: 10m
   # secureTransport needs one of: existingSecret, issuerRef, useAutoTLS.
@@ -52,8 +53,8 @@ auth:
     secureTransport: false
     useAutoTLS: false
     existingSecret: ""
-    issuerRef: {}  # of cert-manager, such as {kind: Issuer, name: clients}; its secret has the usual file names
-    enableAuthentication: false  # demands certificates from clients
+    issuerRef: {}  # a cert-manager issuer, such as {kind: Issuer, name: clients}
+    enableAuthentication: false  # requires client certificates
     certFilename: cert.pem
     certKeyFilename: key.pem
     caFilename: ""  # needs enableAuthentication
@@ -63,9 +64,9 @@ auth:
     allowInsecure: false  # allows a peer port that requires no certificate, or shares the clients' CA
     useAutoTLS: false
     existingSecret: ""
-    issuerRef: {}  # must not sign certificates of clients
-    enableAuthentication: false  # follows from a CA; if set, the chart refuses values without one
-    # Also checks a calling peer's address against its certificate. That needs current reverse DNS for pods.
+    issuerRef: {}  # must not also sign client certificates
+    enableAuthentication: false  # implied by a CA; if true, the chart refuses values without a CA
+    # Also checks a connecting peer's address against its certificate. That needs current reverse DNS for pods.
     verifyAddress: false
     certFilename: cert.pem
     certKeyFilename: key.pem
@@ -79,7 +80,7 @@ networkPolicy:
 
 autoCompactionMode: periodic
 autoCompactionRetention: 1h
-initialClusterToken: ""  # namespace and name of the release
+initialClusterToken: ""  # defaults to the release's namespace and name
 logLevel: info
 maxClusterVersion: ""  # such as "3.6": allows a rollback to that etcd release
 # Any other flag, such as [{name: ETCD_QUOTA_BACKEND_BYTES, value: "4000000000"}]. extraEnvVars overrides the chart's variables.
@@ -91,22 +92,22 @@ extraVolumeMounts: []
 initContainers: []
 sidecars: []
 
-# The rules of docs/quotas.md, a line each. A change restarts no pod.
+# Per-prefix quota rules, one per line; see docs/quotas.md. Changing them doesn't restart the pods.
 prefixQuotas: ""
 
 # The continuous backup; see docs/continuous-backup.md.
 backup:
-  url: ""  # s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX, or a shared directory of extraVolumeMounts
+  url: ""  # s3://BUCKET/PREFIX, azure://ACCOUNT/CONTAINER/PREFIX, or a shared directory from extraVolumeMounts
   interval: 10s
   retention: 168h
-  keySecret: ""  # its entry `key` encrypts the backup
+  keySecret: ""  # a Secret whose entry `key` is the backup's encryption key
   unencrypted: false  # allows a backup without keySecret
-  credentialsSecret: ""  # has variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
-  caSecret: ""  # its entry `ca.crt` verifies the store
-  serviceAccountName: ""  # an existing one, for a web identity
-  restore: ""  # if all volumes are empty: latest, if-any, or in quotes a time, a revision or a timeline
+  credentialsSecret: ""  # a Secret with environment variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+  caSecret: ""  # a Secret whose entry `ca.crt` is the object store's CA
+  serviceAccountName: ""  # an existing ServiceAccount, for a web identity such as IRSA
+  restore: ""  # what to restore if all volumes are empty: latest, if-any, or a quoted time, revision or timeline
   restoreSource: ""  # another cluster's backup, which is only read; the default is url
-  restoreKeySecret: ""  # its key; the default is keySecret
+  restoreKeySecret: ""  # the Secret with the key of restoreSource; the default is keySecret
 
 persistence:
   enabled: true
@@ -138,13 +139,13 @@ containerSecurityContext:
   capabilities: {drop: [ALL]}
   seccompProfile: {type: RuntimeDefault}
 
-# A restart doesn't bring back a lost quorum, so only the readiness probe asks for one.
+# A restart doesn't restore a lost quorum, so only the readiness probe requires a quorum.
 startupProbe: {enabled: true, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150}
 livenessProbe: {enabled: true, periodSeconds: 10, timeoutSeconds: 15, failureThreshold: 8}
 readinessProbe: {enabled: true, periodSeconds: 2, timeoutSeconds: 15, failureThreshold: 3}
 terminationGracePeriodSeconds: 30
 
-podAntiAffinityPreset: soft  # one member for each node: soft, hard or ""; `affinity` replaces it
+podAntiAffinityPreset: soft  # spreads the members across nodes: soft, hard or ""; `affinity` replaces it
 affinity: {}
 nodeSelector: {}
 tolerations: []
@@ -184,7 +185,7 @@ service:
   ipFamilies: []
 
 metrics:
-  # Port 2381 always has /metrics and the probes, without TLS and authentication.
+  # Port 2381 always serves /metrics and the probes, without TLS or authentication.
   enabled: false  # adds the prometheus.io annotations to the pods
   prometheusRule:
     enabled: false  # installs the rules of alerts.yaml

@@ -1,7 +1,7 @@
 # Three members that talk to each other over TLS: kubectl apply -k contrib/kubernetes/cluster-peer-tls
 #
-# Needs the secret `holdfast-peer-tls` with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate is for
-# servers and clients, and holds the names holdfast-0.holdfast-peers, holdfast-1.holdfast-peers and holdfast-2.holdfast-peers.
+# Needs the secret `holdfast-peer-tls` with tls.crt, tls.key and ca.crt, as cert-manager writes it. The certificate must allow server
+# and client authentication, and include the names holdfast-0.holdfast-peers, holdfast-1.holdfast-peers and holdfast-2.holdfast-peers.
 # Its CA must not sign client certificates.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

@@ -1,4 +1,4 @@
-# Clients use http://holdfast:2379, which leads to members that are ready.
+# Clients use http://holdfast:2379, which routes to members that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,7 +23,7 @@ spec:
     - {name: client, port: 2379, targetPort: client}
     - {name: peer, port: 2380, targetPort: peer}
 ---
-# Draining nodes never takes the quorum away.
+# Prevents node drains from causing quorum loss.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -8,7 +8,7 @@ metadata:
 spec:
   replicas: 3
   serviceName: holdfast-peers
-  # All at once: a new cluster needs all its members. Updates still go one by one.
+  # Start all pods at once, because a new cluster needs all its members. Updates still restart one pod at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: holdfast}
@@ -16,7 +16,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: holdfast}
     spec:
-      # SIGTERM hands leadership over before the member ends.
+      # On SIGTERM, a leader transfers its leadership before it exits.
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -61,7 +61,7 @@ spec:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
             - {name: probes, containerPort: 2381}
-          # Restarting a member does not bring back a lost quorum, so only /readyz asks for one.
+          # Restarting a member doesn't restore a lost quorum, so only /readyz requires a quorum.
           startupProbe:
             httpGet: {port: probes, path: /livez}
             periodSeconds: 5

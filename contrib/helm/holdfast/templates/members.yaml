@@ -5,9 +5,9 @@
 {{- if and (gt $replicas 0) (gt $count $replicas) }}
 {{- fail "memberCount must not be higher than replicaCount" }}
 {{- end }}
-{{- /* Kubernetes ends the pods before the members read their new list. */}}
+{{- /* Kubernetes stops the pods before the members read their new list. */}}
 {{- if and (gt $replicas 0) (le (mul 2 $replicas) $before) }}
-{{- fail (printf "%d pods are no majority of the present %d members. First upgrade with memberCount=%d and the present replicaCount, and wait until `holdfastctl member list` agrees" $replicas $before $replicas) }}
+{{- fail (printf "With %d pods, the current %d members would have no majority. First upgrade with memberCount=%d and the current replicaCount, and wait until `holdfastctl member list` agrees" $replicas $before $replicas) }}
 {{- end }}
 # The only object besides the StatefulSet's `replicas` that scaling changes, so no pod restarts.
 apiVersion: v1
