@@ -8,7 +8,17 @@ theme:
   logo: repository/apps/console/page/icon.svg
   favicon: repository/apps/console/page/icon.svg
   font: false  # fonts would be loaded from another site
-  palette: {primary: custom, accent: custom}
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      primary: custom
+      accent: custom
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      primary: custom
+      accent: custom
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
   features: [content.code.copy, navigation.footer]
 plugins:
   - search: {separator: '[\s\-,:()\[\]="/]+'}  # by default, Material 9 doesn't find a word in parentheses
