@@ -19,6 +19,7 @@ FENCE = r"^[ ]*(?P<fence>`{3,}).*?^[ ]*(?P=fence)$"
 # These two also match code, so that its contents are skipped.
 LINK = re.compile(rf'(?ms){FENCE}|`[^`\n]+`|(?:(?<=\]\()|(?<=<img src="))(?![a-z]+:)(?P<path>[^)#"\s]+)')
 LIST_INTRODUCTION = re.compile(rf"(?ms){FENCE}|^(?!- |\d+\. )(?P<line>[^\s][^\n]*\n)(?=- |1\. )")
+TEXT_BLOCK = re.compile(r"(?ms)(?P<command>^```\n\n)?^```text\n(?P<text>.*?)(?=^```$)")
 TEST_COMMENT = re.compile(r"(?ms)^[ ]*<!-- test\b.*?-->")
 
 copies = tempfile.TemporaryDirectory()
@@ -41,6 +42,14 @@ def as_markdown(path):
         return title + "".join(f"- `{each.name}/`\n" if each.is_dir() else f"- [{each.name}]({path.name}/{each.name})\n"
                                for each in sorted(path.glob("[!._]*")))
     return f"{title}`````{path.suffix[1:]}\n{path.read_text(errors='replace')}\n`````\n"
+
+
+def classify(block):
+    """Adds classes for site.css. Tables, diagrams and help texts are laid out in columns, so they must not wrap."""
+    classes = " .output" if block["command"] else ""
+    if not block["command"] or "│" in block["text"]:
+        classes += " .columns"
+    return f"{block['command'] or ''}```{{.text{classes}}}\n{block['text']}"
 
 
 def on_config(config):
@@ -77,7 +86,9 @@ def on_page_markdown(markdown, page, **_):
         return os.path.relpath(site_path((directory / path).resolve()), os.path.dirname(page.file.src_uri) or ".")
 
     if directory == DOCS:
-        markdown = TEST_COMMENT.sub("", markdown).replace("```\n\n```text\n", "```\n\n```{.text .output}\n")
+        markdown = TEST_COMMENT.sub("", markdown)
+    if origins[page.file.src_uri].suffix == ".md":
+        markdown = TEXT_BLOCK.sub(classify, markdown)
     markdown = LINK.sub(lambda link: relocate(link["path"]) if link["path"] else link[0], markdown)
     # Unlike CommonMark, MkDocs needs an empty line between a paragraph and a list.
     return LIST_INTRODUCTION.sub(lambda match: match[0] + "\n" if match["line"] else match[0], markdown)
