@@ -59,7 +59,7 @@ std::string advice(const absl::Status& status, const std::string& program, const
   if (status == limits::index_full_error()) return fmt::format("See `{} doctor --explain index-full`.", program);
   if (status == limits::live_data_full_error()) return fmt::format("`{} du` shows what fills the database.", program);
   if (limits::is_quota_refusal(status))
-    return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` what fills one.", program);
+    return fmt::format("`{0} quota list` shows the limits, and `{0} du PREFIX` shows what fills a prefix.", program);
   for (const Advice& advice : kAdvice)
     if (is(status, advice.error)) return fmt::format(fmt::runtime(advice.text), program);
   return "";

@@ -92,7 +92,7 @@ void refuse_hidden_directories(const cli::Arguments& directories) {
 }
 
 void print_comparison(const std::vector<recovery::Survivor>& survivors, uint64_t compared) {
-  if (compared == 0) return fmt::print("\nKeys weren't compared, because there are no two comparable databases.\n");
+  if (compared == 0) return fmt::print("\nKeys weren't compared, because no two databases can be compared.\n");
   fmt::print("\nKey records compared between the databases: {}.\n", compared);
   for (const recovery::Survivor& each : survivors)
     if (each.outvoted + each.disputed > 0)

@@ -131,7 +131,7 @@ Flags marked "Holdfast only" don't exist in etcd. To test a configuration withou
 **When you use `--config-file`, Holdfast ignores all other flags and their environment variables**, except
 `HOLDFAST_MAX_CLUSTER_VERSION`. In the file:
 
-- Durations are in nanoseconds: write `5000000000` for 5s. The backup settings also accept a unit.
+- Durations are in nanoseconds: write `5000000000` for 5s. The backup settings and `scrub-interval` also accept a unit.
 - Certificate settings belong in the `client-transport-security` and `peer-transport-security` sections.
   The [reference deployment](cluster.md#5-configure-the-members) has a complete example.
 
