@@ -62,6 +62,13 @@ end
 if posix.access("/run/systemd/system") then os.execute("systemctl daemon-reload") end
 
 %preun -p <lua>
+-- Without the binary, a unit that holdfast-migrate has switched would fail at its next start, and couldn't be rolled back.
+for _, entry in ipairs(tonumber(arg[2]) == 0 and posix.dir("/etc/systemd/system") or {}) do
+  local drop_in = "/etc/systemd/system/" .. entry .. "/zz-holdfast.conf"
+  if posix.access(drop_in) then
+    error("etcd's unit runs Holdfast (" .. drop_in .. "). Run 'holdfast-migrate rollback' first, or delete that file.")
+  end
+end
 -- An upgrade restarts nothing, so that the members of a cluster can be restarted one after the other.
 if tonumber(arg[2]) == 0 and posix.access("/run/systemd/system") then
   -- 0.1.0 accepted a data directory in its private temporary directory.

@@ -159,6 +159,7 @@ class Packages(unittest.TestCase):
         run(f"rm /run/fault; holdfast-migrate --yes; {CTL} put k mine")
         assert show("consumer", "MainPID") == consumer
         fails(f"{APT} purge etcd-server")
+        assert "holdfast-migrate rollback" in fails("dpkg --remove holdfast")
         reboot()
         assert state() == ["/usr/bin/holdfast", "etcd-server", "mine"]
         run("holdfast-migrate rollback --yes")
@@ -206,6 +207,8 @@ class Packages(unittest.TestCase):
         before = show("holdfast", "UnitFileState", "MainPID")
         run("rpm --upgrade /opt/new/holdfast.rpm")
         assert show("holdfast", "UnitFileState", "MainPID") == before
+        drop_in = "/etc/systemd/system/other.service.d/zz-holdfast.conf"
+        assert "holdfast-migrate rollback" in fails(f"install -D /dev/null {drop_in}; trap 'rm {drop_in}' EXIT; rpm --erase holdfast")
         wal = run("echo /var/tmp/systemd-private-*-holdfast*") + "/tmp/0.wal"
         assert "Save a snapshot" in fails(f"touch {wal}; rpm --erase holdfast")
         run(f"rm {wal}; rpm --erase holdfast; rpm --install /opt/new/holdfast.rpm")
