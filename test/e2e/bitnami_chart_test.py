@@ -217,6 +217,7 @@ class Upgrades(unittest.TestCase):
         self.assertIn({"name": "ETCD_MAX_CLUSTER_VERSION", "value": "3.6"}, container["env"])
         self.assertEqual(self.api.call("GET", "configmaps/plain-etcd-members")["data"]["members"].split(),
                          ["plain-etcd-0=http://plain-etcd-0.plain-etcd-headless.default.svc.cluster.local:2380"])
+        self.assertIsNone(self.api.call("GET", "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies/plain-etcd"))
         self.assertIn("helm get values", self.refusal("plain"))
 
     def test_takeover_of_a_subchart_keeps_its_protection(self):

@@ -210,10 +210,11 @@ service.ports.client: {{ (first .ports).port }}
 service.clusterIP: None
 {{- end }}
 {{- end }}
-{{- with lookup "networking.k8s.io/v1" "NetworkPolicy" .root.Release.Namespace $name | dig "spec" "ingress" list }}
-{{- if (first .).from }}
+{{- /* Policies add up. A new one would open the client port despite the namespace's other policies, and close the sidecars' ports. */}}
+{{- $ingress := lookup "networking.k8s.io/v1" "NetworkPolicy" .root.Release.Namespace $name | dig "spec" "ingress" list }}
+networkPolicy.enabled: {{ not (empty $ingress) }}
+{{- if (first $ingress).from }}
 networkPolicy.allowExternal: false
-{{- end }}
 {{- end }}
 
 {{- with first .live.spec.volumeClaimTemplates }}
