@@ -79,6 +79,19 @@ class Values(unittest.TestCase):
                               "podLabels.a=x{{ .Release.Name }}": "its result", "persistence.existingClaim=c": "data-db-holdfast-0"}.items():
             self.assertIn(advice, template(value).stderr, value)
 
+    def test_values_that_rely_on_bitnamis_pod_are_refused(self):
+        variable = "extraEnvVars[0].name=ETCD_{},extraEnvVars[0].value={}".format
+        sidecar = "sidecars[0].name=s,sidecars[0].volumeMounts[0].name={}".format
+        pod_name = variable("LOG_OUTPUTS", "$(MY_POD_NAME)")
+        for refused, advice, accepted in (
+                (variable("LISTEN_METRICS_URLS", "http://0.0.0.0:9379"), "port 2381",
+                 variable("LISTEN_METRICS_URLS", r"http://0.0.0.0:9379\,http://0.0.0.0:2381")),
+                (pod_name, "$(ETCD_NAME)", "extraEnvVars[0].name=MY_POD_NAME," + pod_name.replace("[0]", "[1]")),
+                (sidecar("etcd-client-certs"), "extraVolumes", sidecar("data")),
+                ('podAnnotations.a=x{{ template "etcd.fullname" . }}', "its result", 'podAnnotations.a=x{{ with secret "a" }}')):
+            self.assertIn(advice, template(refused).stderr)
+            render(accepted)
+
     def test_harmless_defaults_change_nothing(self):
         fixed = "auth.rbac.existingSecret=s,auth.peer.issuerRef.name=i"
         self.assertEqual(render(fixed), render(

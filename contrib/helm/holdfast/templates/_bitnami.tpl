@@ -31,7 +31,7 @@
 {{- end }}
 {{- /* Bitnami's chart evaluates templates in most values. Chart 0.1.0 passes them on, and Vault's annotations rely on that. */}}
 {{- range $key, $value := omit .Values "global" "extraDeploy" "metrics" }}
-  {{- if regexMatch "\\{\\{[^}]*(\\.(Values|Release|Chart)\\.|include |`)" (toJson $value) }}
+  {{- if regexMatch "\\{\\{[^}]*(\\.(Values|Release|Chart)\\.|include |template |`)" (toJson $value) }}
     {{- $refused = append $refused (printf "%s%s: replace the Helm template with its result" $prefix $key) }}
   {{- end }}
 {{- end }}

@@ -31,7 +31,7 @@
 {{- fail "A pod has only one ServiceAccount. Use either serviceAccount or backup.serviceAccountName" }}
 {{- end }}
 
-{{- /* Kubernetes would reject a duplicate only after Helm has changed other objects. */}}
+{{- /* Kubernetes would reject a duplicate or a missing volume only after Helm has changed other objects. */}}
 {{- $newPod := (include "holdfast.statefulSet" . | fromYaml).spec.template.spec }}
 {{- $container := first $newPod.containers }}
 {{- range $source, $entries := dict "extraEnvVars" $container.env "extraVolumes" $newPod.volumes "extraVolumeMounts" $container.volumeMounts
@@ -44,8 +44,26 @@
 {{- $seen = append $seen $key }}
 {{- end }}
 {{- end }}
+{{- $volumes := list "data" }}
+{{- range $newPod.volumes }}{{ $volumes = append $volumes .name }}{{ end }}
+{{- range concat $newPod.containers ($newPod.initContainers | default list) }}
+{{- range .volumeMounts }}
+{{- if not (has .name $volumes) }}
+{{- fail (printf "A container mounts the volume %s, which doesn't exist. Add it to extraVolumes, or mount one of: %s" .name (join ", " $volumes)) }}
+{{- end }}
+{{- end }}
+{{- end }}
 
 {{- $effective := include "holdfast.environment" (list . $container) | fromJson }}
+{{- if not (regexMatch `http://(0\.0\.0\.0|\[::\]|\$\(\w+\)):2381\b` (or $effective.HOLDFAST_LISTEN_METRICS_URLS $effective.ETCD_LISTEN_METRICS_URLS)) }}
+{{- fail "The probes use port 2381. Add http://0.0.0.0:2381 to ETCD_LISTEN_METRICS_URLS in extraEnvVars" }}
+{{- end }}
+{{- /* Kubernetes leaves a reference to an undefined variable as it is. Bitnami's chart defines MY_POD_NAME, MY_POD_IP and MY_STS_NAME. */}}
+{{- range regexFindAll `\$\(MY_(POD_NAME|POD_IP|STS_NAME)\)` (toJson .Values.extraEnvVars) -1 }}
+{{- if not (hasKey $effective (trimAll "$()" .)) }}
+{{- fail (printf "extraEnvVars refers to %s, which this chart doesn't define. Define it earlier in extraEnvVars, or use $(ETCD_NAME) for the pod's name" .) }}
+{{- end }}
+{{- end }}
 {{- $bitnami := (.Files.Get "bitnami.yaml" | fromYaml).extraEnvVars }}
 {{- range $variable, $value := include "holdfast.extraEnvironment" . | fromJson }}
 {{- if regexMatch "^(ETCD|HOLDFAST)_(FORCE_NEW_CLUSTER|UNSAFE_NO_FSYNC)$" $variable }}
