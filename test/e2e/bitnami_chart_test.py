@@ -107,6 +107,11 @@ class Values(unittest.TestCase):
         result = template("service.type=LoadBalancer,auth.token.type=jwt," + ",".join(f"{path}=mark-{n}-" for n, path in enumerate(paths)))
         self.assertEqual([path for n, path in enumerate(paths) if f"mark-{n}-" not in result.stdout], [], result.stderr)
 
+    def test_labels_are_merged_and_match_the_selector(self):
+        values = r"commonLabels.a=common,podLabels.a=pod,commonLabels.app\.kubernetes\.io/component=x,podLabels.app\.kubernetes\.io/name=y"
+        spec = render(values)[0]["StatefulSet"]["spec"]
+        self.assertEqual(spec["template"]["metadata"]["labels"], {**spec["selector"]["matchLabels"], "a": "pod", "app.kubernetes.io/managed-by": "Helm"})
+
     def test_existing_claim_and_service_account(self):
         objects, pod = render("replicaCount=1,persistence.existingClaim=old,persistence.dataDirectory=.,serviceAccount.annotations.role=r")
         self.assertNotIn("volumeClaimTemplates", objects["StatefulSet"]["spec"])

@@ -29,17 +29,16 @@ app.kubernetes.io/component: {{ toYaml . }}
 {{ omit (include "holdfast.selector" . | fromYaml) (eq (include "holdfast.name" .) "holdfast" | ternary "" "app.kubernetes.io/component") | toJson }}
 {{- end }}
 
+{{/* Takes (list $ LABELS). Returns them as JSON, with the common labels. The selector's labels can't be overridden. */}}
 {{- define "holdfast.labels" -}}
-{{ include "holdfast.selector" . }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
-{{- end }}
+{{- $root := first . -}}
+{{- $common := merge dict ($root.Values.commonLabels | default dict) (dict "app.kubernetes.io/managed-by" $root.Release.Service) -}}
+{{ merge (include "holdfast.selector" $root | fromYaml) (last . | default dict) $common | toJson }}
 {{- end }}
 
 {{/* Takes (list $ MAP). Returns an object's labels and annotations, including the map's `labels` and `annotations`. */}}
 {{- define "holdfast.metadata" -}}
-{{- $labels := merge dict ((last .).labels | default dict) (include "holdfast.labels" (first .) | fromYaml) -}}
+{{- $labels := merge dict ((last .).labels | default dict) (include "holdfast.labels" (list (first .) dict) | fromJson) -}}
 {{- $annotations := merge dict ((last .).annotations | default dict) ((first .).Values.commonAnnotations | default dict) -}}
 {{ include "holdfast.fields" (dict "labels" $labels "annotations" $annotations) | indent 2 }}
 {{- end }}

@@ -29,9 +29,7 @@ spec:
     matchLabels: {{- include "holdfast.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "holdfast.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{ include "holdfast.labels" (list . .Values.podLabels) }}
       {{- $scrape := .Values.metrics.enabled | ternary (dict "prometheus.io/scrape" "true" "prometheus.io/port" "2381") dict }}
       {{- with merge dict (.Values.podAnnotations | default dict) $scrape }}
       annotations: {{ toJson . }}
