@@ -98,6 +98,9 @@ class Values(unittest.TestCase):
             f"{fixed},disasterRecovery.enabled=false,disasterRecovery.pvc.size=2Gi,containerPorts.peer=2380,configuration=,"
             "auth.rbac.existingSecretPasswordKey=,auth.rbac.allowNoneAuthentication=false,autoCompactionMode=,pdb.maxUnavailable="))
 
+    def test_null_selinux_options_are_accepted(self):
+        render("", '--set-json=containerSecurityContext={"seLinuxOptions":null}')
+
     def test_values_reach_the_objects(self):
         paths = """commonAnnotations.a extraEnvVarsCM extraEnvVarsSecret sidecars[0].name initContainers[0].name hostAliases[0].ip schedulerName
             runtimeClassName updateStrategy.type extraDeploy[0].kind serviceAccount.labels.a persistence.annotations.a persistence.labels.a
