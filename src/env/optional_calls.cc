@@ -1,5 +1,6 @@
 #include "env/optional_calls.h"
 
+#include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -28,7 +29,8 @@ bool succeeds_in_child(int (*call)()) {
 
 OptionalCalls probe() {
   if (prctl(PR_GET_SECCOMP) == 0) return {};
-  return {.mincore = succeeds_in_child([] {
+  return {.fadvise = succeeds_in_child([] { return posix_fadvise(-1, 0, 0, POSIX_FADV_NORMAL) == EBADF ? 0 : 1; }),
+          .mincore = succeeds_in_child([] {
             unsigned char state = 0;
             return mincore(nullptr, 0, &state);
           }),

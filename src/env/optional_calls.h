@@ -6,6 +6,7 @@
 namespace holdfast::env {
 
 struct OptionalCalls {
+  bool fadvise = true;
   bool mincore = true;
   bool setpriority = true;
 };

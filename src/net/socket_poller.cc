@@ -30,7 +30,8 @@ bool SocketPoller::add(int socket, Pollable& who, limits::HostId host) {
 
 void SocketPoller::add_alarm(Alarm alarm, int descriptor) {
   epoll_event event{.events = EPOLLIN | EPOLLET, .data = {.u64 = static_cast<uint64_t>(alarm) << 32 | kAlarmPlace}};
-  CHECK(::epoll_ctl(descriptor_, EPOLL_CTL_ADD, descriptor, &event) == 0, "no file descriptor left for an I/O thread");
+  CHECK(::epoll_ctl(descriptor_, EPOLL_CTL_ADD, descriptor, &event) == 0,
+        "an I/O thread has no file descriptor left, or may not call eventfd2 or timerfd_create");
 }
 
 void SocketPoller::remove(int socket, Pollable& who) {

@@ -5,6 +5,7 @@
 #include <linux/btrfs.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
+#include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -148,7 +149,7 @@ class PosixFile final : public env::File {
   void preload() override {
     constexpr uint64_t kStepBytes = 4 << 20;
     const uint64_t end = size().value_or(0);
-    ::posix_fadvise(fd_, 0, 0, POSIX_FADV_SEQUENTIAL);
+    advise(POSIX_FADV_SEQUENTIAL);
     std::string buffer;
     for (uint64_t at = 0; at < end; at += kStepBytes) {
       const uint64_t bytes = std::min(kStepBytes, end - at);
@@ -168,7 +169,7 @@ class PosixFile final : public env::File {
   absl::Status settle() override {
     RETURN_IF_ERROR(sync());
     // This is only advice: a file system in memory keeps its cache.
-    (void)::posix_fadvise(fd_, 0, 0, POSIX_FADV_DONTNEED);
+    advise(POSIX_FADV_DONTNEED);
     return absl::OkStatus();
   }
 
@@ -177,6 +178,8 @@ class PosixFile final : public env::File {
     whole.l_type = F_WRLCK;
     whole.l_whence = SEEK_SET;
     if (repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &whole); }) == 0) return absl::OkStatus();
+    // Without open file description locks, etcd uses flock() too, so the two still exclude each other.
+    if (errno == EINVAL && ::flock(fd_, LOCK_EX | LOCK_NB) == 0) return absl::OkStatus();
     if (errno == EAGAIN || errno == EACCES)
       return make_status(absl::StatusCode::kUnavailable, fmt::format("lock {}: file already locked", path_));
     return errno_status(errno, "lock", path_);
@@ -196,6 +199,10 @@ class PosixFile final : public env::File {
   }
 
  private:
+  void advise(int advice) const {
+    if (env::optional_calls().fadvise) (void)::posix_fadvise(fd_, 0, 0, advice);
+  }
+
   bool is_cached(uint64_t offset, size_t bytes) const {
     if (!env::optional_calls().mincore) return false;
     void* const map = ::mmap(nullptr, bytes, PROT_READ, MAP_SHARED, fd_, static_cast<off_t>(offset));

@@ -1,5 +1,6 @@
 #include "os/system.h"
 
+#include <fcntl.h>
 #include <sys/random.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -31,9 +32,13 @@ int64_t SystemClock::unix_nanoseconds() const { return read_clock(CLOCK_REALTIME
 void SystemSecretRandom::fill(void* bytes, size_t size) {
   auto* next = static_cast<char*>(bytes);
   while (size > 0) {
-    const ssize_t got = getrandom(next, size, 0);
+    ssize_t got = getrandom(next, size, 0);
+    if (got < 0 && (errno == ENOSYS || errno == EPERM)) {
+      static const int device = open("/dev/urandom", O_RDONLY | O_CLOEXEC);
+      got = read(device, next, size);
+    }
     if (got < 0 && errno == EINTR) continue;
-    CHECK(got > 0, "getrandom: errno {}", errno);
+    CHECK(got > 0, "neither getrandom nor /dev/urandom is available: errno {}", errno);
     next += got;
     size -= static_cast<size_t>(got);
   }

@@ -1,6 +1,7 @@
 """Runs the static binaries on hosts that offer little: seccomp filters, limited address space, and full volumes
 (docs/decisions/0128)."""
 import contextlib
+import fcntl
 import os
 import pathlib
 import re
@@ -75,6 +76,13 @@ class Sandboxes(Case):
     def test_filter_of_an_old_container_runtime(self):
         newer = "clone3", "close_range", "epoll_pwait2", "faccessat2", "openat2", "rseq", "statx", "mincore", "setpriority"
         self.run_scenarios(under_filter("ALLOW", *(f"ERRNO(errno.EPERM), '{name}'" for name in newer)))
+
+    def test_kernel_without_getrandom_and_open_file_description_locks(self):
+        prefix = under_filter("ALLOW", "ERRNO(errno.ENOSYS), 'getrandom'",
+                              *(f"ERRNO(errno.EINVAL), 'fcntl', Arg(1, EQ, {command})" for command in (fcntl.F_OFD_GETLK, fcntl.F_OFD_SETLK)))
+        self.run_scenarios(prefix)
+        member = self.cluster.members[0].start()
+        harness_wait(lambda: re.search(rf"FLOCK +ADVISORY +WRITE {member.process.pid} ", pathlib.Path("/proc/locks").read_text()), 60, member.log)
 
     def test_file_system_without_writable_maps_and_preallocation(self):
         self.run_scenarios(under_filter("ALLOW", "ERRNO(errno.EOPNOTSUPP), 'fallocate'",
