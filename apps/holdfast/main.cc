@@ -4,9 +4,11 @@
 #include <unistd.h>
 
 #include <atomic>
+#include <cerrno>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
+#include <cstring>
 #include <memory>
 #include <string>
 #include <vector>
@@ -137,6 +139,7 @@ absl::Status start_error(const absl::Status& status, const config::ServerConfig&
   };
   if (const auto blocked = os::StorageCheck::of_this_process().explain(text))
     return make_permanent(with_reason(blocked->text()));
+  if (text.ends_with(std::strerror(ENOTDIR))) return make_permanent(status);
   if (!absl::IsPermissionDenied(status)) return status;
   for (const std::string& directory : {config.data_dir, config.wal_dir}) {
     if (directory.empty()) continue;

@@ -17,6 +17,7 @@
 #include <utility>
 
 #include "absl/strings/escaping.h"
+#include "base/permanent_error.h"
 #include "json/reader.h"
 
 namespace holdfast::auth {
@@ -153,7 +154,8 @@ class JsonWebTokens::Key {
     const Method* method = nullptr;
     for (const Method& known : kMethods)
       if (known.name == options.sign_method) method = &known;
-    if (method == nullptr) return invalid_argument("unknown sign-method \"" + options.sign_method + "\"");
+    if (method == nullptr)
+      return make_permanent(invalid_argument("unknown sign-method \"" + options.sign_method + "\""));
     auto key = std::make_unique<Key>(*method);
     if (method->family == Family::hmac) {
       if (options.private_key.empty()) return invalid_argument("priv-key is missing or empty");

@@ -263,6 +263,7 @@ absl::Status Listener::Core::bind() {
   acceptor_.bind(endpoint, error);
   // Retries would take the port, and with it the clients, as soon as its owner restarts.
   if (error == boost::asio::error::address_in_use) return make_permanent(failed("bind"));
+  if (error == boost::asio::error::access_denied && options_.unix_path.empty()) return make_permanent(failed("bind"));
   if (error) return failed("bind");
   acceptor_.listen(boost::asio::socket_base::max_listen_connections, error);
   if (error) return failed("listen");

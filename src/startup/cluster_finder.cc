@@ -5,6 +5,7 @@
 #include <set>
 
 #include "base/errors.h"
+#include "base/permanent_error.h"
 #include "base/url.h"
 #include "env/backoff.h"
 #include "fmt/format.h"
@@ -35,16 +36,15 @@ bool has_duplicate_url(const membership::InitialCluster& cluster) {
 
 absl::Status check_initial_cluster(const cluster::MemberConfig& config) {
   if (!config.initial_cluster.contains(config.name))
-    return failed_precondition(
-        fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name));
+    return make_permanent(failed_precondition(
+        fmt::format("couldn't find local name \"{}\" in the initial cluster configuration", config.name)));
   if (has_duplicate_url(config.initial_cluster))
-    return failed_precondition(
-        fmt::format("initial cluster {} has duplicate url", membership::to_string(config.initial_cluster)));
+    return make_permanent(failed_precondition(
+        fmt::format("initial cluster {} has duplicate url", membership::to_string(config.initial_cluster))));
   return absl::OkStatus();
 }
 
-// Returns the error for an --initial-advertise-peer-urls that differs from this member's URLs in --initial-cluster.
-absl::Status not_advertised(const cluster::MemberConfig& config, const absl::Status& why) {
+absl::Status describe_url_mismatch(const cluster::MemberConfig& config, const absl::Status& why) {
   const std::vector<std::string>& cluster = config.initial_cluster.at(config.name);
   const std::vector<std::string>& advertised = config.advertise_peer_urls;
   const auto missing = [](const auto& from, const auto& in) {
@@ -65,6 +65,19 @@ absl::Status not_advertised(const cluster::MemberConfig& config, const absl::Sta
                                            fmt::join(urls, ","), own));
   return failed_precondition(fmt::format("failed to resolve {} to match --initial-cluster={} ({})",
                                          fmt::join(advertised, ","), own, message(why)));
+}
+
+// Returns the error for an --initial-advertise-peer-urls that differs from this member's URLs in --initial-cluster.
+// It is permanent unless a change in DNS could resolve it.
+absl::Status not_advertised(const cluster::MemberConfig& config, const absl::Status& why) {
+  const auto needs_dns = [](const std::string& url) {
+    const Url parts = split_url(url);
+    return !parts.is_unix() && parts.hostname() != "localhost" && !is_ip_address(parts.hostname());
+  };
+  const absl::Status status = describe_url_mismatch(config, why);
+  const bool may_heal = std::ranges::any_of(config.advertise_peer_urls, needs_dns) ||
+                        std::ranges::any_of(config.initial_cluster.at(config.name), needs_dns);
+  return may_heal ? status : make_permanent(status);
 }
 
 // Replaces host names by addresses. Keeps "localhost" and unix sockets. Unavailable if a name can't be resolved.

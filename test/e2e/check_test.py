@@ -51,13 +51,15 @@ class Check(unittest.TestCase):
         secure = "--listen-client-urls=" + self.member.url.replace("http", "https")
         self.assertEqual(statuses("--no-such-flag"), [2, 78])
         self.assertEqual(statuses("--election-timeout=60"), [1, 78])
-        self.assertEqual(statuses(secure), [1, 78])
+        for flag in secure, "--name=other", "--initial-advertise-peer-urls=http://127.0.0.2:1", "--data-dir=/etc/passwd":
+            self.assertEqual(statuses(flag), [1, 78], flag)
         self.assertEqual(statuses(secure, "--cert-file=/late.crt", "--key-file=/late.key"), [1, 1])
         self.assertEqual(statuses("--initial-cluster-state=existing"), [1, 1])
         self.assertEqual(statuses("--config-file=/late.yml"), [1, 1])
         for port in self.member.peer_port, self.member.client_port:
             with socket.create_server(("127.0.0.1", port)):
                 self.assertEqual(statuses(), [1, 78])
+        self.assertEqual(statuses("--auth-token=jwt,sign-method=XX"), [1, 78])
         self.member.start().wait_ready().stop()
         pathlib.Path(self.member.data_dir, "member/format-999").touch()
         self.assertEqual(statuses(), [1, 78])
