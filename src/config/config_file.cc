@@ -342,8 +342,9 @@ class FileReader {
     // A missing space or quote turns a part of the password into a key.
     const std::string path = abbreviate(prefix + (prefix.ends_with("/auth/") ? "(secret)" : entry.key), kKeyBytesMax);
     const ServerFlag* meant = suggest_flag(entry.key);
+    const bool is_empty = entry.value.IsNull() || (entry.value.IsScalar() && entry.value.Scalar().empty());
     // A misspelling in a TLS section doesn't belong in the other one.
-    const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !entry.value.IsNull() &&
+    const bool is_misplaced = meant != nullptr && file_key(*meant) != "-" && !is_empty &&
                               (meant->name == entry.key || (is_security_flag(*meant) && !is_tls_section(prefix)));
     if (is_misplaced && !meant->file_key.starts_with("socket-options/")) return misplaced(path, *meant);
     const ServerFlag* nearest = nearest_flag(entry.key);

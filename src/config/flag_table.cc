@@ -80,7 +80,7 @@ const ServerFlag kFlags[] = {
     {"max-request-bytes", at<&C::max_request_bytes>, "1572864", "bytes", built, Group::network, "",
      "Maximum size of a client request."},
     {"max-concurrent-streams", at<&C::max_concurrent_streams>, "4294967295", "streams", built, Group::network, "",
-     "Maximum number of concurrent streams per client connection."},
+     "Maximum number of concurrent streams per client connection. Values above 65,536 act as 65,536."},
     {"io-threads", at<&C::io_threads>, "0", "threads", built, Group::network, "",
      "Threads that serve clients (0: half of the CPUs that the process may use, from 1 to 8, and at most one for each "
      "128 MiB of memory). Holdfast only."},

@@ -29,6 +29,7 @@ bool is_optional_extension(const ServerFlag& flag) {
 absl::Status check_stray(const std::string& variable, const std::string& value, const ServerConfig& flags,
                          bool has_backup) {
   if (variable == "ETCD_RESTORE_FROM_BACKUP" && means_off(value)) return invalid_argument("it requests no restore");
+  if (variable == "ETCD_BACKUP_KEY_FILE" && !has_backup) return invalid_argument("--backup-url isn't set");
   if (variable == "ETCD_PROXY" && !is_one_of(value, {"on", "readonly", "off"}))
     return invalid_argument("it isn't a mode of etcd's v2 proxy");
   ServerConfig alone = default_config();
@@ -97,7 +98,9 @@ bool abandons_bitnami_volume(ProcessEnvironment& process, const ServerConfig& co
 
 void drop_stray_variables(ProcessEnvironment& process, const ServerConfig& flags, std::vector<Notice>& notices) {
   const bool has_backup =
-      !(flags.backup_url + process.value("ETCD_BACKUP_URL") + process.value("HOLDFAST_BACKUP_URL")).empty();
+      !(flags.backup_url + process.value("ETCD_BACKUP_URL") + process.value("HOLDFAST_BACKUP_URL") +
+        flags.restore_source + process.value("ETCD_RESTORE_SOURCE") + process.value("HOLDFAST_RESTORE_SOURCE"))
+           .empty();
   std::erase_if(process.environment, [&](const auto& entry) {
     const auto& [variable, value] = entry;
     if (!variable.starts_with("ETCD_") || value.empty()) return false;

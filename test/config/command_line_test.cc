@@ -73,7 +73,7 @@ TEST(CommandLine, IgnoresVariablesOfOtherPrograms) {
                                           {"ETCD_BACKUP_INTERVAL", "24h"},
                                           {"ETCD_RESTORE_FROM_BACKUP", "false"},
                                           {"ETCD_LEADER_PRIORITY", "high"},
-
+                                          {"ETCD_BACKUP_KEY_FILE", "/etc/cron/key"},
                                           {"ETCD_IO_THREADS", "3"},
                                           {"ETCD_DEBUG", "yes"},
                                           {"ETCD_PROXY", "http://proxy:3128"}}) {

@@ -166,6 +166,11 @@ TEST(ConfigFile, SecuritySettingsThatWouldBeLostAreRefused) {
             "line 1: unknown key `peer-transport-security/certfile`; did you mean `cert-file`?");
 }
 
+TEST(ConfigFile, AnEmptyMisplacedKeyProtectsNothing) {
+  EXPECT_NE(file_error("cert-file: /c"), "");
+  EXPECT_EQ(file_error("cert-file: ''"), "");
+}
+
 TEST(ConfigFile, OtherUnknownKeysGetAWarningWithTheNearestName) {
   EXPECT_EQ(warnings("max_cluster_version: '3.6'"),
             R"("max_cluster_version""did you mean `max-cluster-version` at the top level?"1)");
