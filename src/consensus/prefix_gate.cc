@@ -313,10 +313,12 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 // The size of a value doesn't matter to the index, so only a new key counts as growth.
 [[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal) const {
   const int64_t left = index_bytes_ <= options_.index_memory.value ? INT64_MAX : 0;
-  if (proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), api::Command::lease_grant))
-    return left > 0;
-  // A compaction keeps the tombstones of its own revision, so one write must be able to precede the next compaction.
-  if (compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
+  const auto is = [&](api::Command command) {
+    return proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), command);
+  };
+  if (is(api::Command::lease_grant)) return left > 0;
+  // A compaction keeps the tombstones of its own revision, so one put must be able to precede the next compaction.
+  if (is(api::Command::put) && compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
   const limits::DatabaseRoom room{.growth = 0, .update = left, .deletion = left};
   bool fits = true;
   visit_changes(proposal, [&](const KeyChange& change) {

@@ -107,6 +107,10 @@ void HealthEndpoints::serve_health(const http::HttpReply& reply) {
     return finish_health(
         reply, alarm.type == AlarmType::none ? std::string("ALARM UNKNOWN") : fmt::format("ALARM {}", alarm_name));
   }
+  if (options_.is_index_full() && std::ranges::count(excluded, "NOSPACE") == 0) {
+    log_.warn("serving /health false; the key index fills --limit-index-memory");
+    return finish_health(reply, "INDEX FULL");
+  }
   if (!serializable && (!v3_.member().leader() || v3_.member().fence() != consensus::Fence::none)) {
     log_.warn("serving /health false; no leader");
     return finish_health(reply, "RAFT NO LEADER");

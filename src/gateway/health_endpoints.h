@@ -53,6 +53,8 @@ class HealthEndpoints {
     env::Duration request_timeout = std::chrono::seconds(7);
     // While this returns true, linearizable checks fail, because the client ports are closed (jobs::AuthBootstrap).
     std::function<bool()> waits_for_auth = {};
+    // While this returns true, the member rejects puts, and /health fails as it does during the NOSPACE alarm.
+    std::function<bool()> is_index_full = [] { return false; };
   };
   HealthEndpoints(server::V3Server& v3, env::Metrics& metrics, Logger& log, Options options);
 

@@ -53,6 +53,7 @@ class PrefixQuotas final : public PeriodicJob {
   std::shared_ptr<const limits::PrefixRules> rules() const;
   limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
   uint64_t index_bytes() const;                // what counts towards --limit-index-memory
+  bool is_index_full() const { return index_bytes() > parts_.config.limits.index_memory.value; }
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;

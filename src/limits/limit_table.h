@@ -111,7 +111,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "`too many requests`."},
     {&Limits::snapshot_pause_seconds, "limit-snapshot-pause", "seconds",
      "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full or the database file "
-     "has grown by 1 GiB (0: 60).",
+     "has grown by 1 GiB (0: 60 seconds).",
      "The request fails."},
     {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
      "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",
@@ -120,7 +120,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "which may need the snapshot)."},
     {&Limits::compaction_delay_ms, "limit-compaction-delay", "ms",
      "Time for which a compaction waits for a watcher that is behind, or for an unread response whose obsolete part "
-     "doesn't fit into a quarter of the clients' memory (0: 180,000).",
+     "doesn't fit into a quarter of the clients' memory (0: three minutes).",
      "The watcher is cancelled, or the request fails. A request also fails if its client reads nothing for a third of "
      "this time."},
     {&Limits::proposed_bytes, "limit-proposed-bytes", "bytes",
@@ -149,7 +149,7 @@ inline constexpr LimitRow kLimitTable[] = {
     {&Limits::auth_memory, "limit-auth-memory", "bytes",
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::index_memory, "limit-index-memory", "bytes",
-     "Memory for the key index and the leases (0: half of the container's memory, or less below 128 MiB).",
+     "Memory for the key index and the leases (0: a third of the container's memory, or less below 144 MiB).",
      "At 90%, new keys fail with `database space exceeded`; at 100%, so do updates and lease grants. Reads, deletes "
      "and compactions continue."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",

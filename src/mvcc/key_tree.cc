@@ -12,8 +12,9 @@ namespace {
 
 // Entries are scattered in memory, so a scan loads them before they are needed.
 constexpr size_t kAhead = 12;
-// A key's share of a half-full leaf, and the allocator's rounding.
-constexpr size_t kKeyOverheadBytes = 32;
+// 32 bytes for a key's share of a half-full leaf and the allocator's rounding. The rest makes the estimate cover the
+// memory that deleting the key takes: a tombstone, an event and a record.
+constexpr size_t kKeyOverheadBytes = 96;
 
 size_t common_prefix(std::string_view a, std::string_view b) {
   const size_t limit = std::min(a.size(), b.size());

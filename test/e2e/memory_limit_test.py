@@ -2,6 +2,7 @@
 
 They see an imitation of /sys/fs/cgroup, so that the test can report by how much they exceed it. test/guest has real limits."""
 import concurrent.futures
+import itertools
 import os
 import pathlib
 import shutil
@@ -144,6 +145,30 @@ class MemoryLimit(unittest.TestCase):
             member.kill()
             member.start().wait_ready()
             self.check(f"{first} keys of {key_bytes} bytes, lease {lease}")
+            self.doCleanups()
+
+    def test_a_full_index_can_be_replaced_by_a_snapshot_and_deleted_at_once(self):
+        for key_bytes, lease in (8, 0), (200, 1):
+            self.limit(*self.create(3, "--snapshot-catchup-entries=10"))
+            self.cluster.start()
+            leader, lagging = self.cluster.leader(), self.cluster.followers()[0]
+            client = rpc.Client(f"127.0.0.1:{leader.client_port}")
+            self.addCleanup(client.close)
+            client.LeaseGrant(ID=1, TTL=3600)
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                for first in itertools.count(0, 100):
+                    client.Txn(success=[{"request_put": {"key": (b"%08d" % n).ljust(key_bytes), "lease": lease}}
+                                        for n in range(first, first + 100)])
+            lagging.stop()
+            for _ in range(60):
+                client.Put(key=(b"%08d" % 0).ljust(key_bytes), value=os.urandom(1_400_000), lease=lease)
+            lagging.start().wait_ready()
+            self.assertGreater(lagging.metric("etcd_network_snapshot_receive_success"), 0)
+            self.check(f"snapshot with {first} keys of {key_bytes} bytes")
+            client.call(*(("LeaseRevoke", rpc.pb.LeaseRevokeRequest(ID=1)) if lease else
+                          ("DeleteRange", rpc.pb.DeleteRangeRequest(key=b"0", range_end=b"1"))), timeout=120)
+            self.cluster.assert_equal_hashes(self)
+            self.check(f"deleting them, lease {lease}")
             self.doCleanups()
 
     def test_doctor_reports_unequal_limits(self):

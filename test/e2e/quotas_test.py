@@ -99,6 +99,8 @@ class Quotas(MonitorCase):
         self.assertIn("--limit-index-memory", error_of(root, secret))
         for key in lease, "/registry/leases/kube-system/new", "/registry/masterleases/10.0.0.1", "compact_rev_key":
             self.assertEqual(error_of(root, key), "")
+        self.assertEqual([subprocess.run(["curl", "-sf", "--noproxy", "*", f"{member.url}/health{query}"], capture_output=True).returncode
+                          for query in ("", "?exclude=NOSPACE")], [22, 0])
         for key in secret, "/bob/absent":
             self.assertIn("permission denied", error_of(alice, key))
 
