@@ -179,7 +179,7 @@ class PosixFile final : public env::File {
     whole.l_whence = SEEK_SET;
     if (repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &whole); }) == 0) return absl::OkStatus();
     // Without open file description locks, etcd uses flock() too, so the two still exclude each other.
-    if (errno == EINVAL && ::flock(fd_, LOCK_EX | LOCK_NB) == 0) return absl::OkStatus();
+    if (errno == EINVAL && try_flock()) return absl::OkStatus();
     if (errno == EAGAIN || errno == EACCES)
       return make_status(absl::StatusCode::kUnavailable, fmt::format("lock {}: file already locked", path_));
     return errno_status(errno, "lock", path_);
@@ -193,12 +193,22 @@ class PosixFile final : public env::File {
 
   absl::StatusOr<std::optional<uint64_t>> find_lock() override {
     struct flock found = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    if (::fcntl(fd_, F_OFD_GETLK, &found) != 0) return errno_status(errno, "look for locks of", path_);
-    if (found.l_type == F_UNLCK) return std::nullopt;
-    return static_cast<uint64_t>(found.l_start);
+    if (::fcntl(fd_, F_OFD_GETLK, &found) == 0)
+      return found.l_type == F_UNLCK ? std::nullopt : std::optional(static_cast<uint64_t>(found.l_start));
+    if (errno == EINVAL && ::flock(fd_, LOCK_SH | LOCK_NB) == 0 && ::flock(fd_, LOCK_UN) == 0) return std::nullopt;
+    if (errno == EWOULDBLOCK) return uint64_t{0};
+    return errno_status(errno, "look for locks of", path_);
   }
 
  private:
+  // Tries twice, because find_lock() holds a shared lock for a moment.
+  bool try_flock() const {
+    if (::flock(fd_, LOCK_EX | LOCK_NB) == 0) return true;
+    constexpr useconds_t kPauseMicroseconds = 100'000;
+    ::usleep(kPauseMicroseconds);
+    return ::flock(fd_, LOCK_EX | LOCK_NB) == 0;
+  }
+
   void advise(int advice) const {
     if (env::optional_calls().fadvise) (void)::posix_fadvise(fd_, 0, 0, advice);
   }

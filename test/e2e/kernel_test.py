@@ -81,8 +81,10 @@ class Sandboxes(Case):
         prefix = under_filter("ALLOW", "ERRNO(errno.ENOSYS), 'getrandom'",
                               *(f"ERRNO(errno.EINVAL), 'fcntl', Arg(1, EQ, {command})" for command in (fcntl.F_OFD_GETLK, fcntl.F_OFD_SETLK)))
         self.run_scenarios(prefix)
-        member = self.cluster.members[0].start()
-        harness_wait(lambda: re.search(rf"FLOCK +ADVISORY +WRITE {member.process.pid} ", pathlib.Path("/proc/locks").read_text()), 60, member.log)
+        member, _ = (each.start() for each in self.cluster.members[:2])
+        member.wait_ready()
+        recover = subprocess.run([*prefix, harness.UTL, "recover", member.data_dir], stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        self.assertIn("in use by another process", recover.stdout + recover.stderr)
 
     def test_file_system_without_writable_maps_and_preallocation(self):
         self.run_scenarios(under_filter("ALLOW", "ERRNO(errno.EOPNOTSUPP), 'fallocate'",
