@@ -87,11 +87,11 @@ void PrefixQuotas::enforce(const absl::StatusOr<std::string>& text) {
   for (const limits::PrefixRule& rule : state_.rules->all())
     state_.by_pattern[rule.pattern].refusals = before[rule.pattern].refusals;
   next_measurement_ = {};
-  if (!state_.rules->all().empty()) parts_.auth_precheck.set_checks_permissions(true);  // before the gate's first write
   install_gate(state_.rules);
 }
 
 void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules) {
+  parts_.auth_precheck.set_checks_permissions(true);  // until the gate has seen its first write
   auto gate = std::make_unique<consensus::PrefixGate>(
       consensus::PrefixGate::Parts{
           .rules = std::move(rules),

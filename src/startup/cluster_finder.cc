@@ -68,15 +68,16 @@ absl::Status describe_url_mismatch(const cluster::MemberConfig& config, const ab
 }
 
 // Returns the error for an --initial-advertise-peer-urls that differs from this member's URLs in --initial-cluster.
-// It is permanent unless a change in DNS could resolve it.
+// It is permanent unless a URL has a host name: DNS may change, and the default "localhost" stands in for the address
+// of a network that isn't up yet.
 absl::Status not_advertised(const cluster::MemberConfig& config, const absl::Status& why) {
-  const auto needs_dns = [](const std::string& url) {
+  const auto has_name = [](const std::string& url) {
     const Url parts = split_url(url);
-    return !parts.is_unix() && parts.hostname() != "localhost" && !is_ip_address(parts.hostname());
+    return !parts.is_unix() && !is_ip_address(parts.hostname());
   };
   const absl::Status status = describe_url_mismatch(config, why);
-  const bool may_heal = std::ranges::any_of(config.advertise_peer_urls, needs_dns) ||
-                        std::ranges::any_of(config.initial_cluster.at(config.name), needs_dns);
+  const bool may_heal = std::ranges::any_of(config.advertise_peer_urls, has_name) ||
+                        std::ranges::any_of(config.initial_cluster.at(config.name), has_name);
   return may_heal ? status : make_permanent(status);
 }
 

@@ -276,10 +276,8 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
 }
 
 void DataRepair::on_log_incomplete() {
-  const std::string obstacle =
-      lacks_memory_
-          ? "the missing entries don't fit into this member's memory, so it needs a peer's database or more memory"
-          : fmt::format("no reachable member has an intact copy of entry {}", missing_.value);
+  const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}{}", missing_.value,
+                                           lacks_memory_ ? ", or this member has too little memory to fetch it" : "");
   if (may_drop_torn_tail()) return drop_torn_tail();
   if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
