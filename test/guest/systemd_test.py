@@ -162,7 +162,8 @@ class Packages(unittest.TestCase):
         assert "holdfast-migrate rollback" in fails("dpkg --remove holdfast")
         reboot()
         assert state() == ["/usr/bin/holdfast", "etcd-server", "mine"]
-        run("holdfast-migrate rollback --yes")
+        run("systemd-run --unit=impatient --property=Wants=etcd.service --property=Restart=always --property=RestartSec=3 true")
+        run("trap 'systemctl stop impatient' EXIT; holdfast-migrate rollback --yes")
         assert state() == ["/usr/bin/etcd", "mine"]
 
     def test_stopped_etcd_its_data_or_its_port(self):

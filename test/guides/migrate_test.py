@@ -171,6 +171,24 @@ class Migrate(unittest.TestCase):
             self.sh(f"mv data.conf {UNIT}.d")
             self.switch(server)
 
+    def test_a_client_starts_the_unit_during_a_rollback(self):
+        self.start_debian()
+        self.switch("holdfast")
+        self.migrate("rollback --yes", at="*holdfastutl*", fault=f"{PROCEED}; /usr/bin/systemctl start etcd")
+        self.assert_serves("etcd")
+
+    def test_a_rollback_notices_that_the_units_command_has_changed(self):
+        self.start_debian()
+        self.switch("holdfast")
+        self.write(f"{UNIT}.d/override.conf", '[Service]\nExecStart=\nExecStart="/usr/bin/etcd" --log-level=warn\n')
+        self.assert_unchanged("ExecStart=/usr/bin/holdfast --log-level=warn", "rollback --yes")
+
+    def test_directives_that_would_break_a_later_start_are_refused(self):
+        self.start_debian()
+        for directives, reason in ("ExecStartPre=/usr/bin/etcdutl defrag", "etcdutl"), ("RuntimeDirectory=e\nEnvironmentFile=-/run/e/env", "/run"):
+            self.write(f"{UNIT}.d/override.conf", f"[Service]\n{directives}\n")
+            self.assert_unchanged(reason)
+
     def test_etcd_3_4_is_refused(self):
         if harness.version_of("/usr/bin/etcd")[:2] != (3, 4):
             self.skipTest("not for this release of etcd: only Debian 12 has 3.4")
