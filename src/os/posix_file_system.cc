@@ -5,6 +5,7 @@
 #include <linux/btrfs.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
+#include <sched.h>
 #include <sys/file.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
@@ -201,12 +202,16 @@ class PosixFile final : public env::File {
   }
 
  private:
-  // Tries twice, because find_lock() holds a shared lock for a moment.
+  // Retries while there are only shared locks, because find_lock() holds one for a moment.
   bool try_flock() const {
-    if (::flock(fd_, LOCK_EX | LOCK_NB) == 0) return true;
-    constexpr useconds_t kPauseMicroseconds = 100'000;
-    ::usleep(kPauseMicroseconds);
-    return ::flock(fd_, LOCK_EX | LOCK_NB) == 0;
+    constexpr int kAttempts = 100'000;
+    for (int attempt = 0; attempt < kAttempts; ++attempt) {
+      if (::flock(fd_, LOCK_EX | LOCK_NB) == 0) return true;
+      if (::flock(fd_, LOCK_SH | LOCK_NB) != 0) return false;
+      ::flock(fd_, LOCK_UN);
+      ::sched_yield();
+    }
+    return false;
   }
 
   void advise(int advice) const {
