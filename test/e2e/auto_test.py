@@ -293,7 +293,8 @@ class Auto(AutoCase):
         second.start(AUTO)
         self.eventually(lambda: ctl(etcd, "member", "list", "--user=root:pw").stdout,
                         lambda text: text.count(", false") == 3 and f"{old_id:x}" not in text)
-        self.assertEqual(second.get("key", "--user=root:pw"), "value")
+        # The member may apply its promotion later than the leader.
+        self.eventually(lambda: ctl(second, "get", "key", "--user=root:pw").stdout, lambda text: text == "key\nvalue\n")
 
     def test_priorities(self):
         cluster = self.new_cluster(3)

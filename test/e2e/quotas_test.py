@@ -86,7 +86,7 @@ class Quotas(MonitorCase):
         self.assertEqual(post(member, "maintenance/status", token=token)["raftIndex"], before)
 
     def test_a_full_index_spares_the_control_plane_and_reveals_no_key(self):
-        member = self.single("--limit-index-memory=1000000")
+        member = self.single("--limit-index-memory=1048576")
         lease, secret = "/registry/leases/default/operator", "/bob/secret"
         for key in lease, secret:
             put(member, key, "v")
@@ -95,7 +95,7 @@ class Quotas(MonitorCase):
 
         def error_of(token, key):
             return post(member, "kv/put", token=token, key=encoded(key)).get("message", "")
-        self.assertEqual([error_of(root, letter * 350_000) for letter in "abc"], [""] * 3)
+        self.assertEqual([error_of(root, letter * 360_000) for letter in "abc"], [""] * 3)
         self.assertIn("--limit-index-memory", error_of(root, secret))
         for key in lease, "/registry/leases/kube-system/new", "/registry/masterleases/10.0.0.1", "compact_rev_key":
             self.assertEqual(error_of(root, key), "")
