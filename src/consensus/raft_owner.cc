@@ -170,7 +170,8 @@ void RaftOwner::step_from_peer(raft::Message message) {
     const auto& log = node_.raw().raft().log();
     if (log.applied() < log.committed() || log.has_unstable()) return coverage_probe<"consensus.backlog_is_full">();
   }
-  if (message.type == raft::MessageType::prop && must_delay_proposals() && are_all_normal(message.entries)) {
+  if (message.type == raft::MessageType::prop && (must_delay_proposals() || !delayed_proposals_.empty()) &&
+      are_all_normal(message.entries)) {
     // Each follower's PrefixGate sends more only when a batch has timed out. Small proposals, such as alarms, get extra room.
     constexpr size_t kSmallBytes = 64 << 10;
     if (delayed_bytes_ > (memory_bytes(message.entries) <= kSmallBytes ? 3 : 2) * options_.backlog_bytes_max) return;
@@ -215,8 +216,14 @@ bool RaftOwner::must_delay_proposals() { return is_backlog_full() && node_.state
 
 void RaftOwner::step_delayed_proposals() {
   if (delayed_proposals_.empty() || must_delay_proposals()) return;
-  delayed_bytes_ = 0;
-  for (raft::Message& message : std::exchange(delayed_proposals_, {})) node_.step_from_peer(std::move(message));
+  // The backlog grows only with the next Ready, so this counts what it will add.
+  const size_t room = node_.state() == raft::StateType::leader ? options_.backlog_bytes_max - backlog_bytes_ : SIZE_MAX;
+  for (size_t added = 0; !delayed_proposals_.empty() && added <= room; delayed_proposals_.pop_front()) {
+    const size_t bytes = memory_bytes(delayed_proposals_.front().entries) + sizeof(raft::Message);
+    added += bytes;
+    delayed_bytes_ -= bytes;
+    node_.step_from_peer(std::move(delayed_proposals_.front()));
+  }
 }
 
 void RaftOwner::post_message(raft::Message message, Task stepped) {
@@ -477,6 +484,7 @@ void RaftOwner::run_ready() {
     dispatch(std::move(ready.messages));
     // 3. Pass on the confirmed read indexes.
     if (!ready.read_states.empty()) reads_->on_read_states(ready.read_states);
+    step_delayed_proposals();
     submit_proposals();
   }
   publish_rollback();

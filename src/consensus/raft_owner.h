@@ -172,7 +172,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
 
   std::deque<std::pair<Index, size_t>> backlog_;  // the last index and the bytes of each append
   size_t backlog_bytes_ = 0;
-  std::vector<raft::Message> delayed_proposals_;  // from followers
+  std::deque<raft::Message> delayed_proposals_;  // from followers
   size_t delayed_bytes_ = 0;
   Index alone_since_;  // as in PublishedRaftState
   Mutex mutex_;
