@@ -27,9 +27,10 @@ bool is_optional_extension(const ServerFlag& flag) {
 
 // Returns why the variable should be ignored, or OK.
 absl::Status check_stray(const std::string& variable, const std::string& value, const ServerConfig& flags,
-                         bool has_backup) {
+                         bool has_backup, bool has_restore_source) {
   if (variable == "ETCD_RESTORE_FROM_BACKUP" && means_off(value)) return invalid_argument("it requests no restore");
-  if (variable == "ETCD_BACKUP_KEY_FILE" && !has_backup) return invalid_argument("--backup-url isn't set");
+  if (variable == "ETCD_BACKUP_KEY_FILE" && !has_backup && !has_restore_source)
+    return invalid_argument("--backup-url isn't set");
   if (variable == "ETCD_PROXY" && !is_one_of(value, {"on", "readonly", "off"}))
     return invalid_argument("it isn't a mode of etcd's v2 proxy");
   ServerConfig alone = default_config();
@@ -98,13 +99,13 @@ bool abandons_bitnami_volume(ProcessEnvironment& process, const ServerConfig& co
 
 void drop_stray_variables(ProcessEnvironment& process, const ServerConfig& flags, std::vector<Notice>& notices) {
   const bool has_backup =
-      !(flags.backup_url + process.value("ETCD_BACKUP_URL") + process.value("HOLDFAST_BACKUP_URL") +
-        flags.restore_source + process.value("ETCD_RESTORE_SOURCE") + process.value("HOLDFAST_RESTORE_SOURCE"))
-           .empty();
+      !(flags.backup_url + process.value("ETCD_BACKUP_URL") + process.value("HOLDFAST_BACKUP_URL")).empty();
+  const bool has_restore_source =
+      !(flags.restore_source + process.value("ETCD_RESTORE_SOURCE") + process.value("HOLDFAST_RESTORE_SOURCE")).empty();
   std::erase_if(process.environment, [&](const auto& entry) {
     const auto& [variable, value] = entry;
     if (!variable.starts_with("ETCD_") || value.empty()) return false;
-    const absl::Status why = check_stray(variable, value, flags, has_backup);
+    const absl::Status why = check_stray(variable, value, flags, has_backup, has_restore_source);
     if (why.ok()) return false;
     notices.push_back({LogLevel::warn,
                        "ignored an environment variable that etcd ignores too",
