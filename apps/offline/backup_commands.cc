@@ -51,7 +51,7 @@ backup::Catalog chosen_timelines(BackupAccess& access, bool is_key_optional) {
 }
 
 void list_backup(BackupAccess& access, Format format) {
-  cli::Rows rows;
+  std::string text;
   std::vector<std::string> objects;
   const backup::Catalog catalog = chosen_timelines(access, true);
   const backup::Manifest& manifest = access.manifest();
@@ -68,26 +68,26 @@ void list_backup(BackupAccess& access, Format format) {
       access.console.log.warn(
           fmt::format("a log object of {} is missing; `backup verify` shows what can be restored", info.name));
     const backup::RestorePoint first = timeline.snapshots.front().reached;
-    const auto& row = rows.emplace_back(std::vector<std::string>{
-        info.name,
-        info.has_ended            ? "ended"
-        : manifest.is_contested() ? "contested"
-                                  : "latest",
+    const std::string_view state = info.has_ended ? "ended" : manifest.is_contested() ? "contested" : "latest";
+    const int64_t last_revision = timeline.head()->reached.revision.value;
+    text += fmt::format(
+        "\nTimeline {} ({})\n  Origin:    {}\n  Oldest:    revision {} at {}\n  Newest:    revision {} at {}\n  "
+        "Snapshots: {}\n",
+        info.name, state,
         info.parent.empty() ? info.cause : fmt::format("{}, from {}@{}", info.cause, info.parent, info.branch.value),
-        time_text(first.time), time_text(timeline.last_time()), std::to_string(first.revision.value),
-        std::to_string(timeline.head()->reached.revision.value), std::to_string(timeline.snapshots.size())});
+        first.revision.value, time_text(first.time), last_revision, time_text(timeline.last_time()),
+        timeline.snapshots.size());
     objects.push_back(fmt::format(
         R"({{"timeline":"{0}","history":"{0}","state":"{1}","parent":{2},"cause":{3},"firstTime":"{4}","lastTime":"{5}",)"
         R"("firstRevision":{6},"lastRevision":{7},"snapshots":{8},"key":"{9}"}})",
-        row[0], row[1], go_quote(info.parent), go_quote(info.cause), row[3], row[4], row[5], row[6], row[7], key));
+        info.name, state, go_quote(info.parent), go_quote(info.cause), time_text(first.time),
+        time_text(timeline.last_time()), first.revision.value, last_revision, timeline.snapshots.size(), key));
   }
   if (format == Format::json) return fmt::print("[{}]\n", fmt::join(objects, ","));
   fmt::print("Owner: {}\nKey: {}{}\nRetention: {}\n{}", fmt::join(manifest.owner.peer_urls, ","), key,
              access.reader().keys.names.empty() ? " (not given, so this list isn't authenticated)" : "",
              manifest.retention == env::Duration() ? "forever" : go_duration(manifest.retention),
-             cli::table({"timeline", "state", "origin", "first time", "last time", "first revision", "last revision",
-                         "snapshots"},
-                        rows));
+             text.empty() ? "\nNo timeline can be restored.\n" : text);
 }
 
 // A replay from the previous snapshot doesn't use the newest one, so the two check each other.
