@@ -2,6 +2,7 @@
 
 #include <openssl/x509.h>
 #include <openssl/x509v3.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -110,6 +111,11 @@ class StartCheck {
     std::error_code ignored;
     report_.note("data-dir=" + std::filesystem::absolute(settings_.data_dir, ignored).string());
     report_.note("wal-dir=" + std::filesystem::absolute(settings_.wal_path(), ignored).string());
+    std::string inodes;  // a unit can have mounts of its own, so the paths don't identify the directories
+    for (const std::string& path : {settings_.member_dir() + "/snap", settings_.wal_path()})
+      if (struct stat info{}; ::stat(path.c_str(), &info) == 0)
+        inodes += fmt::format("{}:{};", info.st_dev, info.st_ino);
+    report_.note("inodes=" + inodes);
     if (!config_.advertise_client_urls.empty()) report_.note("endpoint=" + config_.advertise_client_urls[0].text());
     for (char** variable = environ; *variable != nullptr; ++variable)
       if (const std::string_view text = *variable; text.starts_with("HOLDFAST_"))
