@@ -1,4 +1,4 @@
-// An ordered map from keys to their revisions: a B+tree of KeyVersions. No I/O; not thread-safe.
+// KeyTree maps keys to their revisions, in key order. It is a B+tree of KeyVersions. No I/O; not thread-safe.
 //
 // With ten million keys, most of the time is spent on cache misses, and a plain tree follows a pointer for every key
 // that it compares. This tree avoids most of them: a node knows how many leading bytes all its keys share, and stores

@@ -1,4 +1,4 @@
-// The revisions of one key: an entry of the key index (etcd server/storage/mvcc/key_index.go). No I/O.
+// KeyVersions holds the revisions of one key in the key index (etcd server/storage/mvcc/key_index.go). No I/O.
 //
 // A key's history is a list of generations. A generation begins when the key is created and ends with a tombstone; the
 // next put begins a new one. Most keys have only one revision, so an entry is a single allocation with the key's bytes
