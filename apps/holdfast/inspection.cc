@@ -84,6 +84,20 @@ constexpr env::Duration kSampleSpan = std::chrono::minutes(5), kSampleDistance =
 // A new member needs time for its first scrub.
 constexpr env::Duration kFirstScrubTime = std::chrono::hours(6);
 
+std::optional<cluster::Finding> check_index(std::string_view member, const limits::IndexRoom& room) {
+  if (!room.is_nearly_full()) return std::nullopt;
+  cluster::Finding finding{
+      room.refuses_new_keys() ? cluster::Severity::critical : cluster::Severity::warning, "index-full",
+      fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", member, room.percent()),
+      "The member rejects new keys at 90%, and updates at 100%, so that it doesn't run out of memory.",
+      "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."};
+  if (const uint64_t percent = 100 * room.fragmented / room.limit; percent > 0) {
+    finding.problem += fmt::format(" Fragmentation accounts for {} of these points.", percent);
+    finding.advice += " To reclaim fragmented memory, restart the members one at a time.";
+  }
+  return finding;
+}
+
 }  // namespace
 
 void Inspection::observe(doctor::MemberReport& report) const {
@@ -171,15 +185,8 @@ doctor::MemberReport Inspection::inspect() {
          "Kubernetes can't create objects, but can still update and delete them.",
          "Find the largest objects with `holdfastctl du`, and delete them with kubectl. Or raise "
          "--quota-backend-bytes on all members."});
-  if (const uint64_t used = parts_.member.prefix_quotas().index_bytes(),
-      limit = parts_.settings.limits.index_memory.value;
-      used > limit / 4 * 3)
-    findings.push_back(
-        {100 * used > limits::kNewKeysPercent * limit ? cluster::Severity::critical : cluster::Severity::warning,
-         "index-full",
-         fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", self.name, 100 * used / limit),
-         "The member rejects new keys at 90%, and updates at 100%, so that it doesn't run out of memory.",
-         "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."});
+  if (const auto finding = check_index(self.name, parts_.member.prefix_quotas().index_room()))
+    findings.push_back(*finding);
   const double interval = env::in_seconds(parts_.config.scrub_interval);
   const double unscrubbed =
       static_cast<double>(self.unix_ms) / 1e3 - report.metrics["holdfast_scrub_last_completed_timestamp_seconds"];

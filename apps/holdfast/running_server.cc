@@ -36,6 +36,7 @@
 #include "net/io_thread.h"
 #include "net/listener.h"
 #include "net/system_name_resolver.h"
+#include "os/allocator.h"
 #include "os/prometheus_metrics.h"
 #include "os/resources.h"
 #include "os/system.h"
@@ -272,6 +273,9 @@ absl::Status RunningServer::find_names(const std::function<bool()>& interrupted)
   w.settings = *std::move(settings);
   w.settings.limits = w.limits;
   w.settings.fit_into_memory(os::available_memory());
+  w.settings.excess_fragmentation = [usual = os::available_memory() / 12] {
+    return std::max(os::read_heap_usage().fragmented_bytes, usual) - usual;
+  };
   w.settings.client_memory = &w.client_memory;
   w.settings_watch = std::make_unique<SettingsWatch>(config_, w.settings, read_again_, w.loaded_tls, w.files, clock_);
   RETURN_IF_ERROR(read_test_thresholds(log_, w.settings));
@@ -516,7 +520,7 @@ absl::Status RunningServer::open_metrics_ports() {
   gateway::HttpEndpoints::Options options{.port = gateway::HttpEndpoints::Port::metrics};
   if (!config_.root_password_file.empty())
     options.health.waits_for_auth = [&w] { return !w.is_ready && !w.member->authenticator().enabled(); };
-  options.health.is_index_full = [&w] { return w.member->prefix_quotas().is_index_full(); };
+  options.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
   w.metrics_http = std::make_unique<gateway::HttpEndpoints>(
       gateway::HttpEndpoints::Parts{
           .v3 = w.member->v3(),
@@ -600,7 +604,7 @@ void RunningServer::open_services() {
   http.host_whitelist = {config_.host_whitelist.begin(), config_.host_whitelist.end()};
   http.cors_origins = {config_.cors.begin(), config_.cors.end()};
   http.health.request_timeout = w.settings.request_timeout();
-  http.health.is_index_full = [&w] { return w.member->prefix_quotas().is_index_full(); };
+  http.health.is_index_full = [&w] { return w.member->prefix_quotas().index_room().is_full(); };
   if (config_.client_tls.client_cert_auth)
     http.common_names_are_users = [&w] { return w.member->authenticator().enabled(); };
   if (config_.enable_grpc_gateway)

@@ -62,6 +62,8 @@ struct MemberConfig {
   std::function<absl::StatusOr<std::string>()> read_members_file;
   // Returns the current mount points of the data directory and of the WAL. May block.
   std::function<env::MountPoints()> mount_points = [] { return env::MountPoints(); };
+  // Returns the bytes by which the heap's fragmentation exceeds the usual amount (docs/decisions/0128). Any thread.
+  std::function<uint64_t()> excess_fragmentation = [] { return 0; };
   // Returns the text of --prefix-quotas-file, and may block. Empty without that flag.
   std::function<absl::StatusOr<std::string>()> read_prefix_rules;
   std::string first_prefix_rules;   // the validated text of --prefix-quotas-file at startup

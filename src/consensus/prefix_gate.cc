@@ -121,7 +121,7 @@ bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t 
   constexpr size_t kBatchesMax = 16;
   const size_t limit = options_.proposed_bytes.value;
   if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
-  if (std::cmp_greater(bytes, room_.growth) || refuses_new_keys()) return false;
+  if (std::cmp_greater(bytes, room_.growth) || index_room_.refuses_new_keys()) return false;
   if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
   Batch& batch = batches_.back();
   batch.expires = now + options_.batch_timeout;
@@ -139,8 +139,9 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
       visit_changes(proposal, [&](const KeyChange& change) { bytes += change.keeps_value ? kCopyBytesMin : 0; });
   }
   room_ = parts_.database_room();
-  index_bytes_ = parts_.index_bytes();
-  const bool may_refuse = has_rules() || room_.growth != INT64_MAX || index_bytes_ > options_.index_memory.value / 2;
+  index_room_ = parts_.index_room();
+  const bool may_refuse =
+      has_rules() || room_.growth != INT64_MAX || index_room_.used + index_room_.fragmented > index_room_.limit / 2;
   if (std::exchange(may_refuse_, may_refuse) != may_refuse) parts_.on_may_refuse(may_refuse);
   if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
@@ -312,7 +313,7 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 
 // The size of a value doesn't matter to the index, so only a new key counts as growth.
 [[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal) const {
-  const int64_t left = index_bytes_ <= options_.index_memory.value ? INT64_MAX : 0;
+  const int64_t left = index_room_.is_full() ? 0 : INT64_MAX;
   const auto is = [&](api::Command command) {
     return proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), command);
   };
@@ -371,7 +372,7 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
 }
 
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
-  if (refuses_new_keys() && !fits_index(proposal)) {
+  if (index_room_.refuses_new_keys() && !fits_index(proposal)) {
     options_.index_memory.count_action();
     return void(parts_.waits.fail(proposal.id, limits::index_full_error()));
   }

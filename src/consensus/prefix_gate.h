@@ -1,6 +1,6 @@
 // PrefixGate schedules a member's writes and enforces --prefix-quotas-file, just before Raft gets them (docs/decisions/0109,
 // 0118, 0120). While too many bytes are proposed but not yet applied, it queues writes, and serves clients and prefixes
-// in turn. It refuses a write that would exceed a prefix's quota, the limits::DatabaseRoom or --limit-index-memory.
+// in turn. It refuses a write that would exceed a prefix's quota, the limits::DatabaseRoom or the limits::IndexRoom.
 // Must be used on the raft executor.
 #pragma once
 
@@ -44,7 +44,7 @@ class PrefixGate {
     // Called for each write that is refused because it would exceed the quota of `prefix`.
     std::function<void(const limits::PrefixRule&, std::string_view prefix, int64_t used_bytes)> on_refused;
     std::function<limits::DatabaseRoom()> database_room;
-    std::function<uint64_t()> index_bytes = [] { return 0; };
+    std::function<limits::IndexRoom()> index_room = [] { return limits::IndexRoom(); };
     // Called with true well before a write can be refused because of its keys, and with false once none can.
     std::function<void(bool)> on_may_refuse = [](bool) {};
   };
@@ -55,7 +55,7 @@ class PrefixGate {
     env::Duration batch_timeout;
     env::Duration flow_period;           // see limits::WriteFlows
     size_t window_bytes_max = SIZE_MAX;  // for a writer that is alone; `proposed_bytes` applies if it is higher
-    limits::Limit index_memory = {};     // for Parts::index_bytes
+    limits::Limit index_memory = {};     // counts the refusals because of Parts::index_room
   };
   PrefixGate(Parts parts, Options options);
 
@@ -131,7 +131,6 @@ class PrefixGate {
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   limits::WriteKind classify(const Proposal& proposal);
   bool fits_database(const Proposal& proposal) const;
-  bool refuses_new_keys() const { return 100 * index_bytes_ > limits::kNewKeysPercent * options_.index_memory.value; }
   bool fits_index(const Proposal& proposal) const;
   Verdict judge(const Claim& claim, limits::WriteKind kind);
   void forget_measurements();
@@ -157,7 +156,7 @@ class PrefixGate {
   env::Instant now_;
   mvcc::CompactionProgress compaction_progress_;  // read before the prefixes are measured
   limits::DatabaseRoom room_;
-  uint64_t index_bytes_ = 0;
+  limits::IndexRoom index_room_;
   std::optional<bool> may_refuse_;
   const mvcc::KeyIndex* index_ = nullptr;
   std::vector<Claim> claims_;

@@ -14,6 +14,8 @@ constexpr env::Duration kReloadInterval = std::chrono::seconds(1), kMeasurementI
 constexpr env::Duration kMeasurementTimeMax = std::chrono::milliseconds(100);  // further rules wait for the next one
 constexpr int kMeasurementPauseFactor = 100;  // so that millions of prefixes take 1 % of a core
 constexpr int kBatchTimeoutHeartbeats = 10, kFlowPeriodHeartbeats = 4;
+constexpr uint64_t kFragmentationSteps = 32;  // measurements while an empty index fills
+constexpr env::Duration kFragmentationInterval = std::chrono::seconds(1);
 
 // Finds the fullest prefix of one rule.
 struct FullestPrefix {
@@ -99,7 +101,7 @@ void PrefixQuotas::install_gate(std::shared_ptr<const limits::PrefixRules> rules
           .waits = parts_.waits,
           .on_refused = std::bind_front(&PrefixQuotas::on_refused, this),
           .database_room = [this] { return database_room(); },
-          .index_bytes = [this] { return index_bytes(); },
+          .index_room = [this] { return index_room(); },
           .on_may_refuse = std::bind_front(&server::AuthPrecheck::set_checks_permissions, &parts_.auth_precheck)},
       consensus::PrefixGate::Options{parts_.config.limits.proposed_bytes,
                                      kBatchTimeoutHeartbeats * parts_.config.heartbeat_interval,
@@ -177,8 +179,19 @@ limits::DatabaseRoom PrefixQuotas::database_room() const {
   return jobs::database_room(std::min(own_quota, parts_.peers.smallest_quota()), parts_.member);
 }
 
-uint64_t PrefixQuotas::index_bytes() const {
-  return parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
+// Measuring the fragmentation locks the allocator, so it is repeated only if the index has changed noticeably, or while
+// the result counts towards the limit.
+limits::IndexRoom PrefixQuotas::index_room() const {
+  const uint64_t limit = parts_.config.limits.index_memory.value;
+  const uint64_t used = parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
+  const uint64_t measured = measured_index_bytes_;
+  const bool has_changed = std::max(used, measured) - std::min(used, measured) > limit / kFragmentationSteps;
+  if (has_changed || (fragmented_bytes_ > 0 && parts_.executor.now() > fragmentation_expires_.load())) {
+    fragmented_bytes_ = parts_.config.excess_fragmentation();
+    measured_index_bytes_ = used;
+    fragmentation_expires_ = parts_.executor.now() + kFragmentationInterval;
+  }
+  return {.used = used, .fragmented = fragmented_bytes_, .limit = limit};
 }
 
 void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {

@@ -3,6 +3,7 @@
 // wildcard, such as /tenants/*/, matches many prefixes and limits each of them separately.
 #pragma once
 
+#include <atomic>
 #include <map>
 #include <memory>
 #include <string>
@@ -52,8 +53,7 @@ class PrefixQuotas final : public PeriodicJob {
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
   limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
-  uint64_t index_bytes() const;                // what counts towards --limit-index-memory
-  bool is_index_full() const { return index_bytes() > parts_.config.limits.index_memory.value; }
+  limits::IndexRoom index_room() const;
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;
@@ -72,6 +72,10 @@ class PrefixQuotas final : public PeriodicJob {
   absl::StatusOr<std::string> last_read_, last_used_;
   env::Instant next_measurement_;
   size_t next_rule_ = 0;  // to measure, modulo their number
+
+  // The last measurement of the fragmentation. Threads may repeat each other's measurement, which does no harm.
+  mutable std::atomic<uint64_t> fragmented_bytes_ = 0, measured_index_bytes_ = 0;
+  mutable std::atomic<env::Instant> fragmentation_expires_ = env::Instant();
 
   mutable Mutex mutex_;
   State state_ ABSL_GUARDED_BY(mutex_);

@@ -73,7 +73,7 @@ Limits with_metrics(Limits limits, env::Metrics& metrics, Rows rows) {
 }
 
 std::string limits_markdown() {
-  std::string table = "| flag | limit | at the limit |\n|---|---|---|\n";
+  std::string table = "| Flag | Limit | At the limit |\n|---|---|---|\n";
   for (const LimitRow& row : kLimitTable)
     table += fmt::format("| `--{}`{} | {} | {} |\n", row.flag, row.in_proxy ? " †" : "", row.help, row.action);
   return table;

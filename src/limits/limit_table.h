@@ -162,9 +162,6 @@ inline constexpr LimitRow kLimitTable[] = {
      "Further series are merged into `overflow=\"true\"`.", true},
 };
 
-// The part of --limit-index-memory that new keys may fill.
-inline constexpr uint64_t kNewKeysPercent = 90;
-
 // A member refuses to start with less memory.
 inline constexpr uint64_t kMemoryBytesMin = 100'000'000;
 

@@ -30,7 +30,19 @@ struct DatabaseRoom {
   int64_t for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes, std::string_view value) const;
 };
 
-// The errors for a write that `prefix`, the DatabaseRoom or --limit-index-memory is too small for. They have the code
+// How much of --limit-index-memory is in use, in bytes (docs/decisions/0128).
+struct IndexRoom {
+  uint64_t used = 0;        // by the key index and the leases
+  uint64_t fragmented = 0;  // heap fragmentation beyond the usual amount; it counts only against new keys
+  uint64_t limit = uint64_t{1} << 44;
+
+  uint64_t percent() const { return 100 * (used + fragmented) / limit; }
+  bool is_nearly_full() const { return percent() >= 75; }
+  bool refuses_new_keys() const { return 10 * (used + fragmented) > 9 * limit; }
+  bool is_full() const { return used > limit; }  // updates and lease grants are refused too
+};
+
+// The errors for a write that `prefix`, the DatabaseRoom or the IndexRoom is too small for. They have the code
 // of EtcdError::no_space, and extend its text.
 absl::Status prefix_full_error(std::string_view prefix, int64_t limit_bytes);
 absl::Status live_data_full_error();

@@ -4,6 +4,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <cmath>
 #include <cstdio>
@@ -70,7 +71,11 @@ Profile parse_heap_dump(std::istream& dump) {
 
 HeapUsage read_heap_usage() {
   // A new epoch refreshes jemalloc's statistics.
-  if (set_control("epoch", uint64_t{1})) return {read_statistic("stats.allocated"), read_statistic("stats.resident")};
+  if (set_control("epoch", uint64_t{1})) {
+    const uint64_t allocated = read_statistic("stats.allocated"), active = read_statistic("stats.active");
+    // Another thread may begin a new epoch between the reads.
+    return {allocated, read_statistic("stats.resident"), std::max(active, allocated) - allocated};
+  }
   const struct mallinfo2 heap = mallinfo2();
   return {heap.uordblks + heap.hblkhd, heap.arena + heap.hblkhd};
 }

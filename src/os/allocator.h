@@ -15,6 +15,8 @@ namespace holdfast::os {
 struct HeapUsage {
   uint64_t allocated_bytes = 0;  // in use by the application
   uint64_t obtained_bytes = 0;   // from the system, including the allocated ones
+  // Free space in pages that are partly in use. It can serve only allocations of a similar size. 0 without jemalloc.
+  uint64_t fragmented_bytes = 0;
 };
 HeapUsage read_heap_usage();
 

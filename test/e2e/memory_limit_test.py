@@ -147,6 +147,31 @@ class MemoryLimit(unittest.TestCase):
             self.check(f"{first} keys of {key_bytes} bytes, lease {lease}")
             self.doCleanups()
 
+    def test_fragmentation_counts_against_new_keys(self):
+        member, = self.create(1)
+        self.limit(member)
+        self.cluster.start()
+        client = rpc.Client(f"127.0.0.1:{member.client_port}")
+        self.addCleanup(client.close)
+        end = 0
+        for key_bytes in 200, 300, 400, 500:  # the allocator can't put longer keys into the gaps
+            begin = end
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                for end in itertools.count(begin, 80):
+                    client.Txn(success=[{"request_put": {"key": (b"%08d" % n).ljust(key_bytes)}} for n in range(end, end + 80)])
+            report = subprocess.run([harness.CTL, f"--endpoints={member.url}", "doctor"], capture_output=True, text=True).stdout
+            for first in range(begin, end, 800):
+                deleted = client.Txn(success=[{"request_delete_range": {"key": b"%08d" % (n + 1), "range_end": b"%08d" % (n + 8)}}
+                                              for n in range(first, first + 800, 8)])
+                if first % 8000 < 800 or first + 800 >= end:
+                    client.Compact(revision=deleted.header.revision, physical=True)
+            self.check(f"{end - begin} keys of {key_bytes} bytes")
+            self.assertLess(harness.anonymous_memory(member.process.pid), LIMIT * 2 // 3)
+        self.assertIn("Fragmentation", report)
+        member.stop()
+        member.start().wait_ready()
+        self.assertNotIn("index-full", subprocess.run([harness.CTL, f"--endpoints={member.url}", "doctor"], capture_output=True, text=True).stdout)
+
     def test_a_full_index_can_be_replaced_by_a_snapshot_and_deleted_at_once(self):
         for key_bytes, lease in (8, 0), (200, 1):
             self.limit(*self.create(3, "--snapshot-catchup-entries=10"))
