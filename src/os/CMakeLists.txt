@@ -6,4 +6,4 @@ holdfast_library(os
 
 add_library(holdfast_static_program OBJECT static_program.cc)
 holdfast_use_profile(holdfast_static_program)
-target_link_libraries(holdfast_static_program PRIVATE OpenSSL::Crypto)
+target_link_libraries(holdfast_static_program PRIVATE holdfast_os OpenSSL::Crypto)

@@ -1,11 +1,15 @@
 // Support code that lets a statically linked binary run on any distribution (docs/decisions/0102). cmake/link-static
 // redirects the functions below to their __wrap_ versions.
+#include <fcntl.h>
 #include <netdb.h>
 #include <openssl/crypto.h>
+#include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <unwind.h>
 
 #include <cerrno>
+
+#include "os/system.h"
 
 namespace {
 
@@ -43,6 +47,21 @@ void* __wrap_mmap(void* address, size_t bytes, int protection, int flags, int fi
   void* const map = __real_mmap(address, bytes, protection, flags, file, offset);
   if (map != MAP_FAILED || flags != MAP_SHARED || (protection & PROT_WRITE) == 0 || bytes > kTableBytesMax) return map;
   return __real_mmap(address, bytes, protection, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+}
+
+// Boost.Asio makes sockets non-blocking with ioctl(), which a seccomp filter for etcd may forbid.
+int __real_ioctl(int descriptor, unsigned long request, ...);
+int __wrap_ioctl(int descriptor, unsigned long request, void* argument) {
+  if (request != FIONBIO) return __real_ioctl(descriptor, request, argument);
+  const int flags = fcntl(descriptor, F_GETFL);
+  if (flags < 0) return -1;
+  return fcntl(descriptor, F_SETFL, *static_cast<const int*>(argument) != 0 ? flags | O_NONBLOCK : flags & ~O_NONBLOCK);
+}
+
+// On a recent kernel, OpenSSL doesn't fall back to /dev/urandom.
+int __wrap_getentropy(void* bytes, size_t size) {
+  holdfast::os::SystemSecretRandom().fill(bytes, size);
+  return 0;
 }
 
 // OpenSSL and c-ares refer to these, for features that Holdfast doesn't use. They would load the machine's modules,
