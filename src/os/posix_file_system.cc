@@ -174,43 +174,60 @@ class PosixFile final : public env::File {
     return absl::OkStatus();
   }
 
+  // etcd takes an open file description (OFD) lock, or uses flock() where those aren't available. The two kinds don't
+  // exclude each other, and a tool on the host may have what a member's sandbox lacks, so this takes both.
   absl::Status try_lock() override {
-    struct flock whole = {};
-    whole.l_type = F_WRLCK;
-    whole.l_whence = SEEK_SET;
-    if (repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &whole); }) == 0) return absl::OkStatus();
-    // Without open file description locks, etcd uses flock() too, so the two still exclude each other.
-    if (errno == EINVAL && try_flock()) return absl::OkStatus();
-    if (errno == EAGAIN || errno == EACCES)
-      return make_status(absl::StatusCode::kUnavailable, fmt::format("lock {}: file already locked", path_));
-    return errno_status(errno, "lock", path_);
+    const bool has_flock = try_flock();
+    if (!has_flock && errno == EWOULDBLOCK) return locked_error();
+    bool has_ofd_lock = try_ofd_lock({.l_type = F_WRLCK, .l_whence = SEEK_SET});
+    const auto is_conflict = [] { return errno == EAGAIN || errno == EACCES; };
+    if (!has_ofd_lock && is_conflict()) {
+      ::flock(fd_, LOCK_UN);  // SMB maps both kinds to one, so the conflict may be with our own flock()
+      has_ofd_lock = try_ofd_lock({.l_type = F_WRLCK, .l_whence = SEEK_SET});
+      if (!has_ofd_lock) return locked_error();
+    }
+    if (!has_ofd_lock && !has_flock) return errno_status(errno, "lock", path_);
+    has_lock_ = true;
+    return absl::OkStatus();
   }
 
   absl::Status try_lock_shared(uint64_t offset) override {
-    struct flock byte = {.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = static_cast<off_t>(offset), .l_len = 1};
-    if (repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &byte); }) == 0) return absl::OkStatus();
-    return errno_status(errno, "lock", path_);
+    if (!try_ofd_lock({.l_type = F_RDLCK, .l_whence = SEEK_SET, .l_start = static_cast<off_t>(offset), .l_len = 1}))
+      return errno_status(errno, "lock", path_);
+    has_lock_ = true;
+    return absl::OkStatus();
   }
 
   absl::StatusOr<std::optional<uint64_t>> find_lock() override {
     struct flock found = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
-    if (::fcntl(fd_, F_OFD_GETLK, &found) == 0)
-      return found.l_type == F_UNLCK ? std::nullopt : std::optional(static_cast<uint64_t>(found.l_start));
-    if (errno == EINVAL && ::flock(fd_, LOCK_SH | LOCK_NB) == 0 && ::flock(fd_, LOCK_UN) == 0) return std::nullopt;
+    const bool sees_ofd_locks = ::fcntl(fd_, F_OFD_GETLK, &found) == 0;
+    if (sees_ofd_locks && found.l_type != F_UNLCK) return static_cast<uint64_t>(found.l_start);
+    if (has_lock_) return std::nullopt;  // the test below would release it
+    if (::flock(fd_, LOCK_SH | LOCK_NB) == 0 && ::flock(fd_, LOCK_UN) == 0) return std::nullopt;
     if (errno == EWOULDBLOCK) return uint64_t{0};
+    if (sees_ofd_locks) return std::nullopt;
     return errno_status(errno, "look for locks of", path_);
   }
 
  private:
+  absl::Status locked_error() const {
+    return make_status(absl::StatusCode::kUnavailable, fmt::format("lock {}: file already locked", path_));
+  }
+
+  bool try_ofd_lock(struct flock range) const {
+    return repeat_interrupted([&] { return ::fcntl(fd_, F_OFD_SETLK, &range); }) == 0;
+  }
+
   // Retries while there are only shared locks, because find_lock() holds one for a moment.
   bool try_flock() const {
     constexpr int kAttempts = 100'000;
     for (int attempt = 0; attempt < kAttempts; ++attempt) {
       if (::flock(fd_, LOCK_EX | LOCK_NB) == 0) return true;
-      if (::flock(fd_, LOCK_SH | LOCK_NB) != 0) return false;
+      if ((errno != EWOULDBLOCK && errno != EACCES) || ::flock(fd_, LOCK_SH | LOCK_NB) != 0) return false;
       ::flock(fd_, LOCK_UN);
       ::sched_yield();
     }
+    errno = EWOULDBLOCK;
     return false;
   }
 
@@ -286,6 +303,7 @@ class PosixFile final : public env::File {
   const int fd_;
   const std::string path_;
   bool is_direct_;
+  bool has_lock_ = false;
 };
 
 int flags_of(env::OpenMode mode) {

@@ -2,6 +2,7 @@
 (docs/decisions/0128)."""
 import contextlib
 import fcntl
+import itertools
 import os
 import pathlib
 import re
@@ -79,12 +80,16 @@ class Sandboxes(Case):
 
     def test_kernel_without_getrandom_and_open_file_description_locks(self):
         prefix = under_filter("ALLOW", "ERRNO(errno.ENOSYS), 'getrandom'",
-                              *(f"ERRNO(errno.EINVAL), 'fcntl', Arg(1, EQ, {command})" for command in (fcntl.F_OFD_GETLK, fcntl.F_OFD_SETLK)))
+                              *(f"ERRNO(errno.EPERM), 'fcntl', Arg(1, EQ, {command})" for command in (fcntl.F_OFD_GETLK, fcntl.F_OFD_SETLK)))
         self.run_scenarios(prefix)
-        member, _ = (each.start() for each in self.cluster.members[:2])
-        member.wait_ready()
-        recover = subprocess.run([*prefix, harness.UTL, "recover", member.data_dir], stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        self.assertIn("in use by another process", recover.stdout + recover.stderr)
+        subprocess.run([*prefix, harness.UTL, "certs", "create", f"--dir={self.cluster.folder}/certs", "--members=m1=127.0.0.1"], check=True)
+        self.cluster.members[1].prefix = []
+        for member in [each.start() for each in self.cluster.members[:2]]:
+            member.wait_ready()
+            for tool_prefix, command in itertools.product((prefix, []), (["recover"], ["defrag", "--data-dir"])):
+                done = subprocess.run([*tool_prefix, harness.UTL, *command, member.data_dir], stdin=subprocess.DEVNULL, capture_output=True,
+                                      text=True)
+                self.assertIn("another process", done.stdout + done.stderr)
 
     def test_file_system_without_writable_maps_and_preallocation(self):
         self.run_scenarios(under_filter("ALLOW", "ERRNO(errno.EOPNOTSUPP), 'fallocate'",
