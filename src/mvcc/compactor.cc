@@ -26,6 +26,8 @@ constexpr env::Duration kLongWait = std::chrono::seconds(1);
 constexpr int kIndexStepsPerTask = 8;
 // A step doesn't grow beyond this size of records. The pages that it copies must fit into the reserve of a full disk.
 constexpr size_t kGrownStepBytesMax = 2 << 20, kRecordHeaderBytes = 16;
+// Any step ends at this size. Its commit reads each deleted value, perhaps from the disk, while writes wait.
+constexpr size_t kStepBytesMax = 8 << 20;
 
 double milliseconds(env::Duration d) { return std::chrono::duration<double, std::milli>(d).count(); }
 
@@ -54,7 +56,7 @@ bool has_record(backend::Engine::Reader& state, const RevisionKey& id) {
 // Collects the deletions of one commit.
 class Compactor::Step final : public ChecksumVisitor {
  public:
-  // It reads or deletes at least `least` records, and at most `most`, unless they are far apart.
+  // It reads or deletes at least `least` records, and at most `most`, unless they are large or far apart.
   Step(Compactor& compactor, backend::Engine::Reader& state, int least, int most)
       : progress(compactor.progress_), compactor_(compactor), state_(state), least_(least), most_(most) {}
 
@@ -86,6 +88,11 @@ class Compactor::Step final : public ChecksumVisitor {
 
   void on_corrupt_record() override { job_.hash = CompactionJob::Hash::partial; }
 
+  // Large records end a step early, but must not reduce the number of records per sleep interval.
+  env::Duration share_of(env::Duration interval) const {
+    return bytes_ >= kStepBytesMax && records_ < least_ ? interval / least_ * records_ : interval;
+  }
+
   Progress progress;
   backend::SideBatch side;
   bool is_full = false;
@@ -108,7 +115,8 @@ class Compactor::Step final : public ChecksumVisitor {
       compactor_.core_.environment.background.yield();
     }
     ++passed_;
-    return records_ < most_ && (records_ < least_ || bytes_ < kGrownStepBytesMax) && passed_ < kPassedRecordsMax &&
+    return records_ < most_ && bytes_ < (records_ < least_ ? kStepBytesMax : kGrownStepBytesMax) &&
+           passed_ < kPassedRecordsMax &&
            copied_bytes_ < std::min(kGrownStepBytesMax, static_cast<uint64_t>(least_) * kPageBytes / 2);
   }
 
@@ -322,6 +330,7 @@ void Compactor::walk() {
   }
   core_.metrics.db_compaction_pause_ms.observe(milliseconds(core_.environment.background.now() - begin));
   if (!last) coverage_probe<"mvcc.compaction_in_several_batches">();
+  sleep_left_ = step.share_of(core_.options.compaction_sleep_interval);
   if (!last && side.erased.empty()) return sleep_then_walk();
   core_.backend.commit_side(std::move(side), [self = core_.shared_from_this(), last] {
     self->post_step(last ? &Compactor::finish : &Compactor::sleep_then_walk);
@@ -334,17 +343,12 @@ bool Compactor::agrees_with_index() const {
   return alive >= progress_.kept_before && alive <= progress_.kept_before + progress_.kept_at;
 }
 
-void Compactor::sleep_then_walk() {
-  sleep_left_ = core_.options.compaction_sleep_interval;
-  continue_sleep();
-}
-
 // Sleeps in slices, so that a request can end a long --compaction-sleep-interval.
-void Compactor::continue_sleep() {
+void Compactor::sleep_then_walk() {
   if (core_.delay.has_urgency(CompactionUrgency::blocks_request, Revision(jobs_.front()->at))) sleep_left_ = {};
   const env::Duration slice = std::min(sleep_left_, kSleepSlice);
   sleep_left_ -= slice;
-  core_.post_step_after(slice, sleep_left_ > env::Duration::zero() ? &Compactor::continue_sleep : &Compactor::walk);
+  core_.post_step_after(slice, sleep_left_ > env::Duration::zero() ? &Compactor::sleep_then_walk : &Compactor::walk);
 }
 
 void Compactor::finish() {

@@ -91,7 +91,6 @@ class Compactor {
   void begin_walk();
   void walk();
   void sleep_then_walk();
-  void continue_sleep();
   void finish();
   void extend_snapshot();
   void on_snapshot_extended();

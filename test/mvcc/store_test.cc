@@ -210,6 +210,22 @@ TEST_F(StoreTest, CompactionGoesInSteps) {  // KV-28
   EXPECT_EQ(image->commits, commits + 1 + 11);  // the wish, ten steps, the end
 }
 
+TEST_F(StoreTest, LargeValuesShortenACompactionsStepsAndItsSleep) {
+  options.compaction_batch_limit = 100;
+  options.compaction_sleep_interval = milliseconds(1000);
+  close();
+  open();
+  for (int i = 0; i < 20; ++i) put("k", std::string(1 << 20, 'v'));
+  backend->force_commit({});
+  run_ready();
+  EXPECT_TRUE(store->compact(Revision(21), {}).ok());
+  backend->entry_boundary();
+  run_ready();
+  EXPECT_EQ(records(), 12u);
+  pass(milliseconds(80));
+  EXPECT_EQ(records(), 4u);
+}
+
 TEST_F(StoreTest, InterruptedCompactionResumes) {  // BKT-11, TRP-56
   options.compaction_batch_limit = 100;
   close();
