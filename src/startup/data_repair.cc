@@ -83,7 +83,7 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   error_ = std::move(error);
   done_ = std::move(done);
   backoff_.reset();
-  began_ = next_warning_ = parts_.executor.now();
+  began_ = unrepairable_since_ = next_warning_ = parts_.executor.now();
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
   if (!local.ok()) {
     const absl::Status both = make_status(local.status().code(), fmt::format("{}. The WAL can't be used either: {}",
@@ -121,22 +121,23 @@ void DataRepair::begin_round() {
   });
 }
 
-bool DataRepair::is_overdue() const {
-  return parts_.executor.now() - began_ >= kPatienceElectionTimeouts * config_.election_timeout();
+bool DataRepair::has_timed_out(env::Instant since) const {
+  return parts_.executor.now() - since >= kPatienceElectionTimeouts * config_.election_timeout();
 }
 
 // A whole database is expensive, so a peer that may have the lost data gets another chance first.
 bool DataRepair::should_ask_again() const { return has_failed_request_ && !is_overdue(); }
 
 void DataRepair::end_round(const std::string& obstacle) {
+  const bool is_unrepairable = is_for_log_ && plan_.targets.empty() && survey_.has_leader;
+  if (!is_unrepairable) unrepairable_since_ = parts_.executor.now();
   if (local_.peer_urls.empty())
     return give_up(fmt::format("There is no other member to repair it from. {}", advice_without_peers(config_)));
   // With automatic membership, the member rejoins under a new ID. If the marker can't be checked, a later round decides.
   if (config_.is_auto() && !survey_.removed_by.empty() &&
       !datadir::has_marker(parts_.environment.files, config_, datadir::Marker::wrongly_removed).value_or(true))
     return give_up(survey_.removed_by + " has removed this member");
-  if (config_.is_auto() && is_for_log_ && plan_.targets.empty() && survey_.has_leader && is_overdue())
-    return give_up(obstacle);
+  if (config_.is_auto() && has_timed_out(unrepairable_since_)) return give_up(obstacle);
   is_waiting_ = true;
   parts_.on_progress(fmt::format("waiting to repair the {}: {}", is_for_log_ ? "WAL" : "database", obstacle));
   if (const env::Instant now = parts_.executor.now(); now >= next_warning_) {

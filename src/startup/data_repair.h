@@ -56,7 +56,8 @@ class DataRepair {
   void close_database();
   void finish(absl::Status status);
   void give_up(std::string_view reason);
-  bool is_overdue() const;
+  bool has_timed_out(env::Instant since) const;
+  bool is_overdue() const { return has_timed_out(began_); }
   bool should_ask_again() const;
   std::vector<std::string> database_donors(Index needed) const;
   void fetch_database(Index needed, const std::string& obstacle, UniqueFunction<void(raft::Snapshot)> fetched);
@@ -86,6 +87,7 @@ class DataRepair {
   UniqueFunction<void(absl::Status)> done_;
   bool is_for_log_ = false;
   env::Instant began_, next_warning_, next_download_, next_rebuild_;
+  env::Instant unrepairable_since_;  // one survey that a busy peer misses must not cost the member its ID
   env::Backoff backoff_{std::chrono::milliseconds(250), std::chrono::seconds(1)};  // between rounds
   size_t downloads_ = 0;
   std::vector<raft::Snapshot> bases_;  // committed states at which a recovered log may begin, ascending
