@@ -189,18 +189,7 @@ class Worker {
     const BenchOptions& options = shared.options;
     path_ = std::string(method_of(options.operation));
     call_options_.timeout = options.timeout;
-    client_options_.address = options.address;
-    client_options_.port = options.port;
-    if (options.tls) {
-      const BenchTls& files = *options.tls;
-      client_options_.tls =
-          tls::TlsClientOptions{.trusted_ca_file = files.ca,
-                                .certificate_file = files.certificate,
-                                .key_file = files.key,
-                                .server_name = options.address,
-                                .verify = files.skip_verification ? tls::TlsClientOptions::Verify::nothing
-                                                                  : tls::TlsClientOptions::Verify::peer};
-    }
+    client_options_ = client_options(options);
   }
 
   void start(uint32_t connections, Task done) {
@@ -467,6 +456,20 @@ absl::StatusOr<LoadResult> run_syncs(const BenchOptions& options, env::FileSyste
   files.remove(path).IgnoreError();
   if (!status.ok()) return status;
   return outcome;
+}
+
+grpc::GrpcClientOptions client_options(const BenchOptions& options) {
+  using Verify = tls::TlsClientOptions::Verify;
+  grpc::GrpcClientOptions client;
+  client.address = options.address;
+  client.port = options.port;
+  if (const auto& files = options.tls)
+    client.tls = tls::TlsClientOptions{.trusted_ca_file = files->ca,
+                                       .certificate_file = files->certificate,
+                                       .key_file = files->key,
+                                       .server_name = options.address,
+                                       .verify = files->skip_verification ? Verify::nothing : Verify::peer};
+  return client;
 }
 
 }  // namespace holdfast::bench

@@ -14,8 +14,12 @@
 #include "base/random.h"
 #include "env/clock.h"
 #include "env/file_system.h"
+#include "grpc/grpc_client.h"
 
 namespace holdfast::bench {
+
+// Returns the address and the TLS settings for the connections of a load.
+grpc::GrpcClientOptions client_options(const BenchOptions& options);
 
 // Histogram of call latencies with logarithmic buckets. A bucket is at most 1/64 (1.6 %) wide, so it needs little
 // memory for any number of calls. Pure; not thread-safe.

@@ -110,13 +110,6 @@ struct WatchLoad {
   }
 };
 
-grpc::GrpcClientOptions client_options(const BenchOptions& options) {
-  grpc::GrpcClientOptions client;
-  client.address = options.address;
-  client.port = options.port;
-  return client;
-}
-
 class WatchStream : public grpc::ClientCallEvents {
  public:
   explicit WatchStream(WatchLoad& shared) : shared_(shared) {}
