@@ -112,7 +112,7 @@ class StartCheck {
     report_.note("data-dir=" + std::filesystem::absolute(settings_.data_dir, ignored).string());
     report_.note("wal-dir=" + std::filesystem::absolute(settings_.wal_path(), ignored).string());
     std::string inodes;  // a unit can have mounts of its own, so the paths don't identify the directories
-    for (const std::string& path : {settings_.member_dir() + "/snap", settings_.wal_path()})
+    for (const std::string& path : {settings_.snap_dir(), settings_.wal_path()})
       if (struct stat info{}; ::stat(path.c_str(), &info) == 0)
         inodes += fmt::format("{}:{};", info.st_dev, info.st_ino);
     report_.note("inodes=" + inodes);
