@@ -89,11 +89,12 @@ std::optional<cluster::Finding> check_index(std::string_view member, const limit
   cluster::Finding finding{
       room.refuses_new_keys() ? cluster::Severity::critical : cluster::Severity::warning, "index-full",
       fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", member, room.percent()),
-      "The member rejects new keys at 90%, and updates at 100%, so that it doesn't run out of memory.",
+      "The member rejects new keys at 90%, and later also updates, so that it doesn't run out of memory.",
       "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."};
-  if (const uint64_t percent = 100 * room.fragmented / room.limit; percent > 0) {
-    finding.problem += fmt::format(" Fragmentation accounts for {} of these points.", percent);
-    finding.advice += " To reclaim fragmented memory, restart the members one at a time.";
+  if (room.fragmented_percent() > 0) {
+    finding.problem +=
+        fmt::format(" {}% of the limit is heap fragmentation on this or another member.", room.fragmented_percent());
+    finding.advice += " To reclaim fragmented memory, restart all members, one at a time.";
   }
   return finding;
 }

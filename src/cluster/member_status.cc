@@ -113,7 +113,7 @@ std::string to_json(const MemberStatus& s) {
       R"("leaderPriority":{},"lacksEntries":{},"slowDisk":{},"restores":{},"requestsPerMinute":{},"p99Us":{},)"
       R"("syncUs":{},"serverVersion":{},"fullDisk":{},"corruption":{},"stopping":{},"detached":{},)"
       R"("compactsAt":{},"otherHistory":{},"duplicates":{},"incarnation":{},"mountPoints":{},)"
-      R"("health":{},"backup":{},"unixMs":{}}})",
+      R"("health":{},"backup":{},"unixMs":{},"fragmented":{}}})",
       kStateNames[static_cast<size_t>(s.state)], s.id.value, json_text(s.name), s.is_auto, json_text(s.token),
       json_text(membership::to_string(s.wanted)), json_text(s.waits_for), s.cluster.value, s.term.value, s.leader.value,
       s.applied.value, members, json_ids(s.removed), json_ids(s.connected), json_text(s.cluster_version),
@@ -121,7 +121,7 @@ std::string to_json(const MemberStatus& s) {
       s.load.requests_per_minute, s.load.p99_us, s.load.sync_us, json_text(s.server_version), s.has_full_disk,
       s.has_corruption, s.is_stopping, s.is_detached, s.compacts_at_bytes, s.has_other_history, json_ids(s.duplicates),
       static_cast<uint64_t>(s.incarnation), mount_points_json(s.mount_points), health_json(s.health),
-      json_text(s.backup), s.unix_ms);
+      json_text(s.backup), s.unix_ms, s.fragmented_percent);
 }
 
 std::optional<MemberStatus> parse_member_status(std::string_view text) {
@@ -160,6 +160,7 @@ std::optional<MemberStatus> parse_member_status(std::string_view text) {
     if (name == "backup") return value.string(s.backup);
     if (name == "unixMs") return value.number(s.unix_ms);
     if (name == "compactsAt") return value.unsigned_number(s.compacts_at_bytes);
+    if (name == "fragmented") return value.unsigned_number(s.fragmented_percent);
     if (name == "detached") return value.boolean(s.is_detached);
     if (name == "serverVersion") return value.string(s.server_version);
     if (name == "restores") return value.string(s.restores);

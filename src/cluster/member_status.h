@@ -88,6 +88,7 @@ struct MemberStatus {
   bool is_stopping = false;
   // The backend quota at which it agrees to jobs::EmergencyCompactor; 0: never.
   uint64_t compacts_at_bytes = 0;
+  uint64_t fragmented_percent = 0;  // of its --limit-index-memory; see limits::IndexRoom
   bool is_detached = false;  // its data directory is no longer the one that it has opened; see jobs::DirectoryMonitor
   MemberLoad load = {};
   MemberHealth health = {};

@@ -12,15 +12,19 @@ std::map<MemberId, PeerCache::Peer> PeerCache::peers() const {
 void PeerCache::refresh(env::Duration age_max) {
   const auto cluster = parts_.member.cluster();
   int64_t smallest = INT64_MAX;
+  uint64_t most_fragmented = 0;
   for (const auto& [id, member] : cluster->members()) {
     const env::Instant since = parts_.connected_since(id);
     if (id == parts_.member.member_id() || since == env::Instant()) continue;
     if (const env::Instant last = queried_at_[id]; last < since || parts_.executor.now() - last > age_max)
       query(member);
     const MutexLock lock(mutex_);
-    if (peers_.contains(id) && peers_[id].quota > 0) smallest = std::min(smallest, peers_[id].quota);
+    if (!peers_.contains(id)) continue;
+    if (peers_[id].quota > 0) smallest = std::min(smallest, peers_[id].quota);
+    most_fragmented = std::max(most_fragmented, peers_[id].fragmented_percent);
   }
   smallest_quota_ = smallest;
+  most_fragmented_percent_ = most_fragmented;
   const auto is_gone = [&](const auto& each) { return !cluster->members().contains(each.first); };
   std::erase_if(queried_at_, is_gone);
   const MutexLock lock(mutex_);
@@ -41,6 +45,7 @@ void PeerCache::query(const membership::MemberRecord& member) {
             return void(queried_at_.erase(id));
           peer.mount_points = status->mount_points;
           peer.quota = static_cast<int64_t>(status->compacts_at_bytes);
+          peer.fragmented_percent = status->fragmented_percent;
           if (status->unix_ms > 0 && status->unix_ms < INT64_MAX / 2'000'000)
             peer.clock_offset = status->unix_ms * 1'000'000 - (began + took / 2).nanoseconds;
         }

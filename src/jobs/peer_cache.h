@@ -1,5 +1,6 @@
-// PeerCache remembers what rarely changes about each peer: its mount points, its quota and its clock. It queries a peer
-// when that connects, and then once a minute. An entry outlives its peer's process. Thread-safe.
+// PeerCache remembers what rarely changes about each peer: its mount points, quota, clock and heap fragmentation. It
+// queries a peer when that connects, and then once a minute, or more often while a peer reports fragmentation. An entry
+// outlives its peer's process. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -28,22 +29,26 @@ class PeerCache final : public PeriodicJob {
   struct Peer {
     env::MountPoints mount_points = {};
     int64_t quota = 0;  // MemberStatus::compacts_at_bytes
+    uint64_t fragmented_percent = 0;
     // Its wall clock minus this member's monotonic clock, in nanoseconds. etcd and Holdfast 0.1.0 don't tell it.
     std::optional<int64_t> clock_offset = {};
   };
   std::map<MemberId, Peer> peers() const;
   // Among the connected peers; INT64_MAX if there is none. Takes no lock.
   int64_t smallest_quota() const { return smallest_quota_.load(std::memory_order_relaxed); }
+  // The highest MemberStatus::fragmented_percent among the connected peers. Takes no lock.
+  uint64_t most_fragmented_percent() const { return most_fragmented_percent_.load(std::memory_order_relaxed); }
   // Queries the peers whose entries are older than `age_max`. On the executor.
   void refresh(env::Duration age_max);
 
  private:
-  void run() override { refresh(std::chrono::minutes(1)); }
+  void run() override { refresh(std::chrono::seconds(most_fragmented_percent() > 0 ? 2 : 60)); }
   void query(const membership::MemberRecord& member);
 
   const Parts parts_;
   std::map<MemberId, env::Instant> queried_at_;  // used on the executor
   std::atomic<int64_t> smallest_quota_ = INT64_MAX;
+  std::atomic<uint64_t> most_fragmented_percent_ = 0;
   mutable Mutex mutex_;
   std::map<MemberId, Peer> peers_ ABSL_GUARDED_BY(mutex_);
 };

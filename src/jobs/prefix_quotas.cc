@@ -15,7 +15,6 @@ constexpr env::Duration kMeasurementTimeMax = std::chrono::milliseconds(100);  /
 constexpr int kMeasurementPauseFactor = 100;  // so that millions of prefixes take 1 % of a core
 constexpr int kBatchTimeoutHeartbeats = 10, kFlowPeriodHeartbeats = 4;
 constexpr uint64_t kFragmentationSteps = 32;  // measurements while an empty index fills
-constexpr env::Duration kFragmentationInterval = std::chrono::seconds(1);
 
 // Finds the fullest prefix of one rule.
 struct FullestPrefix {
@@ -179,19 +178,26 @@ limits::DatabaseRoom PrefixQuotas::database_room() const {
   return jobs::database_room(std::min(own_quota, parts_.peers.smallest_quota()), parts_.member);
 }
 
-// Measuring the fragmentation locks the allocator, so it is repeated only if the index has changed noticeably, or while
-// the result counts towards the limit.
-limits::IndexRoom PrefixQuotas::index_room() const {
+// Measuring the fragmentation locks the allocator, so the result is kept for a while, unless the index changes
+// noticeably.
+limits::IndexRoom PrefixQuotas::own_index_room() const {
   const uint64_t limit = parts_.config.limits.index_memory.value;
   const uint64_t used = parts_.member.store()->index().memory_bytes() + parts_.leases.memory_bytes();
   const uint64_t measured = measured_index_bytes_;
   const bool has_changed = std::max(used, measured) - std::min(used, measured) > limit / kFragmentationSteps;
-  if (has_changed || (fragmented_bytes_ > 0 && parts_.executor.now() > fragmentation_expires_.load())) {
-    fragmented_bytes_ = parts_.config.excess_fragmentation();
+  if (has_changed || parts_.executor.now() > fragmentation_expires_.load()) {
+    fragmented_bytes_ = std::min(parts_.config.excess_fragmentation(), limit);
     measured_index_bytes_ = used;
-    fragmentation_expires_ = parts_.executor.now() + kFragmentationInterval;
+    fragmentation_expires_ = parts_.executor.now() + std::chrono::seconds(fragmented_bytes_ > 0 ? 1 : 10);
   }
   return {.used = used, .fragmented = fragmented_bytes_, .limit = limit};
+}
+
+limits::IndexRoom PrefixQuotas::index_room() const {
+  limits::IndexRoom room = own_index_room();
+  room.fragmented =
+      std::max(room.fragmented, std::min<uint64_t>(parts_.peers.most_fragmented_percent(), 100) * room.limit / 100);
+  return room;
 }
 
 void PrefixQuotas::export_to(env::Metrics& metrics, bool names_prefixes) const {

@@ -53,7 +53,8 @@ class PrefixQuotas final : public PeriodicJob {
   State state() const;
   std::shared_ptr<const limits::PrefixRules> rules() const;
   limits::DatabaseRoom database_room() const;  // within the smallest quota, because any member can raise the alarm
-  limits::IndexRoom index_room() const;
+  limits::IndexRoom own_index_room() const;
+  limits::IndexRoom index_room() const;  // with the peers' fragmentation, because they apply what this member accepts
   // Writes the metrics holdfast_prefix_quota_*. Rules come and go, so `metrics` must be a new registry for each scrape.
   // A rule's label is its pattern if `names_prefixes` is true or it is from a preset, and otherwise its line number.
   void export_to(env::Metrics& metrics, bool names_prefixes) const;

@@ -33,13 +33,15 @@ struct DatabaseRoom {
 // How much of --limit-index-memory is in use, in bytes (docs/decisions/0128).
 struct IndexRoom {
   uint64_t used = 0;        // by the key index and the leases
-  uint64_t fragmented = 0;  // heap fragmentation beyond the usual amount; it counts only against new keys
+  uint64_t fragmented = 0;  // heap fragmentation beyond the usual amount, on the member that has the most
   uint64_t limit = uint64_t{1} << 44;
 
   uint64_t percent() const { return 100 * (used + fragmented) / limit; }
+  uint64_t fragmented_percent() const { return 100 * fragmented / limit; }
   bool is_nearly_full() const { return percent() >= 75; }
   bool refuses_new_keys() const { return 10 * (used + fragmented) > 9 * limit; }
-  bool is_full() const { return used > limit; }  // updates and lease grants are refused too
+  // Updates and lease grants are refused too. They get extra room, because fragmentation can last until a restart.
+  bool is_full() const { return used > limit || used + fragmented > limit + limit / 4; }
 };
 
 // The errors for a write that `prefix`, the DatabaseRoom or the IndexRoom is too small for. They have the code

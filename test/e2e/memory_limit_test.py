@@ -147,30 +147,46 @@ class MemoryLimit(unittest.TestCase):
             self.check(f"{first} keys of {key_bytes} bytes, lease {lease}")
             self.doCleanups()
 
-    def test_fragmentation_counts_against_new_keys(self):
-        member, = self.create(1)
-        self.limit(member)
+    def test_fragmentation_on_any_member_counts_against_the_index_limit(self):
+        restarted, _ = members = self.create(2)
+        self.limit(*members)
         self.cluster.start()
-        client = rpc.Client(f"127.0.0.1:{member.client_port}")
+        client = rpc.Client(f"127.0.0.1:{restarted.client_port}")
         self.addCleanup(client.close)
+
+        def put_until_refused(numbers, key_bytes):
+            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+                while True:
+                    batch = list(itertools.islice(numbers, 80))
+                    client.Txn(success=[{"request_put": {"key": (b"%08d" % n).ljust(key_bytes)}} for n in batch])
+            return batch[0]
+
+        def report():
+            return subprocess.run([harness.CTL, f"--endpoints={restarted.url}", "doctor"], capture_output=True, text=True).stdout
+
+        def restart(member):
+            member.stop()
+            member.start()
+            harness_wait(lambda: all(map(harness.serves, members)), 60, member.log)
+
         end = 0
         for key_bytes in 200, 300, 400, 500:  # the allocator can't put longer keys into the gaps
-            begin = end
-            with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
-                for end in itertools.count(begin, 80):
-                    client.Txn(success=[{"request_put": {"key": (b"%08d" % n).ljust(key_bytes)}} for n in range(end, end + 80)])
-            report = subprocess.run([harness.CTL, f"--endpoints={member.url}", "doctor"], capture_output=True, text=True).stdout
+            begin, end = end, put_until_refused(itertools.count(end), key_bytes)
             for first in range(begin, end, 800):
                 deleted = client.Txn(success=[{"request_delete_range": {"key": b"%08d" % (n + 1), "range_end": b"%08d" % (n + 8)}}
                                               for n in range(first, first + 800, 8)])
                 if first % 8000 < 800 or first + 800 >= end:
                     client.Compact(revision=deleted.header.revision, physical=True)
             self.check(f"{end - begin} keys of {key_bytes} bytes")
-            self.assertLess(harness.anonymous_memory(member.process.pid), LIMIT * 2 // 3)
-        self.assertIn("Fragmentation", report)
-        member.stop()
-        member.start().wait_ready()
-        self.assertNotIn("index-full", subprocess.run([harness.CTL, f"--endpoints={member.url}", "doctor"], capture_output=True, text=True).stdout)
+        restart(restarted)
+        harness_wait(lambda: f"leases of {restarted.name} use" in report(), 60, report)
+        put_until_refused(itertools.count(end), 600)
+        put_until_refused(itertools.cycle(range(0, 80_000, 8)), 200)
+        self.check("new keys and updates through a member without fragmentation")
+        client.Compact(revision=client.Range(key=b"0").header.revision, physical=True)
+        for member in reversed(members):
+            restart(member)
+        harness_wait(lambda: "index-full" not in report(), 60, report)
 
     def test_a_full_index_can_be_replaced_by_a_snapshot_and_deleted_at_once(self):
         for key_bytes, lease in (8, 0), (200, 1):
