@@ -8,7 +8,7 @@ import harness
 from auto_case import AutoCase, voters_of, wipe
 from disk_faults_test import connect, overwrite, value_of, zero_around, zero_meta_pages, zero_page
 from history import Load
-from monitor_case import ctl
+from monitor_case import ctl, enable_auth
 
 PREVIOUS = os.environ["HOLDFAST_PREVIOUS"]
 PREVIOUS_UTL = PREVIOUS + "utl"
@@ -37,7 +37,7 @@ class Upgrade(AutoCase):
 
     def assert_has_all_keys(self, member):
         expected = [value_of(number).decode() for number in range(KEYS)]
-        self.eventually(lambda: ctl(member, "get", "k", "--prefix", "--print-value-only").stdout.splitlines() == expected, bool)
+        self.eventually(lambda: ctl(member, "get", "k0", "--prefix", "--print-value-only").stdout.splitlines() == expected, bool)
 
     def test_either_release_leads_during_a_rolling_upgrade(self):
         for cluster in self.new_cluster(3), self.auto_cluster(3):
@@ -73,6 +73,33 @@ class Upgrade(AutoCase):
                 load.wait_for_progress(100, 120)
             cluster.assert_equal_hashes(self)
         load.finish(self, cluster)  # checks linearizability and the watches
+
+    def test_certificates_and_users_of_the_previous_release_keep_working(self):
+        cluster = self.auto_cluster(3)
+        certs, members = pathlib.Path(cluster.folder, "certs"), cluster.members
+        subprocess.run([PREVIOUS_UTL, "certs", "create", f"--dir={certs}", "--clients=root",
+                        "--members=" + ",".join(f"{member.name}={member.host}" for member in members)], check=True)
+        root = [f"--cacert={certs}/clients/root/ca.crt", f"--cert={certs}/clients/root/client.crt", f"--key={certs}/clients/root/client.key"]
+        for member, port in zip(members, harness.free_ports(3)):
+            own, member.scheme, member.tls_url = certs / "members" / member.name, "https", f"https://{member.host}:{port}"
+            member.flags = [f"--listen-client-urls={member.url},{member.tls_url}", "--client-cert-auth", "--peer-client-cert-auth",
+                            f"--cert-file={own}/server.crt", f"--key-file={own}/server.key", f"--trusted-ca-file={own}/ca.crt",
+                            f"--peer-cert-file={own}/peer.crt", f"--peer-key-file={own}/peer.key", f"--peer-trusted-ca-file={own}/peer-ca.crt"]
+        enable_auth(self.start_previous(cluster).leader())
+
+        def as_root(member, *words):
+            command = [harness.CTL, f"--endpoints={member.tls_url}", "--command-timeout=20s", *root, *words]
+            return self.eventually(lambda: subprocess.run(command, capture_output=True, text=True), lambda done: done.returncode == 0).stdout
+
+        for upgraded in members:
+            upgraded.stop()
+            upgraded.binary = harness.HOLDFAST
+            upgraded.start()
+            for member in members:
+                as_root(member, "put", "/alice/key", upgraded.name + member.name)
+                self.assertEqual(ctl(member, "--user=alice:pw", "get", "/alice/key").stdout.split()[1], upgraded.name + member.name)
+                self.assertIn("permission denied", ctl(member, "--user=alice:pw", "get", "k00000").stderr)
+                self.assertEqual(len(as_root(member, "get", "k0", "--prefix", "--keys-only").split()), KEYS)
 
     def assert_downgrade_is_refused(self, member):
         member.binary, before = PREVIOUS, files_of(member)
