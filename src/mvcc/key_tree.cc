@@ -13,8 +13,8 @@ namespace {
 // Entries are scattered in memory, so a scan loads them before they are needed.
 constexpr size_t kAhead = 12;
 // 32 bytes for a key's share of a half-full leaf and the allocator's rounding. The rest makes the estimate cover the
-// memory that deleting the key takes: a tombstone, an event and a record.
-constexpr size_t kKeyOverheadBytes = 96;
+// memory that deleting the key takes: a tombstone, an event, and a record with another copy of the key.
+size_t overhead_bytes(std::string_view key) { return 96 + key.size(); }
 
 size_t common_prefix(std::string_view a, std::string_view b) {
   const size_t limit = std::min(a.size(), b.size());
@@ -326,7 +326,7 @@ KeyTree::Place KeyTree::insert_into_leaf(Leaf& leaf, std::string_view key, Split
   Leaf* target = &leaf;
   KeyVersions* entry = KeyVersions::create(key).release();
   ++size_;
-  account(0, kKeyOverheadBytes);
+  account(0, overhead_bytes(key));
   if (leaf.count == kFanout) {
     auto* right = new Leaf;
     right->is_last = std::exchange(leaf.is_last, false);
@@ -408,7 +408,7 @@ bool KeyTree::erase_below(Node* node, std::string_view key) {
     if (i == leaf->count || leaf->entries[i]->key() != key) return false;
     for (Node* above = leaf; above != nullptr; above = above->parent)
       above->summary.usage = above->summary.usage - leaf->entries[i]->usage();
-    account(kKeyOverheadBytes + leaf->entries[i]->memory_bytes(), 0);
+    account(overhead_bytes(leaf->entries[i]->key()) + leaf->entries[i]->memory_bytes(), 0);
     KeyVersions::destroy(leaf->entries[i]);
     close_gap(leaf->entries, i, leaf->count);
     close_gap(leaf->heads, i, leaf->count);
@@ -533,7 +533,7 @@ void KeyTree::check() const {
   CHECK(count == size_);
   size_t bytes = 0;
   visit({}, {}, everything, [&](const KeyVersions& entry) {
-    bytes += kKeyOverheadBytes + entry.memory_bytes();
+    bytes += overhead_bytes(entry.key()) + entry.memory_bytes();
     return true;
   });
   CHECK(bytes == memory_bytes());
