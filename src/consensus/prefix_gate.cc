@@ -321,11 +321,12 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   // A compaction keeps the tombstones of its own revision, so one put must be able to precede the next compaction.
   if (is(api::Command::put) && compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
   const limits::DatabaseRoom room{.growth = 0, .update = left, .deletion = left};
+  const bool has_room_for_exempt_keys = index_room_.used <= index_room_.limit + index_room_.limit / 8;
   bool fits = true;
   visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
-    const int64_t bytes = stored_bytes(*index_, change);
-    fits = fits && room.for_put(change.key, usage_of_key(*index_, change.key).keys * bytes, bytes, {}) > 0;
+    const int64_t bytes = stored_bytes(*index_, change), before = usage_of_key(*index_, change.key).keys * bytes;
+    fits = fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || has_room_for_exempt_keys);
   });
   return fits;
 }
