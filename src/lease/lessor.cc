@@ -69,7 +69,7 @@ struct Lessor::Item {
 };
 
 struct Lessor::Lease {
-  static constexpr size_t kMemoryBytes = 144;  // including its slots in the map and the queue
+  static constexpr size_t kMemoryBytes = 152;  // including its slots in the map and the queue
 
   struct ByKey {
     using is_transparent = void;
@@ -80,6 +80,7 @@ struct Lessor::Lease {
 
   LeaseId id;
   int64_t ttl = 0;
+  size_t item_bytes = 0;      // the sum of Item::memory_bytes()
   int64_t remaining_ttl = 0;  // 0: unset
   env::Instant expiry = kForever;
   // When expired() must look at this lease next. Never later than `expiry`, except for a while after expired() returned
@@ -180,6 +181,7 @@ bool Lessor::attach(LeaseId id, std::string_view key) {
     item = *it;
     if (item->lease == lease) return true;
     item->lease->items.erase(item);
+    item->lease->item_bytes -= item->memory_bytes();
   } else {
     item = Item::make(key);
     items_.insert(item);
@@ -187,6 +189,7 @@ bool Lessor::attach(LeaseId id, std::string_view key) {
   }
   item->lease = lease;
   lease->items.insert(item);
+  lease->item_bytes += item->memory_bytes();
   return true;
 }
 
@@ -197,6 +200,7 @@ void Lessor::detach(std::string_view key) {
   items_.erase(it);
   memory_bytes_ -= item->memory_bytes();
   item->lease->items.erase(item);
+  item->lease->item_bytes -= item->memory_bytes();
   Item::destroy(item);
 }
 
@@ -236,6 +240,11 @@ std::vector<std::string> Lessor::keys_of(LeaseId id) const {
   return keys;
 }
 
+size_t Lessor::keys_bytes(LeaseId id) const {
+  const Lease* lease = find(id);
+  return lease == nullptr ? 0 : lease->item_bytes;
+}
+
 void Lessor::sample(size_t limit, absl::FunctionRef<void(std::string_view key, uint32_t weight)> visit) const {
   const size_t count = std::min(limit, size());
   auto lease = leases_.begin();  // the order of a hash table is as good as random
@@ -271,6 +280,8 @@ bool Lessor::is_consistent() const {
   size_t bytes = leases_.size() * Lease::kMemoryBytes;
   for (const Item* item : items_) bytes += item->memory_bytes();
   if (bytes != memory_bytes_) return false;
+  for (const auto& [id, lease] : leases_) bytes -= Lease::kMemoryBytes + lease->item_bytes;
+  if (bytes != 0) return false;
   size_t listed = 0;
   for (const auto& [id, lease] : leases_) {
     if (lease->id.value != id) return false;

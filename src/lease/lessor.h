@@ -152,6 +152,8 @@ class Lessor {
   std::optional<LeaseStatus> status(LeaseId id, env::Instant now) const;
   // Returns the lease's keys in ascending order; empty if there is no such lease.
   std::vector<std::string> keys_of(LeaseId id) const;
+  // Estimates the memory that the result of keys_of() takes, in constant time.
+  size_t keys_bytes(LeaseId id) const;
   // Returns the lease's first key at or after `from`, if there is one.
   std::optional<std::string> first_key(LeaseId id, std::string_view from) const;
   // For statistics: looks at up to `limit` arbitrary leases, and visits the first key of each. `weight` is the number

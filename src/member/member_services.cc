@@ -69,7 +69,8 @@ MemberServices::MemberServices(const Member::Network& network, const consensus::
                                           .permissions = state.auth,
                                           .leader = network.leader_lessor != nullptr ? *network.leader_lessor
                                                                                      : no_leader_lessor,
-                                          .readers = &readers},
+                                          .readers = &readers,
+                                          .memory = dependencies.config.client_memory},
              server::LeaseRequests::Options{dependencies.config.fast_lease_keep_alive,
                                             dependencies.config.request_timeout(),
                                             dependencies.config.election_timeout()}),

@@ -194,6 +194,21 @@ absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, Leas
   return info;
 }
 
+// The keys are copied before a connection is charged for them, so `done` holds a reservation until then.
+bool LeaseRequests::reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const {
+  constexpr size_t kUnreservedBytesMax = 64 << 10;
+  if (keys == LeaseKeys::left_out || parts_.memory == nullptr) return true;
+  const size_t bytes = parts_.lessor.with([id](const lease::Lessor& lessor) { return lessor.keys_bytes(id); });
+  if (bytes <= kUnreservedBytesMax) return true;
+  auto reservation = std::make_unique<limits::MemoryBudget::Reservation>(*parts_.memory);
+  if (!reservation->try_add(bytes)) return false;
+  done = [reservation = std::move(reservation), done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
+    done(std::move(info));
+    reservation.reset();
+  };
+  return true;
+}
+
 void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys,
                                  const limits::Requester& client, InfoDone done) {
   if (absl::Status status = parts_.permissions.require_user(context.caller); !status.ok())
@@ -208,6 +223,7 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
       done(std::move(info));
     };
   }
+  if (!reserve_memory(id, keys, done)) return done(error(EtcdError::too_many_requests));
   auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)});
   if (parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
   forward(std::move(lookup));
@@ -231,6 +247,7 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
 }
 
 void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done) {
+  if (!reserve_memory(id, keys, done)) return done(error(EtcdError::too_many_requests));
   auto response = [done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));

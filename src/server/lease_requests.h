@@ -25,6 +25,7 @@
 #include "consensus/read_index.h"
 #include "consensus/request_path.h"
 #include "env/executor.h"
+#include "limits/memory_budget.h"
 #include "limits/requester.h"
 
 namespace holdfast::server {
@@ -89,6 +90,7 @@ class LeaseRequests {
     LeaderLessor& leader;
     // The threads that list a lease's keys. If null, the keys are listed on the caller's thread.
     LongReads* readers = nullptr;
+    limits::MemoryBudget* memory = nullptr;  // for long lists of keys; null: no limit
   };
   LeaseRequests(Parts parts, Options options) : parts_(parts), options_(options) {}
 
@@ -101,7 +103,8 @@ class LeaseRequests {
   std::optional<absl::StatusOr<int64_t>> renew_at_once(const consensus::CallContext& context, LeaseId id);
 
   // Returns a lease's remaining time, and its keys if requested. Errors: lease_not_found, leader_changed, no_leader,
-  // timeout, timeout_wait_applied_index, stopped, and those of auth::Permissions.
+  // timeout, timeout_wait_applied_index, stopped, too_many_requests if Parts::memory has no room for the keys, and those
+  // of auth::Permissions.
   using InfoDone = UniqueFunction<void(absl::StatusOr<LeaseInfo>)>;
   void time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, const limits::Requester& client,
                     InfoDone done);
@@ -137,6 +140,7 @@ class LeaseRequests {
   void renew_expired(RenewalRef renewal);
   void reset_checkpoint(RenewalRef renewal);
   void not_primary(RenewalRef renewal);
+  bool reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const;
   void look_up_here(LookupRef lookup);
   absl::StatusOr<LeaseInfo> info(env::Instant now, LeaseId id, LeaseKeys keys) const;
 

@@ -181,15 +181,30 @@ class MemoryLimit(unittest.TestCase):
         restart(restarted)
         harness_wait(lambda: f"leases of {restarted.name} use" in report(), 60, report)
         put_until_refused(itertools.count(end), 600)
-        put_until_refused(itertools.cycle(range(0, 80_000, 8)), 200)
+        put_until_refused(itertools.cycle(range(0, 40_000, 8)), 200)
         self.check("new keys and updates through a member without fragmentation")
         client.Compact(revision=client.Range(key=b"0").header.revision, physical=True)
         for member in reversed(members):
             restart(member)
         harness_wait(lambda: "index-full" not in report(), 60, report)
 
+    def test_long_lists_of_a_leases_keys_and_exempt_keys_are_bounded(self):
+        self.limit(*self.create(2))
+        self.cluster.start()
+        client = rpc.Client(f"127.0.0.1:{self.cluster.followers()[0].client_port}")
+        self.addCleanup(client.close)
+        client.LeaseGrant(ID=1, TTL=3600)
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-index-memory"):
+            for first in range(0, 200_000, 100):
+                client.Txn(success=[{"request_put": {"key": (b"/registry/leases/kube-node-lease/%08d" % n).ljust(500), "lease": 1}}
+                                    for n in range(first, first + 100)])
+                if first == 5000:
+                    self.assertEqual(len(client.LeaseTimeToLive(ID=1, keys=True).keys), 5100)
+        self.assertRaisesRegex(rpc.grpc.RpcError, "too many requests", client.LeaseTimeToLive, ID=1, keys=True)
+        self.check(f"{first} exempt keys")
+
     def test_a_full_index_can_be_replaced_by_a_snapshot_and_deleted_at_once(self):
-        for key_bytes, lease in (8, 0), (200, 1):
+        for key_bytes, lease in (8, 0), (200, 1), (2000, 0):
             self.limit(*self.create(3, "--snapshot-catchup-entries=10"))
             self.cluster.start()
             leader, lagging = self.cluster.leader(), self.cluster.followers()[0]
