@@ -414,9 +414,9 @@ class HostsStoresAndClients(FindingsCase):
     def test_long_keys_fill_the_index(self):
         self.start("--limit-index-memory=2000000")
         for number in range(30):
-            result = post(self.observer, "kv/put", key=encoded(f"k{number}" + "x" * 100_000))
+            result = post(self.observer, "kv/put", key=encoded(f"k{number}" + "x" * 50_000))
         self.assertIn("header", post(self.observer, "lease/grant", TTL=60))
-        for key in "compact_rev_key", "k0" + "x" * 100_000:
+        for key in "compact_rev_key", "k0" + "x" * 50_000:
             self.assertIn("header", post(self.observer, "kv/put", key=encoded(key)))
         yield self.assertIn("--limit-index-memory", result["message"])
         for write in ("del", "--prefix", "k"), ("put", "any", "key"):
