@@ -98,8 +98,9 @@ TEST(CommandLine, KeepsVariablesThatProtectSomething) {
     EXPECT_NE(run({}, {variable}).error, "") << variable.first;
   const std::vector<std::string> backup = {"--backup-url=/b", "--backup-unencrypted"};
   EXPECT_NE(run(backup, {{"ETCD_BACKUP_RETENTION", "5"}}).error, "");
-  const auto restoring = run({"--restore-source=/mnt/b", "--restore-from-backup=latest"},
-                             {{"ETCD_BACKUP_RETENTION", "5"}, {"ETCD_BACKUP_KEY_FILE", "/etc/key"}});
+  const auto restoring =
+      run({"--restore-source=/mnt/b", "--restore-from-backup=latest", "--initial-cluster-state=auto"},
+          {{"ETCD_BACKUP_RETENTION", "5"}, {"ETCD_BACKUP_KEY_FILE", "/etc/key"}});
   EXPECT_EQ(restoring.error, "");
   EXPECT_EQ(restoring.config.backup_key_file, "/etc/key");
   EXPECT_EQ(run(backup, {{"ETCD_BACKUP_RETENTION", "5h"}}).config.backup_retention, std::chrono::hours(5));

@@ -74,7 +74,7 @@ TEST(Help, EachLimitHasAFlagAndIsDocumented) {
   std::ostringstream file;
   file << std::ifstream(path).rdbuf();
   std::string page = file.str();
-  const size_t begin = page.find("| flag |");
+  const size_t begin = page.find("| Flag |");
   page.replace(begin, page.find("\n\n", begin) + 1 - begin, limits::limits_markdown());
   if (std::getenv("HOLDFAST_REWRITE") != nullptr) std::ofstream(path) << page;
   EXPECT_EQ(file.str(), page) << "run with HOLDFAST_REWRITE=1";
