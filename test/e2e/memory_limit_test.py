@@ -183,7 +183,7 @@ class MemoryLimit(unittest.TestCase):
         put_until_refused(itertools.count(end), 600)
         put_until_refused(itertools.cycle(range(0, 40_000, 8)), 200)
         self.check("new keys and updates through a member without fragmentation")
-        client.Compact(revision=client.Range(key=b"0").header.revision, physical=True)
+        self.ctl(restarted, "compaction", "--physical", str(client.Range(key=b"0").header.revision))
         for member in reversed(members):
             restart(member)
         harness_wait(lambda: "index-full" not in report(), 60, report)
