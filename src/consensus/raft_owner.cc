@@ -174,7 +174,8 @@ void RaftOwner::step_from_peer(raft::Message message) {
       are_all_normal(message.entries)) {
     // Each follower's PrefixGate sends more only when a batch has timed out. Small proposals, such as alarms, get extra room.
     constexpr size_t kSmallBytes = 64 << 10;
-    if (delayed_bytes_ > (memory_bytes(message.entries) <= kSmallBytes ? 3 : 2) * options_.backlog_bytes_max) return;
+    const size_t extra_bytes = memory_bytes(message.entries) <= kSmallBytes ? options_.delayed_bytes_max / 2 : 0;
+    if (delayed_bytes_ > options_.delayed_bytes_max + extra_bytes) return;
     delayed_bytes_ += memory_bytes(message.entries) + sizeof message;
     return delayed_proposals_.push_back(std::move(message));
   }

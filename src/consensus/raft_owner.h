@@ -35,6 +35,8 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     // Limits the memory of entries that are waiting for the WAL or for apply. Above it, a leader delays proposals, and a
     // follower drops appends, which the leader sends again.
     size_t backlog_bytes_max = SIZE_MAX;
+    // Limits the followers' proposals that a leader delays. It drops further ones, and their requests time out.
+    size_t delayed_bytes_max = SIZE_MAX / 2;
     // True if an earlier run found that the log has lost acknowledged entries. The member then doesn't vote until it
     // has received them again (RollbackGuard).
     bool lacks_entries = false;

@@ -4,6 +4,7 @@
 #include <set>
 #include <vector>
 
+#include "api/raft_request.h"
 #include "datadir/bootstrap.h"
 #include "membership/cluster.h"
 #include "rpc.pb.h"
@@ -276,6 +277,29 @@ TEST_F(MemberPeers, RaftIsSetUpAsInEtcd) {
   }
   phantoms->silent = true;
   EXPECT_TRUE(world->run_until([this] { return world->member->info().leader() == raft::kNone; }));
+}
+
+// A follower proposes up to --limit-proposed-bytes at once, and never repeats a proposal within a term.
+TEST_F(MemberPeers, LeaderWithAFullBacklogKeepsAFollowersProposals) {
+  prepare(1);
+  world->config.thresholds.catchup_window_bytes = 4096;
+  world->boot();
+  ASSERT_TRUE(leads());
+  const Revision before = world->member->info().store()->current_revision();
+  etcdserverpb::PutRequest request;
+  request.set_key("k");
+  request.set_value(std::string(50'000, 'v'));
+  for (uint64_t id = 1; id <= 20; ++id) {
+    const raft::Entry entry{.data = api::internal_raft_request(id, {}, api::Command::put, request.SerializeAsString())};
+    world->member->receive({Message{.type = MessageType::prop,
+                                    .to = world->member->info().member_id(),
+                                    .from = other_member(),
+                                    .entries = raft::Entries(std::vector{entry})}},
+                           [] {});
+    world->run_for(std::chrono::microseconds(50));
+  }
+  world->run_for(milliseconds(1000));
+  EXPECT_EQ(world->member->info().store()->current_revision().value, before.value + 20);
 }
 
 // RD-01: its commit index is not synced with every entry, so an only voter may know less than its clients when it leads
