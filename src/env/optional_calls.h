@@ -1,6 +1,6 @@
-// Tells whether the process may make the system calls that Holdfast can do without. etcd doesn't make them, so a
-// seccomp filter that was written for etcd may kill the process for them: systemd's @system-service lacks mincore, and
-// ~@resources removes setpriority.
+// OptionalCalls records whether the process may make the system calls that Holdfast can do without. etcd doesn't make
+// them, so a seccomp filter that was written for etcd may kill the process for them: systemd's @system-service lacks
+// mincore, and ~@resources removes setpriority.
 #pragma once
 
 namespace holdfast::env {

@@ -1,6 +1,6 @@
-// PeerCache remembers what rarely changes about each peer: its mount points, quota, clock and heap fragmentation. It
-// queries a peer when that connects, and then once a minute, or more often while a peer reports fragmentation. An entry
-// outlives its peer's process. Thread-safe.
+// PeerCache caches each peer's mount points, quota, clock offset and heap fragmentation. It queries a peer when the peer
+// connects, and then once a minute, or every two seconds while any peer reports fragmentation. An entry remains while
+// its peer is down. Thread-safe.
 #pragma once
 
 #include <atomic>

@@ -1,6 +1,6 @@
-// Manages leases and the keys attached to them (LEA-01..16; etcd server/lease). It is a state machine without clock,
-// threads or I/O: the caller passes the time, and stores the records that are returned. Free functions encode and parse
-// these records (LeaseRecord).
+// Lessor manages leases and the keys attached to them (LEA-01..16; etcd server/lease). It is a state machine without
+// clock, threads or I/O: the caller passes the time, and stores the records that are returned. Free functions encode
+// and parse these records (LeaseRecord).
 //
 // The leases' ids, TTLs, checkpoints and keys are replicated, so they are the same on every member. Expiry is not
 // replicated: only the *primary* (the leader's lessor) measures time, with its own monotonic clock. On other members
