@@ -91,9 +91,9 @@ std::optional<cluster::Finding> check_index(std::string_view member, const limit
       fmt::format("The key index and leases of {} use {}% of --limit-index-memory.", member, room.percent()),
       "The member rejects new keys at 90%, and later also updates, so that it doesn't run out of memory.",
       "Give all members more memory, or compact the history. If you delete keys, compact after every 10,000."};
-  if (room.fragmented_percent() > 0) {
+  if (room.fragmented_percent > 0) {
     finding.problem +=
-        fmt::format(" {}% of the limit is heap fragmentation on this or another member.", room.fragmented_percent());
+        fmt::format(" {}% of the limit is heap fragmentation on this or another member.", room.fragmented_percent);
     finding.advice += " To reclaim fragmented memory, restart all members, one at a time.";
   }
   return finding;

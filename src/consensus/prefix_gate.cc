@@ -140,8 +140,7 @@ void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
   }
   room_ = parts_.database_room();
   index_room_ = parts_.index_room();
-  const bool may_refuse =
-      has_rules() || room_.growth != INT64_MAX || index_room_.used + index_room_.fragmented > index_room_.limit / 2;
+  const bool may_refuse = has_rules() || room_.growth != INT64_MAX || index_room_.percent() >= 50;
   if (std::exchange(may_refuse_, may_refuse) != may_refuse) parts_.on_may_refuse(may_refuse);
   if (admit_unchecked(proposals, bytes, now)) return;
   finish_batches(now);
@@ -321,12 +320,12 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   // A compaction keeps the tombstones of its own revision, so one put must be able to precede the next compaction.
   if (is(api::Command::put) && compacted_ == parts_.store()->current_revision() && proposed_bytes_ == 0) return true;
   const limits::DatabaseRoom room{.growth = 0, .update = left, .deletion = left};
-  const bool has_room_for_exempt_keys = index_room_.used <= index_room_.limit + index_room_.limit / 8;
   bool fits = true;
   visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
     const int64_t bytes = stored_bytes(*index_, change), before = usage_of_key(*index_, change.key).keys * bytes;
-    fits = fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || has_room_for_exempt_keys);
+    fits =
+        fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || !index_room_.refuses_exempt_keys());
   });
   return fits;
 }

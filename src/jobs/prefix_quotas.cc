@@ -186,17 +186,16 @@ limits::IndexRoom PrefixQuotas::own_index_room() const {
   const uint64_t measured = measured_index_bytes_;
   const bool has_changed = std::max(used, measured) - std::min(used, measured) > limit / kFragmentationSteps;
   if (has_changed || parts_.executor.now() > fragmentation_expires_.load()) {
-    fragmented_bytes_ = std::min(parts_.config.excess_fragmentation(), limit);
+    fragmented_percent_ = 100 * std::min(parts_.config.excess_fragmentation(), limit) / limit;
     measured_index_bytes_ = used;
-    fragmentation_expires_ = parts_.executor.now() + std::chrono::seconds(fragmented_bytes_ > 0 ? 1 : 10);
+    fragmentation_expires_ = parts_.executor.now() + std::chrono::seconds(fragmented_percent_ > 0 ? 1 : 10);
   }
-  return {.used = used, .fragmented = fragmented_bytes_, .limit = limit};
+  return {.used_percent = 100 * used / limit, .fragmented_percent = fragmented_percent_};
 }
 
 limits::IndexRoom PrefixQuotas::index_room() const {
   limits::IndexRoom room = own_index_room();
-  room.fragmented =
-      std::max(room.fragmented, std::min<uint64_t>(parts_.peers.most_fragmented_percent(), 100) * room.limit / 100);
+  room.fragmented_percent = std::clamp<uint64_t>(parts_.peers.most_fragmented_percent(), room.fragmented_percent, 100);
   return room;
 }
 

@@ -75,7 +75,7 @@ class PrefixQuotas final : public PeriodicJob {
   size_t next_rule_ = 0;  // to measure, modulo their number
 
   // The last measurement of the fragmentation. Threads may repeat each other's measurement, which does no harm.
-  mutable std::atomic<uint64_t> fragmented_bytes_ = 0, measured_index_bytes_ = 0;
+  mutable std::atomic<uint64_t> fragmented_percent_ = 0, measured_index_bytes_ = 0;
   mutable std::atomic<env::Instant> fragmentation_expires_ = env::Instant();
 
   mutable Mutex mutex_;

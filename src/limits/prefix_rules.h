@@ -30,18 +30,19 @@ struct DatabaseRoom {
   int64_t for_put(std::string_view key, int64_t old_bytes, int64_t new_bytes, std::string_view value) const;
 };
 
-// How much of --limit-index-memory is in use, in bytes (docs/decisions/0128).
+// IndexRoom decides which writes fit into --limit-index-memory (docs/decisions/0128). Its figures are percentages of
+// that limit, which may differ between members.
 struct IndexRoom {
-  uint64_t used = 0;        // by the key index and the leases
-  uint64_t fragmented = 0;  // heap fragmentation beyond the usual amount, on the member that has the most
-  uint64_t limit = uint64_t{1} << 44;
+  uint64_t used_percent = 0;        // by the key index and the leases
+  uint64_t fragmented_percent = 0;  // heap fragmentation beyond the usual amount, on the member that has the most
 
-  uint64_t percent() const { return 100 * (used + fragmented) / limit; }
-  uint64_t fragmented_percent() const { return 100 * fragmented / limit; }
+  uint64_t percent() const { return used_percent + fragmented_percent; }
   bool is_nearly_full() const { return percent() >= 75; }
-  bool refuses_new_keys() const { return 10 * (used + fragmented) > 9 * limit; }
+  bool refuses_new_keys() const { return percent() >= 90; }
   // Updates and lease grants are refused too. They get extra room, because fragmentation can last until a restart.
-  bool is_full() const { return used > limit || used + fragmented > limit + limit / 4; }
+  bool is_full() const { return used_percent >= 100 || percent() >= 125; }
+  // Even the keys that DatabaseRoom exempts can't be created.
+  bool refuses_exempt_keys() const { return used_percent >= 112; }
 };
 
 // The errors for a write that `prefix`, the DatabaseRoom or the IndexRoom is too small for. They have the code

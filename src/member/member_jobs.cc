@@ -261,7 +261,7 @@ cluster::MemberStatus MemberJobs::status() const {
   }
   if (view.fence() == consensus::Fence::duplicate) status.duplicates.insert(status.id);
   status.compacts_at_bytes = jobs::compacts_at_bytes(dependencies_.config);
-  status.fragmented_percent = prefix_quotas_.own_index_room().fragmented_percent();
+  status.fragmented_percent = prefix_quotas_.own_index_room().fragmented_percent;
   status.removed = cluster->removed();
   if (const auto& version = cluster->version()) status.cluster_version = version->to_string();
   status.is_downgrading = cluster->downgrade().enabled;

@@ -57,6 +57,46 @@ class Prefixes : public testing::Test {
   MemberWorld w{1};
 };
 
+TEST_F(Prefixes, AFullIndexRefusesNewKeysThenUpdatesThenExemptKeys) {
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  int number = 0;
+  const auto fill = [&](const std::string& prefix) {
+    while (number < 2000 && !responses.ends_with('-')) {
+      put(prefix + std::string(1000, 'k') + std::to_string(++number), 1200);
+      w.run_for(50ms);
+    }
+    responses.clear();
+    return w.member->prefix_quotas().index_room().percent();
+  };
+  put("old", 100);
+  EXPECT_EQ(fill("/"), 90u);
+  put("old", 100);
+  EXPECT_EQ(outcomes(), "+");
+  EXPECT_EQ(fill("/registry/leases/kube-system/"), 112u);
+  put("old", 100);
+  EXPECT_EQ(outcomes(), "-");
+}
+
+TEST_F(Prefixes, FragmentationAloneRefusesNewKeysButNotUpdates) {
+  uint64_t fragmented_bytes = 0;
+  w.config.excess_fragmentation = [&] { return fragmented_bytes; };
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  const auto try_writes = [&] {
+    w.run_for(11s);  // until the next measurement
+    put("old", 100, 1, 'u');
+    put("new", 100, 1, 'n');
+    return outcomes();
+  };
+  put("old", 100);
+  ASSERT_EQ(outcomes(), "+");
+  fragmented_bytes = 2 << 20;
+  EXPECT_EQ(try_writes(), "-u");
+  fragmented_bytes = 0;
+  EXPECT_EQ(try_writes(), "nu");
+}
+
 TEST_F(Prefixes, ABurstFillsALimitExactlyUntilACompaction) {
   boot("/t/*/ limit=3kB\n/t/ limit=5kB");
   put("/t/a/k", 1000, 5);
