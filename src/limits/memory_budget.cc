@@ -31,7 +31,9 @@ MemoryBudget::MemoryBudget(const MemoryLimits& limits, env::Metrics& metrics, co
 
 bool MemoryBudget::Reservation::try_add(size_t bytes) {
   const uint64_t total = budget_.limits_.total.value;
-  if (budget_.reserved_ + bytes > total / 4 || static_cast<uint64_t>(budget_.held()) + bytes > total / 2) return false;
+  if (budget_.reserved_ + bytes > budget_.reservable_bytes() ||
+      static_cast<uint64_t>(budget_.held()) + bytes > total / 2)
+    return false;
   bytes_ += bytes;
   budget_.reserved_ += bytes;
   budget_.add(static_cast<int64_t>(bytes));

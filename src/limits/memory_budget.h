@@ -60,6 +60,9 @@ class MemoryBudget {
            admits_above_limit(host, size_class);
   }
 
+  // Returns the limit for all Reservations together, which is also the most that one request may allocate.
+  size_t reservable_bytes() const { return limits_.total.value / 4; }
+
   // Memory that belongs to no connection. The budget must outlive it.
   class Reservation {
    public:

@@ -61,7 +61,7 @@ void LeaseRequests::renew(const consensus::CallContext& context, LeaseId id, Ren
 
 void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDone done) {
   auto renewal = std::make_unique<Renewal>(Renewal{{.reply_on = &reply_on}, id, std::move(done)});
-  renewal->on_behalf = Renewal::For::peer;
+  renewal->on_behalf = For::peer;
   parts_.applied.wait(reply_on, [this, renewal = std::move(renewal)](absl::Status status) mutable {
     if (!status.ok()) return renewal->done(std::move(status));
     env::Executor& reply_on = *renewal->context.reply_on;
@@ -86,7 +86,7 @@ void LeaseRequests::renew_as_leader(RenewalRef renewal) {
 }
 
 void LeaseRequests::renew_here(RenewalRef renewal) {
-  if (renewal->on_behalf == Renewal::For::client)
+  if (renewal->on_behalf == For::client)
     if (absl::Status status = check_renew(renewal->context.caller, renewal->id); !status.ok())
       return renewal->done(std::move(status));
   const auto outcome = parts_.lessor.renew(renewal->id, renewal->context.reply_on->now());
@@ -141,7 +141,7 @@ void LeaseRequests::reset_checkpoint(RenewalRef renewal) {
 // Forwards a client's renewal to the current leader. A renewal for another member fails, because that member finds the
 // leader itself.
 void LeaseRequests::not_primary(RenewalRef renewal) {
-  if (renewal->on_behalf == Renewal::For::peer) return renewal->done(error(EtcdError::not_primary_lessor));
+  if (renewal->on_behalf == For::peer) return renewal->done(error(EtcdError::not_primary_lessor));
   forward(std::move(renewal));
 }
 
@@ -194,19 +194,35 @@ absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, Leas
   return info;
 }
 
-// The keys are copied before a connection is charged for them, so `done` holds a reservation until then.
-bool LeaseRequests::reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const {
+// The keys are copied before a connection is charged for them, so `done` holds a reservation until then. The lookup
+// waits while other requests hold the memory.
+void LeaseRequests::reserve_and_look_up(LookupRef lookup) {
   constexpr size_t kUnreservedBytesMax = 64 << 10;
-  if (keys == LeaseKeys::left_out || parts_.memory == nullptr) return true;
-  const size_t bytes = parts_.lessor.with([id](const lease::Lessor& lessor) { return lessor.keys_bytes(id); });
-  if (bytes <= kUnreservedBytesMax) return true;
-  auto reservation = std::make_unique<limits::MemoryBudget::Reservation>(*parts_.memory);
-  if (!reservation->try_add(bytes)) return false;
-  done = [reservation = std::move(reservation), done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
-    done(std::move(info));
-    reservation.reset();
-  };
-  return true;
+  const size_t bytes =
+      lookup->keys == LeaseKeys::left_out || parts_.memory == nullptr
+          ? 0
+          : parts_.lessor.with([&](const lease::Lessor& lessor) { return lessor.keys_bytes(lookup->id); });
+  if (bytes > kUnreservedBytesMax) {
+    if (bytes > parts_.memory->reservable_bytes()) return lookup->done(error(EtcdError::too_many_requests));
+    auto reservation = std::make_unique<limits::MemoryBudget::Reservation>(*parts_.memory);
+    if (!reservation->try_add(bytes)) return wait_for_memory(std::move(lookup));
+    lookup->done = [reservation = std::move(reservation),
+                    done = std::move(lookup->done)](absl::StatusOr<LeaseInfo> info) mutable {
+      done(std::move(info));
+      reservation.reset();
+    };
+  }
+  if (lookup->on_behalf == For::peer || parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
+  forward(std::move(lookup));
+}
+
+void LeaseRequests::wait_for_memory(LookupRef lookup) {
+  if (limits::StopToken stop(lookup->client); stop.step()) return lookup->done(stop.status());
+  env::Executor& executor = *lookup->context.reply_on;
+  const env::Duration pause = lookup->backoff.next(executor.now());
+  lookup->waited += pause;
+  if (lookup->waited > options_.request_timeout) return lookup->done(error(EtcdError::too_many_requests));
+  executor.post_after(pause, [this, lookup = std::move(lookup)]() mutable { reserve_and_look_up(std::move(lookup)); });
 }
 
 void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys,
@@ -223,10 +239,7 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
       done(std::move(info));
     };
   }
-  if (!reserve_memory(id, keys, done)) return done(error(EtcdError::too_many_requests));
-  auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)});
-  if (parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
-  forward(std::move(lookup));
+  reserve_and_look_up(std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)}));
 }
 
 void LeaseRequests::look_up_here(LookupRef lookup) {
@@ -247,13 +260,12 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
 }
 
 void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done) {
-  if (!reserve_memory(id, keys, done)) return done(error(EtcdError::too_many_requests));
   auto response = [done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));
   };
-  look_up_here(
-      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response)}));
+  reserve_and_look_up(std::make_unique<Lookup>(
+      Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response), For::peer}));
 }
 
 void LeaseRequests::forward(LookupRef lookup) {

@@ -1,8 +1,8 @@
-// Serves keep-alive, time-to-live and list requests for leases (etcd v3_server.go LeaseRenew, LeaseTimeToLive,
-// LeaseLeases; LEA-05..12). Only the leader's lessor knows the remaining time of a lease. Other members forward
-// keep-alive and time-to-live requests to it through a LeaderLessor, with retries until Options::request_timeout has
-// passed. On the leader, the peer port passes them to renew_for_peer() and time_to_live_for_peer(). NoLeaderLessor is
-// for a member without peers, and fails every call.
+// LeaseRequests serves keep-alive, time-to-live and list requests for leases (etcd v3_server.go LeaseRenew,
+// LeaseTimeToLive, LeaseLeases; LEA-05..12). Only the leader's lessor knows the remaining time of a lease. Other members
+// forward keep-alive and time-to-live requests to it through a LeaderLessor, with retries until Options::request_timeout
+// has passed. On the leader, the peer port passes them to renew_for_peer() and time_to_live_for_peer(). NoLeaderLessor
+// is for a member without peers, and fails every call.
 //
 // Methods must be called on the executor context.reply_on; `done` runs on that executor exactly once, possibly inside
 // the call. Thread-safe: the class has no state, and several I/O threads call it at once.
@@ -24,6 +24,7 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/read_index.h"
 #include "consensus/request_path.h"
+#include "env/backoff.h"
 #include "env/executor.h"
 #include "limits/memory_budget.h"
 #include "limits/requester.h"
@@ -103,8 +104,8 @@ class LeaseRequests {
   std::optional<absl::StatusOr<int64_t>> renew_at_once(const consensus::CallContext& context, LeaseId id);
 
   // Returns a lease's remaining time, and its keys if requested. Errors: lease_not_found, leader_changed, no_leader,
-  // timeout, timeout_wait_applied_index, stopped, too_many_requests if Parts::memory has no room for the keys, and those
-  // of auth::Permissions.
+  // timeout, timeout_wait_applied_index, stopped, too_many_requests if Parts::memory has no room for the keys within
+  // Options::request_timeout, and those of auth::Permissions.
   using InfoDone = UniqueFunction<void(absl::StatusOr<LeaseInfo>)>;
   void time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys, const limits::Requester& client,
                     InfoDone done);
@@ -118,12 +119,13 @@ class LeaseRequests {
   void time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done);
 
  private:
+  enum class For : uint8_t { client, peer };
   // A keep-alive in progress, owned by the callback that continues it.
   struct Renewal {
     consensus::CallContext context;
     LeaseId id;
     RenewDone done;
-    enum class For : uint8_t { client, peer } on_behalf = For::client;
+    For on_behalf = For::client;
   };
   using RenewalRef = std::unique_ptr<Renewal>;
   struct Lookup {
@@ -132,6 +134,9 @@ class LeaseRequests {
     LeaseKeys keys;
     const limits::Requester& client;
     InfoDone done;
+    For on_behalf = For::client;
+    env::Backoff backoff{std::chrono::milliseconds(10), std::chrono::milliseconds(100)};  // while waiting for memory
+    env::Duration waited{};
   };
   using LookupRef = std::unique_ptr<Lookup>;
 
@@ -140,7 +145,8 @@ class LeaseRequests {
   void renew_expired(RenewalRef renewal);
   void reset_checkpoint(RenewalRef renewal);
   void not_primary(RenewalRef renewal);
-  bool reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const;
+  void reserve_and_look_up(LookupRef lookup);
+  void wait_for_memory(LookupRef lookup);
   void look_up_here(LookupRef lookup);
   absl::StatusOr<LeaseInfo> info(env::Instant now, LeaseId id, LeaseKeys keys) const;
 
