@@ -44,8 +44,8 @@ RaftOwner::Options owner_options(const cluster::MemberConfig& config, raft::Conf
   const uint64_t catchup_bytes =
       std::clamp<uint64_t>(config.snapshot_catchup_entries, 5000, UINT32_MAX) * config.thresholds.catchup_entry_bytes;
   // What the PrefixGates of four followers can propose at once, if they have this member's configuration.
-  const uint64_t delayed_bytes = 4 * std::clamp<uint64_t>(config.limits.proposed_bytes.value,
-                                                          config.thresholds.backlog_bytes() / 2, uint64_t{1} << 44);
+  const uint64_t delayed_bytes =
+      4 * std::max<uint64_t>(config.limits.proposed_bytes.value, config.thresholds.backlog_bytes() / 2);
   return {std::move(raft),
           config.heartbeat_interval,
           {Index(config.snapshot_catchup_entries), std::min<uint64_t>(config.snapshot_count, kCompactEvery - 1) + 1,

@@ -7,6 +7,7 @@
 #include "base/coverage_probe.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "env/backoff.h"
 #include "server/leader_call.h"
 #include "server/long_reads.h"
 
@@ -61,7 +62,7 @@ void LeaseRequests::renew(const consensus::CallContext& context, LeaseId id, Ren
 
 void LeaseRequests::renew_for_peer(env::Executor& reply_on, LeaseId id, RenewDone done) {
   auto renewal = std::make_unique<Renewal>(Renewal{{.reply_on = &reply_on}, id, std::move(done)});
-  renewal->on_behalf = For::peer;
+  renewal->on_behalf = Renewal::For::peer;
   parts_.applied.wait(reply_on, [this, renewal = std::move(renewal)](absl::Status status) mutable {
     if (!status.ok()) return renewal->done(std::move(status));
     env::Executor& reply_on = *renewal->context.reply_on;
@@ -86,7 +87,7 @@ void LeaseRequests::renew_as_leader(RenewalRef renewal) {
 }
 
 void LeaseRequests::renew_here(RenewalRef renewal) {
-  if (renewal->on_behalf == For::client)
+  if (renewal->on_behalf == Renewal::For::client)
     if (absl::Status status = check_renew(renewal->context.caller, renewal->id); !status.ok())
       return renewal->done(std::move(status));
   const auto outcome = parts_.lessor.renew(renewal->id, renewal->context.reply_on->now());
@@ -141,7 +142,7 @@ void LeaseRequests::reset_checkpoint(RenewalRef renewal) {
 // Forwards a client's renewal to the current leader. A renewal for another member fails, because that member finds the
 // leader itself.
 void LeaseRequests::not_primary(RenewalRef renewal) {
-  if (renewal->on_behalf == For::peer) return renewal->done(error(EtcdError::not_primary_lessor));
+  if (renewal->on_behalf == Renewal::For::peer) return renewal->done(error(EtcdError::not_primary_lessor));
   forward(std::move(renewal));
 }
 
@@ -194,35 +195,35 @@ absl::StatusOr<LeaseInfo> LeaseRequests::info(env::Instant now, LeaseId id, Leas
   return info;
 }
 
-// The keys are copied before a connection is charged for them, so `done` holds a reservation until then. The lookup
-// waits while other requests hold the memory.
-void LeaseRequests::reserve_and_look_up(LookupRef lookup) {
-  constexpr size_t kUnreservedBytesMax = 64 << 10;
-  const size_t bytes =
-      lookup->keys == LeaseKeys::left_out || parts_.memory == nullptr
-          ? 0
-          : parts_.lessor.with([&](const lease::Lessor& lessor) { return lessor.keys_bytes(lookup->id); });
-  if (bytes > kUnreservedBytesMax) {
-    if (bytes > parts_.memory->reservable_bytes()) return lookup->done(error(EtcdError::too_many_requests));
-    auto reservation = std::make_unique<limits::MemoryBudget::Reservation>(*parts_.memory);
-    if (!reservation->try_add(bytes)) return wait_for_memory(std::move(lookup));
-    lookup->done = [reservation = std::move(reservation),
-                    done = std::move(lookup->done)](absl::StatusOr<LeaseInfo> info) mutable {
-      done(std::move(info));
-      reservation.reset();
-    };
-  }
-  if (lookup->on_behalf == For::peer || parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
-  forward(std::move(lookup));
+size_t LeaseRequests::keys_bytes(LeaseId id) const {
+  return parts_.lessor.with([id](const lease::Lessor& lessor) { return lessor.keys_bytes(id); });
 }
 
-void LeaseRequests::wait_for_memory(LookupRef lookup) {
-  if (limits::StopToken stop(lookup->client); stop.step()) return lookup->done(stop.status());
-  env::Executor& executor = *lookup->context.reply_on;
-  const env::Duration pause = lookup->backoff.next(executor.now());
-  lookup->waited += pause;
-  if (lookup->waited > options_.request_timeout) return lookup->done(error(EtcdError::too_many_requests));
-  executor.post_after(pause, [this, lookup = std::move(lookup)]() mutable { reserve_and_look_up(std::move(lookup)); });
+// The keys are copied before a connection is charged for them, so `done` holds a reservation until then.
+bool LeaseRequests::reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const {
+  constexpr size_t kUnreservedBytesMax = 64 << 10;
+  if (keys == LeaseKeys::left_out || parts_.memory == nullptr) return true;
+  const size_t bytes = keys_bytes(id);
+  if (bytes <= kUnreservedBytesMax) return true;
+  auto reservation = std::make_unique<limits::MemoryBudget::Reservation>(*parts_.memory);
+  if (!reservation->try_add(bytes)) return false;
+  done = [reservation = std::move(reservation), done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
+    done(std::move(info));
+    reservation.reset();
+  };
+  return true;
+}
+
+void LeaseRequests::retry_for_memory(Lookup lookup) {
+  if (limits::StopToken stop(lookup.client); stop.step()) return lookup.done(stop.status());
+  env::Executor& executor = *lookup.context.reply_on;
+  const env::Instant now = executor.now();
+  lookup.context.deadline = std::min(now + options_.request_timeout, lookup.context.deadline);
+  if (now >= lookup.context.deadline || keys_bytes(lookup.id) > parts_.memory->reservable_bytes())
+    return lookup.done(error(EtcdError::too_many_requests));
+  executor.post_after(env::jittered(std::chrono::milliseconds(50), now), [this, lookup = std::move(lookup)]() mutable {
+    time_to_live(lookup.context, lookup.id, lookup.keys, lookup.client, std::move(lookup.done));
+  });
 }
 
 void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId id, LeaseKeys keys,
@@ -232,6 +233,7 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
   if (keys == LeaseKeys::included) {
     const uint64_t revision = parts_.permissions.revision();
     if (absl::Status status = check_keys_readable(context.caller, id); !status.ok()) return done(std::move(status));
+    if (!reserve_memory(id, keys, done)) return retry_for_memory({context, id, keys, client, std::move(done)});
     done = [this, revision, done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
       if (info.ok())
         if (absl::Status status = parts_.permissions.check_revision(revision); !status.ok())
@@ -239,7 +241,9 @@ void LeaseRequests::time_to_live(const consensus::CallContext& context, LeaseId 
       done(std::move(info));
     };
   }
-  reserve_and_look_up(std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)}));
+  auto lookup = std::make_unique<Lookup>(Lookup{context, id, keys, client, std::move(done)});
+  if (parts_.leadership.is_leader()) return look_up_here(std::move(lookup));
+  forward(std::move(lookup));
 }
 
 void LeaseRequests::look_up_here(LookupRef lookup) {
@@ -260,12 +264,13 @@ void LeaseRequests::look_up_here(LookupRef lookup) {
 }
 
 void LeaseRequests::time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done) {
+  if (!reserve_memory(id, keys, done)) return done(error(EtcdError::too_many_requests));
   auto response = [done = std::move(done)](absl::StatusOr<LeaseInfo> info) mutable {
     if (is(info.status(), EtcdError::leader_changed)) return done(error(EtcdError::not_primary_lessor));
     done(std::move(info));
   };
-  reserve_and_look_up(std::make_unique<Lookup>(
-      Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response), For::peer}));
+  look_up_here(
+      std::make_unique<Lookup>(Lookup{{.reply_on = &reply_on}, id, keys, limits::kOwnRequest, std::move(response)}));
 }
 
 void LeaseRequests::forward(LookupRef lookup) {

@@ -24,7 +24,6 @@
 #include "consensus/published_raft_state.h"
 #include "consensus/read_index.h"
 #include "consensus/request_path.h"
-#include "env/backoff.h"
 #include "env/executor.h"
 #include "limits/memory_budget.h"
 #include "limits/requester.h"
@@ -119,13 +118,12 @@ class LeaseRequests {
   void time_to_live_for_peer(env::Executor& reply_on, LeaseId id, LeaseKeys keys, InfoDone done);
 
  private:
-  enum class For : uint8_t { client, peer };
   // A keep-alive in progress, owned by the callback that continues it.
   struct Renewal {
     consensus::CallContext context;
     LeaseId id;
     RenewDone done;
-    For on_behalf = For::client;
+    enum class For : uint8_t { client, peer } on_behalf = For::client;
   };
   using RenewalRef = std::unique_ptr<Renewal>;
   struct Lookup {
@@ -134,9 +132,6 @@ class LeaseRequests {
     LeaseKeys keys;
     const limits::Requester& client;
     InfoDone done;
-    For on_behalf = For::client;
-    env::Backoff backoff{std::chrono::milliseconds(10), std::chrono::milliseconds(100)};  // while waiting for memory
-    env::Duration waited{};
   };
   using LookupRef = std::unique_ptr<Lookup>;
 
@@ -145,8 +140,9 @@ class LeaseRequests {
   void renew_expired(RenewalRef renewal);
   void reset_checkpoint(RenewalRef renewal);
   void not_primary(RenewalRef renewal);
-  void reserve_and_look_up(LookupRef lookup);
-  void wait_for_memory(LookupRef lookup);
+  size_t keys_bytes(LeaseId id) const;
+  bool reserve_memory(LeaseId id, LeaseKeys keys, InfoDone& done) const;
+  void retry_for_memory(Lookup lookup);
   void look_up_here(LookupRef lookup);
   absl::StatusOr<LeaseInfo> info(env::Instant now, LeaseId id, LeaseKeys keys) const;
 
