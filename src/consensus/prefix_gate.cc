@@ -35,6 +35,9 @@ struct KeyChange {
   size_t branch = 0;  // of the outermost transaction
 };
 
+// Estimates by how much a change increases IndexRoom's usage if it creates a key with a lease.
+size_t index_cost_of(const KeyChange& change) { return change.is_put ? 208 + 3 * change.key.size() : 0; }
+
 mvcc::Usage usage_of_key(const mvcc::KeyIndex& index, std::string_view key) {
   return index.usage(key, std::string(key) + '\0');
 }
@@ -104,6 +107,14 @@ bool visit_changes(const Proposal& proposal, auto visit) {
   return true;
 }
 
+[[gnu::noinline]] size_t index_cost_of_new_keys(const mvcc::KeyIndex& index, const Proposal& proposal) {
+  size_t bytes = 0;
+  visit_changes(proposal, [&](const KeyChange& change) {
+    if (usage_of_key(index, change.key).keys == 0) bytes += index_cost_of(change);
+  });
+  return bytes;
+}
+
 }  // namespace
 
 [[gnu::noinline]] mvcc::Usage charged_usage(const mvcc::KeyIndex& index, const limits::PrefixRules& rules,
@@ -117,34 +128,41 @@ PrefixGate::PrefixGate(Parts parts, Options options)
     : parts_(std::move(parts)), options_(options), accounts_(parts_.rules->all().size()) {}
 
 // The usual case takes no lock. Small batches are merged, so that there are few to check later.
-bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, env::Instant now) {
+bool PrefixGate::admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, size_t index_bytes,
+                                 env::Instant now) {
   constexpr size_t kBatchesMax = 16;
   const size_t limit = options_.proposed_bytes.value;
   if (has_rules() || is_holding() || proposals.empty() || proposed_bytes_ + bytes > limit) return false;
   if (std::cmp_greater(bytes, room_.growth) || index_room_.refuses_new_keys()) return false;
+  if (proposed_index_bytes_ + index_bytes > index_window()) return false;
   if (batches_.empty() || batches_.back().bytes > limit / kBatchesMax) batches_.push_back({now, proposals.front().id});
   Batch& batch = batches_.back();
   batch.expires = now + options_.batch_timeout;
   batch.last_id = proposals.back().id;
   batch.bytes += bytes;
   proposed_bytes_ += bytes;
+  batch.index_bytes += index_bytes;
+  proposed_index_bytes_ += index_bytes;
   return true;
 }
 
 void PrefixGate::filter(std::vector<Proposal>& proposals, env::Instant now) {
-  size_t bytes = 0;
+  size_t bytes = 0, index_bytes = 0;
   for (const Proposal& proposal : proposals) {
     bytes += cost_of(proposal);
     if (!has_rules())
-      visit_changes(proposal, [&](const KeyChange& change) { bytes += change.keeps_value ? kCopyBytesMin : 0; });
+      visit_changes(proposal, [&](const KeyChange& change) {
+        bytes += change.keeps_value ? kCopyBytesMin : 0;
+        index_bytes += index_cost_of(change);
+      });
   }
   room_ = parts_.database_room();
   index_room_ = parts_.index_room();
   const bool may_refuse = has_rules() || room_.growth != INT64_MAX || index_room_.percent() >= 50;
   if (std::exchange(may_refuse_, may_refuse) != may_refuse) parts_.on_may_refuse(may_refuse);
-  if (admit_unchecked(proposals, bytes, now)) return;
+  if (admit_unchecked(proposals, bytes, index_bytes, now)) return;
   finish_batches(now);
-  if (admit_unchecked(proposals, bytes, now)) return;
+  if (admit_unchecked(proposals, bytes, index_bytes, now)) return;
   const std::shared_ptr<mvcc::Store> store = parts_.store();
   index_ = &store->index();
   if (store != measured_store_.lock() || new_account_bytes_ > kAccountBytesMax) forget_measurements();
@@ -194,15 +212,17 @@ void PrefixGate::finish_batches(env::Instant now) {
       proposed_bytes_ -= std::exchange(batch.bytes, 0);
       quiet_bytes_ -= std::exchange(batch.quiet_bytes, 0);
     }
-    if (has_response)
-      for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
-        account->proposed -= bytes;
-        CHECK(account->proposed >= 0);
-        account->may_retry = true;
-      }
+    if (!has_response) continue;
+    proposed_index_bytes_ -= std::exchange(batch.index_bytes, 0);
+    for (const auto& [account, bytes] : std::exchange(batch.charges, {})) {
+      account->proposed -= bytes;
+      CHECK(account->proposed >= 0);
+      account->may_retry = true;
+    }
   }
-  std::erase_if(batches_, [](const Batch& batch) { return batch.bytes == 0 && batch.charges.empty(); });
-  CHECK(!batches_.empty() || proposed_bytes_ == 0);
+  std::erase_if(batches_,
+                [](const Batch& batch) { return batch.bytes == 0 && batch.index_bytes == 0 && batch.charges.empty(); });
+  CHECK(!batches_.empty() || proposed_bytes_ + proposed_index_bytes_ == 0);
 }
 
 void PrefixGate::on_lost(uint64_t id) {
@@ -245,7 +265,7 @@ double PrefixGate::Share::turns() const { return static_cast<double>(bytes) / kT
 void PrefixGate::schedule(Proposal& proposal, std::vector<Proposal>& admitted) {
   const Share share = share_of(proposal);
   const auto [flow, extra_bytes] = flows_.add(parts_.waits.client_of(proposal.id), share.key, share.bytes);
-  if (share.weight < 1 || quiet_bytes_ + share.bytes > extra_bytes)
+  if (share.weight < 1 || quiet_bytes_ + share.bytes > extra_bytes || proposed_index_bytes_ >= 2 * index_window())
     return queue_.push({}, {std::move(proposal), share.turns(), nullptr}, has_rules() ? share.group : flow);
   const size_t before = proposed_bytes_;
   admit(proposal, admitted);
@@ -311,8 +331,8 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
 }
 
 // The size of a value doesn't matter to the index, so only a new key counts as growth.
-[[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal) const {
-  const int64_t left = index_room_.is_full() ? 0 : INT64_MAX;
+[[gnu::noinline]] bool PrefixGate::fits_index(const Proposal& proposal, const limits::IndexRoom& index_room) const {
+  const int64_t left = index_room.is_full() ? 0 : INT64_MAX;
   const auto is = [&](api::Command command) {
     return proposal.type == raft::EntryType::normal && api::begins_with(proposal.data.view(), command);
   };
@@ -324,8 +344,7 @@ bool PrefixGate::claim(std::string_view key, int64_t bytes, size_t branch, bool 
   visit_changes(proposal, [&](const KeyChange& change) {
     if (!change.is_put) return;
     const int64_t bytes = stored_bytes(*index_, change), before = usage_of_key(*index_, change.key).keys * bytes;
-    fits =
-        fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || !index_room_.refuses_exempt_keys());
+    fits = fits && room.for_put(change.key, before, bytes, {}) > 0 && (before > 0 || !index_room.refuses_exempt_keys());
   });
   return fits;
 }
@@ -372,7 +391,12 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
 }
 
 [[gnu::flatten]] void PrefixGate::admit(Proposal& proposal, std::vector<Proposal>& admitted) {
-  if (index_room_.refuses_new_keys() && !fits_index(proposal)) {
+  size_t index_bytes = 0;
+  visit_changes(proposal, [&](const KeyChange& change) { index_bytes += index_cost_of(change); });
+  limits::IndexRoom index_room = index_room_;
+  if (index_bytes > index_window())
+    index_room.used_percent += 100 * index_cost_of_new_keys(*index_, proposal) / options_.index_memory.value;
+  if (index_room.refuses_new_keys() && !fits_index(proposal, index_room)) {
     options_.index_memory.count_action();
     return void(parts_.waits.fail(proposal.id, limits::index_full_error()));
   }
@@ -428,6 +452,8 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
   batch.last_id = proposal.id;
   batch.bytes += cost;
   proposed_bytes_ += cost;
+  batch.index_bytes += index_bytes;
+  proposed_index_bytes_ += index_bytes;
   admitted.push_back(std::move(proposal));
 }
 

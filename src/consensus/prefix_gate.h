@@ -55,7 +55,7 @@ class PrefixGate {
     env::Duration batch_timeout;
     env::Duration flow_period;           // see limits::WriteFlows
     size_t window_bytes_max = SIZE_MAX;  // for a writer that is alone; `proposed_bytes` applies if it is higher
-    limits::Limit index_memory = {};     // counts the refusals because of Parts::index_room
+    limits::Limit index_memory = limits::Limits().index_memory;  // the limit to which Parts::index_room refers
   };
   PrefixGate(Parts parts, Options options);
 
@@ -97,6 +97,7 @@ class PrefixGate {
     uint64_t first_id = 0, last_id = 0;
     size_t bytes = 0;
     size_t quiet_bytes = 0;  // those of `bytes` that have skipped the queue
+    size_t index_bytes = 0;  // like `charges`, they count until the response, even after `expires`
     std::vector<std::pair<Account*, int64_t>> charges = {};
   };
   struct Waiting {
@@ -114,15 +115,18 @@ class PrefixGate {
   enum class Verdict : uint8_t { fits, undecided, exceeds_with_history, exceeds };
 
   void finish_batches(env::Instant now);
-  bool admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, env::Instant now);
+  bool admit_unchecked(const std::vector<Proposal>& proposals, size_t bytes, size_t index_bytes, env::Instant now);
   Share share_of(const Proposal& proposal) const;
   void schedule(Proposal& proposal, std::vector<Proposal>& admitted);
   void enqueue_undecided(const Proposal& proposal, Account& account);
   bool has_rules() const { return !accounts_.empty(); }
+  // IndexRoom knows only applied writes. This limits what each member's unapplied writes can add to the index.
+  size_t index_window() const { return options_.index_memory.value / 32; }
   bool has_capacity() const {
-    return proposed_bytes_ - quiet_bytes_ <
-           std::max<size_t>(options_.proposed_bytes.value,
-                            has_rules() ? 0 : std::min(flows_.window(), options_.window_bytes_max));
+    return proposed_index_bytes_ < index_window() &&
+           proposed_bytes_ - quiet_bytes_ <
+               std::max<size_t>(options_.proposed_bytes.value,
+                                has_rules() ? 0 : std::min(flows_.window(), options_.window_bytes_max));
   }
   void retry_undecided(Account& account, std::vector<Proposal>& admitted);
   bool waits_for_compaction(Proposal& proposal);
@@ -131,7 +135,7 @@ class PrefixGate {
   bool claim(std::string_view key, int64_t bytes, size_t branch, bool keeps_value);
   limits::WriteKind classify(const Proposal& proposal);
   bool fits_database(const Proposal& proposal) const;
-  bool fits_index(const Proposal& proposal) const;
+  bool fits_index(const Proposal& proposal, const limits::IndexRoom& index_room) const;
   Verdict judge(const Claim& claim, limits::WriteKind kind);
   void forget_measurements();
 
@@ -140,7 +144,7 @@ class PrefixGate {
   limits::FairQueue<Waiting> queue_;
   std::vector<Account*> blocked_;  // those with undecided writes, unless the first one waits in queue_
   std::vector<Batch> batches_;
-  size_t proposed_bytes_ = 0, quiet_bytes_ = 0;
+  size_t proposed_bytes_ = 0, quiet_bytes_ = 0, proposed_index_bytes_ = 0;
   limits::WriteFlows flows_{options_.proposed_bytes.value, options_.flow_period};
 
   std::vector<Account> accounts_;  // by rule, for those without wildcards

@@ -78,6 +78,32 @@ TEST_F(Prefixes, AFullIndexRefusesNewKeysThenUpdatesThenExemptKeys) {
   EXPECT_EQ(outcomes(), "-");
 }
 
+TEST_F(Prefixes, WritesInFlightDoNotOverfillTheIndex) {
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  for (int first = 0; first < 20'000; first += 100) {
+    pb::TxnRequest txn;
+    for (int n = first; n < first + 100; ++n) txn.add_success()->mutable_request_put()->set_key(std::to_string(n));
+    send(api::Command::txn, txn);
+  }
+  const std::string all = outcomes();
+  EXPECT_TRUE(all.starts_with('+') && all.ends_with('-')) << all;
+  EXPECT_NEAR(w.member->prefix_quotas().index_room().percent(), 90, 5);
+}
+
+TEST_F(Prefixes, OneTransactionCannotOverfillTheIndex) {
+  w.config.limits.index_memory.value = 1 << 20;
+  boot("");
+  for (const char* prefix : {"a", "b", "a"}) {  // each needs more than half of the limit, unless its keys exist
+    pb::TxnRequest txn;
+    for (int n = 0; n < 100; ++n)
+      txn.add_success()->mutable_request_put()->set_key(prefix + std::to_string(n) + std::string(2600, 'k'));
+    send(api::Command::txn, txn);
+    w.run_for(1s);
+  }
+  EXPECT_EQ(in_order(), "+-+");
+}
+
 TEST_F(Prefixes, FragmentationAloneRefusesNewKeysButNotUpdates) {
   uint64_t fragmented_bytes = 0;
   w.config.excess_fragmentation = [&] { return fragmented_bytes; };
