@@ -23,9 +23,11 @@ namespace {
 ResponseBudget response_budget_for(const State& state, Result& result) {
   constexpr size_t kCopiedBytesMin = 4096;
   const mvcc::StoreOptions& store = state.options.store;
-  if (store.response_memory == nullptr || store.response_memory->plentiful()) return {&result.left_out};
+  const bool is_plentiful = store.response_memory == nullptr || store.response_memory->plentiful();
   const size_t usual = store.thresholds.response_copied_bytes;
-  return {.left_out = &result.left_out, .copied = usual - std::min(usual, kCopiedBytesMin)};
+  return {.left_out = &result.left_out,
+          .copied = is_plentiful ? 0 : usual - std::min(usual, kCopiedBytesMin),
+          .memory = store.response_memory};
 }
 
 }  // namespace

@@ -99,11 +99,15 @@ size_t keep_first(Pairs& pairs, const api::RangeView& request) {
 // Fills `response`, except for its pairs.
 absl::Status execute_large_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                                  pb::RangeResponse& response, ResponseBudget& response_budget) {
+  if (response_budget.memory != nullptr && response_budget.left_out_bytes > response_budget.memory->reservable_bytes())
+    return absl::ResourceExhaustedError(
+        "the response needs more than a quarter of --limit-client-memory; any writes in the transaction were applied");
   auto selected = select_pairs(txn, request, pb::RangeResponse::kKvsFieldNumber, stop);
   if (!selected.ok()) return selected.status();
   const size_t size = selected->pairs->size();
   if (size > response_budget.bytes) return response_too_large(kMessageBytesMax - response_budget.bytes + size);
   response_budget.bytes -= size;
+  response_budget.left_out_bytes += selected->pairs->memory_bytes();
   response.mutable_header()->set_revision(txn.result_revision().value);
   response.set_more(selected->more);
   response.set_count(selected->count);

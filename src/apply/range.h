@@ -33,6 +33,9 @@ struct ResponseBudget {
   size_t copied = 0;
   // Set if the pairs requested with prev_kv are corrupt. The write is still executed, but its client gets an error.
   absl::Status corruption = {};
+  // Further large ranges fail once the references in `left_out` exceed its reservable_bytes(). If null, there is no limit.
+  const limits::MemoryBudget* memory = nullptr;
+  size_t left_out_bytes = 0;
 
   // Counts the pair and returns true if it should be copied into the response.
   bool may_copy(const mvcc::KeyValueView& pair, const Thresholds& thresholds);
@@ -40,7 +43,8 @@ struct ResponseBudget {
 
 // Fills `response`, which must be empty: pairs, more, count, and a header with only the revision. `request` must have
 // passed check_range_request(). `stop` can cancel the read, and may be null (KV-15). `response_budget` may be null.
-// Errors: compacted, future_rev, those of `stop`, response_too_large(). May run on any thread that may use `txn`.
+// Errors: compacted, future_rev, those of `stop`, response_too_large(), RESOURCE_EXHAUSTED because of
+// ResponseBudget::memory. May run on any thread that may use `txn`.
 absl::Status execute_range(mvcc::TxnRead& txn, const api::RangeView& request, limits::StopToken* stop,
                            etcdserverpb::RangeResponse& response, ResponseBudget* response_budget = nullptr);
 

@@ -11,6 +11,16 @@
 namespace holdfast::consensus {
 
 namespace {
+
+size_t left_out_bytes(const apply::Result& result) {
+  size_t bytes = 0;
+  for (const apply::DeferredPairs& each : result.left_out) bytes += each.pairs->memory_bytes();
+  return bytes;
+}
+
+}  // namespace
+
+namespace {
 bool is_put(const raft::Entry& entry) {
   return entry.type == raft::EntryType::normal && api::begins_with(entry.data.view(), api::Command::put);
 }
@@ -121,7 +131,10 @@ bool ApplyOwner::execute(raft::Message& request) {
     parts_.machine.backend().entry_boundary();
     applied_ = entry.index;
     applied_term_ = entry.term;
-    if (responses_.size() >= parts_.thresholds.response_batch_size) respond();
+    // A large response doesn't wait for others, because its connection is charged only when it gets it.
+    const bool is_large =
+        !responses_.empty() && left_out_bytes(*responses_.back().result) > parts_.thresholds.piece_bytes;
+    if (is_large || responses_.size() >= parts_.thresholds.response_batch_size) respond();
   }
   respond();
   parts_.raft_state.set_applied(applied_);

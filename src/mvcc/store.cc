@@ -161,6 +161,7 @@ Store::~Store() { core_->stop(); }
 bool Store::has_unread_responses() const { return core_->pins.any(); }
 void Store::retire() { core_->stop_compactions(); }
 
+const StoreOptions& Store::options() const { return core_->options; }
 const KeyIndex& Store::index() const { return core_->index; }
 ReadTxn Store::read() { return ReadTxn(*core_, core_->compacted); }
 ReadTxn Store::read_retained() { return ReadTxn(*core_, core_->retained); }

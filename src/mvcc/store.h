@@ -294,6 +294,7 @@ class Store {
   // While `oldest` exists, compactions above it postpone their deletions, for up to watcher_allowance().total.
   void retain(std::weak_ptr<const std::atomic<Revision>> oldest);
   CompactionDelay::Allowance watcher_allowance() const;
+  const StoreOptions& options() const;
   // Shortens that allowance for the compactions that have been requested so far.
   void expedite_compactions(CompactionUrgency urgency);
   // Expedites the pending compactions for a request that needs their space.

@@ -291,7 +291,8 @@ std::unique_ptr<apply::Result> V3Server::read_txn(const api::CallContext& contex
   if (!result->status.ok()) return result;
   const auto store = parts_.member.store();
   mvcc::ReadTxn txn = store->read();
-  auto response = apply::read_txn(txn, request, &stop, {&result->left_out});
+  auto response =
+      apply::read_txn(txn, request, &stop, {.left_out = &result->left_out, .memory = store->options().response_memory});
   result->status = parts_.permissions.check_revision(context.caller);
   result->status.Update(response.status());
   if (result->status.ok()) result->response = *std::move(response);
