@@ -40,8 +40,10 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   for (Limit* limit : {&defaults.unfinished_requests, &defaults.compressed_response, &defaults.auth_memory})
     limit->value = std::min(limit->value, clients / 2);
   defaults.txn_copied_bytes.value = std::min(defaults.txn_copied_bytes.value, clients);
-  // The index doubles while a member installs a snapshot, or deletes all keys.
-  defaults.index_memory.value = std::min(memory / 3, (memory - (48 << 20)) / 2);
+  // A member without keys uses this much under large writes. The index gets a third of the rest: it doubles while a
+  // member installs a snapshot or deletes all keys, and writes in flight, fragmentation and the kernel need a margin.
+  constexpr uint64_t kBusyBytes = 56 << 20;
+  defaults.index_memory.value = (memory - kBusyBytes) / 3;
   defaults.client_connections.value = connections;
   defaults.peer_connections.value = connections / 8;
   // A leader with the same resources accepts those of four followers.

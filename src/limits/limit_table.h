@@ -74,8 +74,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "At 62.5%, hosts that exceed their fair share wait up to 10 s for large reads. At 75%, those hosts send large "
      "requests in turns, and their stalled connections (holding over 256 KiB, transferring under 64 KiB/s) are closed. "
      "Above the limit, smaller connections can be closed too, and large responses can fail. While cancelled requests "
-     "hold 25%, the hosts that sent them get `too many requests`. So does a request for a lease's keys if they "
-     "exceed 25%.",
+     "hold 25%, the hosts that sent them get `too many requests`. A request also fails if it needs more than "
+     "25% to list a lease's keys, or to keep track of a transaction's large ranges.",
      true},
     {&Limits::peer_memory, "limit-peer-memory", "bytes",
      "Memory for the connections to the peer ports (0: twice the default for clients, up to 1 GiB).",
@@ -151,7 +151,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::index_memory, "limit-index-memory", "bytes",
      "Memory for the key index and the leases, including the heap fragmentation that deleted keys leave (0: a third of "
-     "the container's memory, or less below 144 MiB).",
+     "the container's memory above 56 MiB).",
      "At 90%, new keys fail with `database space exceeded`; at 100%, so do updates and lease grants. Reads, deletes "
      "and compactions continue."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",

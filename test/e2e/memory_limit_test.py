@@ -227,6 +227,39 @@ class MemoryLimit(unittest.TestCase):
             self.check(f"deleting them, lease {lease}")
             self.doCleanups()
 
+    def test_a_full_index_together_with_other_loads(self):
+        members = self.create(3)
+        self.limit(*members)
+        self.cluster.start()
+        leader = self.cluster.leader()
+        clients = [rpc.Client(f"127.0.0.1:{member.client_port}") for member in members]
+        for client in clients:
+            self.addCleanup(client.close)
+        self.write(leader, megabytes=1, size=1000)  # creates the keys of the large writes
+        calls = [client.channel.unary_unary("/etcdserverpb.KV/Txn") for client in clients]
+        requests = [rpc.pb.TxnRequest(success=[{"request_put": {"key": b"/%08d" % n}} for n in range(first, first + 128)]).SerializeToString()
+                    for first in range(0, 400_000, 128)]
+        leader.pause()
+        futures = [call.future(request, timeout=120) for call, request in zip(itertools.cycle(calls), requests)]
+        leader.resume()
+        self.assertTrue(any(["--limit-index-memory" in str(future.exception()) for future in futures]))
+        self.assertLess(clients[0].Range(key=b"/", range_end=b"0", count_only=True).count, 200_000)
+        self.check("a burst of new keys while the leader is paused")
+
+        ranges = [{"request_range": {"key": b"/", "range_end": b"0", "keys_only": True}}] * 127
+        with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-client-memory"):
+            clients[0].call("Txn", rpc.pb.TxnRequest(success=[{"request_delete_range": {"key": b"/00000000"}}, *ranges]), timeout=120)
+        self.check("a transaction that lists them 127 times")
+
+        with concurrent.futures.ThreadPoolExecutor() as threads:
+            before = leader.metric("etcd_mvcc_put_total")
+            writes = threads.submit(self.write, *members, connections=4, must_succeed=False)
+            harness_wait(lambda: leader.metric("etcd_mvcc_put_total") > before + 20, 60, leader.log)
+            clients[0].call("DeleteRange", rpc.pb.DeleteRangeRequest(key=b"/", range_end=b"0"), timeout=120)
+            writes.result()
+        self.cluster.assert_equal_hashes(self)
+        self.check("deleting them during large writes")
+
     def test_doctor_reports_unequal_limits(self):
         members = self.create(2)
         self.limit(members[0])
