@@ -1,5 +1,6 @@
 #include "watch/watch_feed.h"
 
+#include <algorithm>
 #include <span>
 #include <utility>
 
@@ -44,12 +45,12 @@ bool WatchInbox::take(Next& next) {
 void WatchInbox::push(const std::shared_ptr<const WatchEvents>& events, Revision to) {
   {
     MutexLock lock(mutex_);
-    bytes_ += events->memory_bytes();
-    if (bytes_ > bytes_max_) {
+    if (events == nullptr || bytes_ + events->memory_bytes() > bytes_max_) {
       coverage_probe<"watch.watch_inbox_full">();
       drop_queue();
       missed_to_ = to;
     } else {
+      bytes_ += events->memory_bytes();
       queue_.push_back(events);
       pending_events_.add(static_cast<double>(events->size()));
     }
@@ -78,16 +79,25 @@ WatchFeed::WatchFeed(std::shared_ptr<mvcc::Store> store, env::Metrics& metrics)
       published_(store_->current_revision()) {}
 
 void WatchFeed::publish(Revision revision, std::span<const mvcc::Change> changes) {
+  size_t bytes_max = 0;
   {
     MutexLock lock(mutex_);
+    bytes_max = largest_inbox_bytes_;
     if (inboxes_.empty()) {
       published_ = revision;
       gathered_ = nullptr;
       return;
     }
   }
-  if (gathered_ == nullptr) gathered_ = pool_->take();
-  for (const mvcc::Change& change : changes) gathered_->add(change);
+  if (gathered_ == nullptr) {
+    gathered_ = pool_->take();
+    is_incomplete_ = false;
+  }
+  for (const mvcc::Change& change : changes) {
+    gathered_->add(change);  // at least one, so that flush() knows the revision
+    is_incomplete_ = is_incomplete_ || gathered_->memory_bytes() > bytes_max;
+    if (is_incomplete_) break;
+  }
 }
 
 void WatchFeed::flush() {
@@ -95,7 +105,7 @@ void WatchFeed::flush() {
   const std::shared_ptr<const WatchEvents> events = std::exchange(gathered_, nullptr);  // shared by the hubs
   MutexLock lock(mutex_);
   published_ = events->revisions().back().revision;
-  for (const auto& inbox : inboxes_) inbox->push(events, published_);
+  for (const auto& inbox : inboxes_) inbox->push(is_incomplete_ ? nullptr : events, published_);
 }
 
 void WatchFeed::restore(std::shared_ptr<mvcc::Store> store) {
@@ -123,6 +133,7 @@ Revision WatchFeed::subscribe(std::shared_ptr<WatchInbox> inbox) {
   MutexLock lock(mutex_);
   inbox->oldest_needed = published_;
   if (store_ != nullptr) retain_for(*store_, inbox);
+  largest_inbox_bytes_ = std::max(largest_inbox_bytes_, inbox->bytes_max_);
   inboxes_.push_back(std::move(inbox));
   return published_;
 }

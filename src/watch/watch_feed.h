@@ -42,6 +42,7 @@ class WatchInbox {
 
  private:
   friend class WatchFeed;
+  // If `events` is null or doesn't fit, the hub must read up to `to` from the store.
   void push(const std::shared_ptr<const WatchEvents>& events, Revision to);
   void skip_to(Revision to);
   void drop_queue() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -86,12 +87,14 @@ class WatchFeed {
   env::Gauge& pending_events_;
   // Changes published since the last flush. Apply owner only. Shared with the inboxes once flushed.
   std::shared_ptr<WatchEvents> gathered_;
+  bool is_incomplete_ = false;  // `gathered_` fits into no inbox, so further changes were left out
   const std::shared_ptr<WatchEventsPool> pool_ = std::make_shared<WatchEventsPool>();  // shared with its batches
 
   mutable Mutex mutex_;
   std::shared_ptr<mvcc::Store> store_ ABSL_GUARDED_BY(mutex_);  // shared with readers
   Revision published_ ABSL_GUARDED_BY(mutex_);                  // new subscribers get the changes after this revision
   std::vector<std::shared_ptr<WatchInbox>> inboxes_ ABSL_GUARDED_BY(mutex_);  // shared with their hubs
+  size_t largest_inbox_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
 }  // namespace holdfast::watch
