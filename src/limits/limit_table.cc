@@ -42,7 +42,7 @@ Limits with_defaults(Limits limits, const Resources& resources) {
   defaults.txn_copied_bytes.value = std::min(defaults.txn_copied_bytes.value, clients);
   // A member without keys uses this much under large writes. The index gets a third of the rest: it doubles while a
   // member installs a snapshot or deletes all keys, and writes in flight, fragmentation and the kernel need a margin.
-  constexpr uint64_t kBusyBytes = 56 << 20;
+  constexpr uint64_t kBusyBytes = 64 << 20;
   defaults.index_memory.value = (memory - kBusyBytes) / 3;
   defaults.client_connections.value = connections;
   defaults.peer_connections.value = connections / 8;

@@ -151,7 +151,7 @@ inline constexpr LimitRow kLimitTable[] = {
      "Memory for users, roles and permissions (0: 128 MiB, or less in a small container).", "No more can be added."},
     {&Limits::index_memory, "limit-index-memory", "bytes",
      "Memory for the key index and the leases, including the heap fragmentation that deleted keys leave (0: a third of "
-     "the container's memory above 56 MiB).",
+     "the container's memory above 64 MiB).",
      "At 90%, new keys fail with `database space exceeded`; at 100%, so do updates and lease grants. Reads, deletes "
      "and compactions continue."},
     {&Limits::audit_refusals, "limit-audit-refusals", "lines",

@@ -179,6 +179,8 @@ class MemoryLimit(unittest.TestCase):
                     client.Compact(revision=deleted.header.revision, physical=True)
             self.check(f"{end - begin} keys of {key_bytes} bytes")
         restart(restarted)
+        client = rpc.Client(f"127.0.0.1:{restarted.client_port}")  # the old one may not have noticed the restart yet
+        self.addCleanup(client.close)
         harness_wait(lambda: f"leases of {restarted.name} use" in report(), 60, report)
         put_until_refused(itertools.count(end), 600)
         put_until_refused(itertools.cycle(range(0, 40_000, 8)), 200)
