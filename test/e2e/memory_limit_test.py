@@ -178,8 +178,9 @@ class MemoryLimit(unittest.TestCase):
                 if first % 8000 < 800 or first + 800 >= end:
                     client.Compact(revision=deleted.header.revision, physical=True)
             self.check(f"{end - begin} keys of {key_bytes} bytes")
+        client.close()  # gRPC would reuse its connection without noticing the restart
         restart(restarted)
-        client = rpc.Client(f"127.0.0.1:{restarted.client_port}")  # the old one may not have noticed the restart yet
+        client = rpc.Client(f"127.0.0.1:{restarted.client_port}")
         self.addCleanup(client.close)
         harness_wait(lambda: f"leases of {restarted.name} use" in report(), 60, report)
         put_until_refused(itertools.count(end), 600)
