@@ -39,14 +39,15 @@ class Paste:
 class Machines:
     def __init__(self, etcd=harness.ETCD_37, storage="memory"):
         """With `storage="disk"`, /var/lib is on the real disk, which doctor reports as slow if other tests are running."""
-        harness.require(harness.have("ip", "curl") and etcd and subprocess.run(["unshare", "--net", "true"]).returncode == 0,
+        harness.require(harness.have("ip", "curl") and etcd and harness.ETCD_37
+                        and subprocess.run(["unshare", "--net", "true"]).returncode == 0,
                         "needs root, ip, curl and etcd 3.7")
         self.temporary = tempfile.TemporaryDirectory(dir="/var/tmp")  # /tmp may be a tmpfs
         self.directory = pathlib.Path(self.temporary.name)
         self.namespaces = subprocess.Popen(
             ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", ROOT / "test/guides/machines.sh"], cwd=self.directory,
-            env={"PATH": "/usr/bin:/usr/sbin", "SOURCE": ROOT, "PROGRAMS": harness.PROGRAMS, "ETCD_PROGRAMS": pathlib.Path(etcd).parent,
-                 "STORAGE": storage},
+            env={"PATH": "/usr/bin:/usr/sbin", "SOURCE": ROOT, "PROGRAMS": harness.PROGRAMS, "ETCD_SERVER": etcd,
+                 "ETCD_PROGRAMS": pathlib.Path(harness.ETCD_37).parent, "STORAGE": storage},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         assert self.namespaces.stdout.readline() == b"ready\n"
 

@@ -9,7 +9,8 @@ umask 022
 # The mounts below may hide the source tree and the binaries.
 mkdir bin source mnt
 mount --rbind "$SOURCE" source
-for program in "$PROGRAMS"/holdfast{,ctl,utl,-bench} "$ETCD_PROGRAMS"/etcd{,ctl,utl} "$SOURCE"/{test/guides/bin/*,apps/*/holdfast-migrate}; do
+for program in "$PROGRAMS"/holdfast{,ctl,utl,-bench} "$ETCD_SERVER" "$ETCD_PROGRAMS"/etcd{ctl,utl} \
+  "$SOURCE"/{test/guides/bin/*,apps/*/holdfast-migrate}; do
   install "$program" bin
 done
 ln -s ssh bin/scp
