@@ -155,7 +155,8 @@ class Packages(unittest.TestCase):
         run(f"sed s,etcd/default,etcd/other, /lib/systemd/system/etcd.service >{pending}")
         assert "would use other files" in fails(f"trap 'rm {pending}; systemctl daemon-reload' EXIT; holdfast-migrate --yes")
         bind = "/etc/systemd/system/etcd.service.d/bind.conf"
-        run(f"cp -aT /var/lib/etcd /var/lib/stale; printf '[Service]\\nBindPaths=/var/lib/stale:/var/lib/etcd' >{bind}")
+        run(f"cp -aT /var/lib/etcd /var/lib/stale; mkdir -p $(dirname {bind})")
+        run(f"printf '[Service]\\nBindPaths=/var/lib/stale:/var/lib/etcd' >{bind}")
         assert "BindPaths=" in fails(f"trap 'rm -r {bind} /var/lib/stale; systemctl daemon-reload' EXIT; holdfast-migrate --yes")
         assert "runs etcd again" in fails("touch /run/fault; holdfast-migrate --yes")
         assert state() == ["/usr/bin/etcd", "etcd"]
