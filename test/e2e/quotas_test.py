@@ -95,7 +95,10 @@ class Quotas(MonitorCase):
 
         def error_of(token, key):
             return post(member, "kv/put", token=token, key=encoded(key)).get("message", "")
-        self.assertEqual([error_of(root, letter * 180_000) for letter in "abc"], [""] * 3)
+        for number in range(400):  # only exempt keys can take the last tenth
+            self.assertEqual(error_of(root, f"/registry/leases/kube-system/{number:01800}"), "")
+            if number % 10 == 0 and error_of(root, secret):
+                break
         self.assertIn("--limit-index-memory", error_of(root, secret))
         for key in lease, "/registry/leases/kube-system/new", "/registry/masterleases/10.0.0.1", "compact_rev_key":
             self.assertEqual(error_of(root, key), "")
