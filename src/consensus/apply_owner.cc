@@ -11,16 +11,12 @@
 namespace holdfast::consensus {
 
 namespace {
-
 size_t left_out_bytes(const apply::Result& result) {
   size_t bytes = 0;
   for (const apply::DeferredPairs& each : result.left_out) bytes += each.pairs->memory_bytes();
   return bytes;
 }
 
-}  // namespace
-
-namespace {
 bool is_put(const raft::Entry& entry) {
   return entry.type == raft::EntryType::normal && api::begins_with(entry.data.view(), api::Command::put);
 }
