@@ -1,7 +1,7 @@
-// Executes a Range request on a snapshot of the store (etcd txn/range.go; KV-02..12). Used by the Range RPC on I/O
-// threads, in txns, and for range entries that older members wrote to the Raft log. ResponseBudget tracks the remaining
-// capacity of a response. Helper functions interpret a request's limit, filters and sort order, and copy pairs into a
-// response.
+// execute_range() reads the keys of a Range request from a snapshot of the store (etcd txn/range.go; KV-02..12). It is
+// used by the Range RPC on I/O threads, in txns, and for range entries that older members wrote to the Raft log.
+// ResponseBudget tracks the remaining capacity of a response. Helper functions interpret a request's limit, filters and
+// sort order, and copy pairs into a response.
 #pragma once
 
 #include <functional>

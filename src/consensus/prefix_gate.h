@@ -1,7 +1,7 @@
-// PrefixGate schedules a member's writes and enforces --prefix-quotas-file, just before Raft gets them (docs/decisions/0109,
-// 0118, 0120). While too many bytes are proposed but not yet applied, it queues writes, and serves clients and prefixes
-// in turn. It refuses a write that would exceed a prefix's quota, the limits::DatabaseRoom or the limits::IndexRoom.
-// Must be used on the raft executor.
+// PrefixGate performs admission control and fair queuing for a member's writes before they are proposed to Raft
+// (docs/decisions/0109, 0118, 0120). While too many bytes are proposed but not yet applied, it queues writes, and serves
+// clients and prefixes in turn. It refuses a write that would exceed a quota in --prefix-quotas-file, the
+// limits::DatabaseRoom or the limits::IndexRoom. Must be used on the raft executor.
 #pragma once
 
 #include <array>

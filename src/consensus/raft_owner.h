@@ -1,6 +1,6 @@
-// RaftOwner runs the raft node. It passes proposals, peer messages, ticks and storage responses to the node, and
-// executes the node's output in run_ready(). Only the raft executor touches the node. Its tasks never wait for the
-// disk, so other threads may run them (docs/decisions/0080).
+// RaftOwner runs the event loop of a member's Raft state machine (the node). It passes proposals, peer messages, ticks
+// and storage responses to the node, and executes the node's output in run_ready(). Only the raft executor touches the
+// node. Its tasks never wait for the disk, so other threads may run them (docs/decisions/0080).
 #pragma once
 
 #include <atomic>
