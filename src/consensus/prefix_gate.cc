@@ -394,11 +394,8 @@ void PrefixGate::hold(Proposal& proposal, Account& account, bool may_retry) {
   size_t index_bytes = 0;
   visit_changes(proposal, [&](const KeyChange& change) { index_bytes += index_cost_of(change); });
   limits::IndexRoom index_room = index_room_;
-  if (index_bytes > index_window()) {
-    // Until on_may_refuse(true), permissions haven't been checked, so a refusal must not reveal which keys exist.
-    const size_t added = may_refuse_ == true ? index_cost_of_new_keys(*index_, proposal) : index_bytes;
-    index_room.used_percent += 100 * added / options_.index_memory.value;
-  }
+  if (index_bytes > index_window())
+    index_room.used_percent += 100 * index_cost_of_new_keys(*index_, proposal) / options_.index_memory.value;
   if (index_room.refuses_new_keys() && !fits_index(proposal, index_room)) {
     options_.index_memory.count_action();
     return void(parts_.waits.fail(proposal.id, limits::index_full_error()));

@@ -20,7 +20,7 @@ absl::Status AuthPrecheck::check_caller(const auth::Caller& caller, api::Command
     at_apply.Update(std::move(status));
     return at_apply;
   }
-  if (!checks_permissions_) return absl::OkStatus();
+  if (!checks_permissions(request.size())) return absl::OkStatus();
   if (command == api::Command::put) return auth_.may_put(caller, api::parse_put(request).value_or(api::PutView()).key);
   if (command == api::Command::delete_range)
     return api::check_delete(auth_, caller, api::parse_as<etcdserverpb::DeleteRangeRequest>(request));

@@ -24,14 +24,19 @@ class AuthPrecheck {
   absl::Status check(const auth::Caller& caller, api::Command command, std::string_view request) const;
   // Returns true if check() would accept a Put of `key`. Avoids parsing the request again.
   bool allows_put(const auth::Caller& caller, std::string_view key) const {
-    return !is_unauthenticated(caller) && (!checks_permissions_ || auth_.may_put(caller, key).ok());
+    return !is_unauthenticated(caller) && (!checks_permissions(key.size()) || auth_.may_put(caller, key).ok());
   }
   const auth::Permissions& permissions() const { return auth_; }
 
-  // Turns the check of key permissions on or off.
+  // Turns the check of key permissions on or off for small requests. Large ones are always checked.
   void set_checks_permissions(bool checks) { checks_permissions_ = checks; }
 
  private:
+  // A request can need 30 times its size in the key index, whose limit is at least 1 MiB. A larger request than this
+  // may therefore be refused even if the index is half empty.
+  static constexpr size_t kUncheckedBytesMax = 8 << 10;
+
+  bool checks_permissions(size_t bytes) const { return checks_permissions_ || bytes > kUncheckedBytesMax; }
   bool is_unauthenticated(const auth::Caller& caller) const {
     return auth_.enabled() && !auth_.require_user(caller).ok();
   }

@@ -95,6 +95,10 @@ class Quotas(MonitorCase):
 
         def error_of(token, key):
             return post(member, "kv/put", token=token, key=encoded(key)).get("message", "")
+        padding = [f"/registry/leases/kube-system/{number:03220}" for number in range(100)]  # would need 95% of the index
+        for key in secret, "/bob/absent":
+            puts = [{"request_put": {"key": encoded(each)}} for each in (*padding, key)]
+            self.assertIn("permission denied", post(member, "kv/txn", token=alice, success=puts)["message"])
         for number in range(400):  # only exempt keys can take the last tenth
             self.assertEqual(error_of(root, f"/registry/leases/kube-system/{number:01800}"), "")
             if number % 10 == 0 and error_of(root, secret):
