@@ -10,6 +10,7 @@ namespace holdfast::jobs {
 namespace {
 constexpr int kSamplesPerInterval = 10;
 constexpr env::Duration kRevisionInterval = std::chrono::minutes(5);
+constexpr env::Duration kFirstSaveDelay = std::chrono::seconds(1);
 constexpr env::Duration kLongestInterval = std::chrono::hours(1);
 
 env::Duration interval_of(const cluster::AutoCompaction& options) {
@@ -21,28 +22,32 @@ env::Duration interval_of(const cluster::AutoCompaction& options) {
 }  // namespace
 
 AutoCompactor::AutoCompactor(Parts parts, cluster::AutoCompaction options)
-    : PeriodicJob(parts.executor, interval_of(options), FirstRun::after_interval),
+    : PeriodicJob(parts.executor, interval_of(options), FirstRun::at_start),
       parts_(std::move(parts)),
       options_(options),
       compact_interval_(std::min(options.period, kLongestInterval)),
       wait_(options.period) {
-  if (options.mode == cluster::AutoCompaction::Mode::periodic && interval_of(options) > env::Duration::zero())
-    load_samples();
+  if (interval_of(options) > env::Duration::zero()) load_progress();
 }
 
 void AutoCompactor::on_start() {
-  last_success_ = parts_.executor.now();
-  if (options_.mode == cluster::AutoCompaction::Mode::periodic && samples_.empty()) sample();
+  last_success_ = started_ = parts_.executor.now();
+  last_step_ = started_ - resumed_;
+  if (samples_.empty()) sample();
 }
 
 void AutoCompactor::run() {
-  run_after(interval_of(options_));  // never early, or a period would take one sample more
-  if (options_.mode == cluster::AutoCompaction::Mode::periodic) {
-    step_periodic();
+  const env::Instant now = parts_.executor.now();
+  const bool is_due = now - last_step_ >= interval_of(options_);
+  if (is_due) last_step_ = now;
+  // Steps are never early, or a period would take one sample more. In between, the progress is saved whenever the
+  // uptime has doubled, so that even a short run counts.
+  run_at(std::min(last_step_ + interval_of(options_), now + std::max(now - started_, kFirstSaveDelay)));
+  if (is_due) {
+    options_.mode == cluster::AutoCompaction::Mode::periodic ? step_periodic() : step_revision();
     sample();
-  } else {
-    step_revision();
   }
+  save_progress(now - last_step_);
 }
 
 size_t AutoCompactor::samples_max() const { return static_cast<size_t>(options_.period / interval_of(options_)) + 1; }
@@ -50,30 +55,35 @@ size_t AutoCompactor::samples_max() const { return static_cast<size_t>(options_.
 void AutoCompactor::sample() {
   samples_.push_back(parts_.current_revision());
   if (samples_.size() > samples_max()) samples_.pop_front();
-  save_samples();
 }
 
-// The body is a sequence of varint fields: the interval in nanoseconds, and then the samples.
-void AutoCompactor::load_samples() {
+// The body is a sequence of varint fields: the interval in nanoseconds, the running time since the last sample, and then
+// the samples.
+void AutoCompactor::load_progress() {
   constexpr uint64_t kBytesMax = 16 << 20;
   const std::string body = env::read_hint_file(parts_.files, parts_.samples_path, kBytesMax);
   wire::Reader reader(body);
   wire::Field field;
-  if (!reader.next(field) || field.varint < static_cast<uint64_t>(interval_of(options_).count())) return;
+  const auto interval = static_cast<uint64_t>(interval_of(options_).count());
+  if (!reader.next(field) || field.varint < interval || !reader.next(field) || field.number != 3) return;
+  const env::Duration since_sample(static_cast<int64_t>(std::min(field.varint, interval)));
   // Recovery from a quorum loss can discard revisions, whose numbers are then used again.
   const auto current = static_cast<uint64_t>(parts_.current_revision().value);
   while (reader.next(field)) {
     samples_.emplace_back(static_cast<int64_t>(std::min(field.varint, current)));
     if (samples_.size() > samples_max()) samples_.pop_front();
   }
-  if (!samples_.empty()) wait_ -= interval_of(options_) * (std::ssize(samples_) - 1);
+  if (samples_.empty()) return;
+  resumed_ = since_sample;
+  wait_ -= interval_of(options_) * (std::ssize(samples_) - 1) + resumed_;
 }
 
-void AutoCompactor::save_samples() {
+void AutoCompactor::save_progress(env::Duration since_sample) {
   if (is_saving_) return;
   std::string body;
   wire::Writer writer(body);
   writer.put_uint64(1, static_cast<uint64_t>(interval_of(options_).count()));
+  writer.put_uint64(3, static_cast<uint64_t>(since_sample.count()));
   for (const Revision revision : samples_) writer.put_uint64(2, static_cast<uint64_t>(revision.value));
   if (body == saved_) return;
   saved_ = std::move(body);

@@ -1,11 +1,11 @@
-// Compacts the store automatically while this member is the leader (etcd v3compactor; OPS-12, OPS-13, TRP-69). There
+// AutoCompactor compacts the store while this member is the leader (etcd v3compactor; OPS-12, OPS-13, TRP-69). There
 // are two modes:
 //  - periodic: keeps the history of the last `period`. The revision is sampled ten times in min(period, 1 h). The first
 //    compaction runs after one `period`, the next ones every min(period, 1 h).
 //  - revision: keeps the last `revisions` revisions. Runs every five minutes.
 // A failed compaction is retried at the next sample (periodic) or after five minutes (revision).
 //
-// Unlike etcd, a member keeps its samples across restarts. Only the time in which it runs counts, so a wrong wall clock
+// Unlike etcd, a member keeps its progress across restarts. Only the time in which it runs counts, so a wrong wall clock
 // can't shorten the retention, and a lost or outdated file only delays compaction.
 #pragma once
 
@@ -45,19 +45,20 @@ class AutoCompactor : public PeriodicJob {
   void on_compacted(Revision revision, const absl::Status& status, env::Instant began);
   void sample();
   size_t samples_max() const;
-  void load_samples();
-  void save_samples();
+  void load_progress();
+  void save_progress(env::Duration since_sample);
 
   Parts parts_;
   const cluster::AutoCompaction options_;
   const env::Duration compact_interval_;  // between two periodic compactions
   bool compacting_ = false;
   std::deque<Revision> samples_;  // oldest first; the front is the next one to compact to
-  std::string saved_;             // the encoded samples that were last passed to the file
+  std::string saved_;             // the encoded progress that was last passed to the file
   bool is_saving_ = false;
   Revision last_;
-  env::Instant last_success_;
-  env::Duration wait_;  // from last_success_ to the next periodic compaction; at first one period
+  env::Instant started_, last_step_, last_success_;
+  env::Duration resumed_{};  // the running time between the last step and the restart
+  env::Duration wait_;       // from last_success_ to the next periodic compaction; at first one period
 };
 
 }  // namespace holdfast::jobs

@@ -96,6 +96,20 @@ TEST_F(AutoCompactorTest, CountsTheRunningTimeAcrossRestarts) {
   EXPECT_EQ(compactions.revisions, (Revisions{1, 7}));
 }
 
+TEST_F(AutoCompactorTest, RunsThatAreShorterThanAStepCountToo) {
+  const auto restarts_until_compaction = [this](cluster::AutoCompaction options) {
+    compactions.revisions.clear();
+    int restarts = 0;
+    for (; compactions.revisions.empty() && restarts < 100; ++restarts) {
+      start(options);
+      pass(minutes(1));
+    }
+    return restarts;
+  };
+  EXPECT_EQ(restarts_until_compaction({Mode::periodic, hours(1), 0}), 60);
+  EXPECT_EQ(restarts_until_compaction({Mode::revision, {}, 1}), 5);
+}
+
 TEST_F(AutoCompactorTest, StoredSamplesNeverShortenTheRetention) {
   const auto compactions_after = [this](auto change, env::Duration period) {
     start({Mode::periodic, minutes(10), 0});
