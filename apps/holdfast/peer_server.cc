@@ -71,9 +71,11 @@ absl::Status PeerServer::serve(member::Member& member) {
   endpoints_.add(peer::kPromotePath,
                  peer::promote_endpoint(
                      transport_.environment().self, member.cluster_services().membership,
-                     [&users = member.authenticator()](std::string_view token) {
-                       return users.identify(
-                           {.token = token.empty() ? std::nullopt : std::optional(token), .certificate = std::nullopt});
+                     [&users = member.authenticator()](std::string_view token, bool is_verified) {
+                       // A client that is identified by its certificate has no token to forward. The other member has
+                       // checked its permission, and a verified peer could propose the change itself.
+                       return users.identify({.token = token.empty() ? std::nullopt : std::optional(token),
+                                              .certificate = is_verified ? std::optional(auth::kRoot) : std::nullopt});
                      },
                      parts_.log));
   endpoints_.add(peer::kRepairPath, peer::repair_endpoint(member.repair_source(), member_config_.auditor));

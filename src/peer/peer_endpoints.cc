@@ -223,7 +223,7 @@ PeerEndpoints::Handler promote_endpoint(const Identity& self, server::Membership
       return reply_error(*exchange, self, 404, fmt::format("member {} not found in cluster", digits));
     std::string token(exchange->request().field("Authorization").value_or(""));
     if (token.starts_with(kBearer)) token.erase(0, kBearer.size());  // from etcd members
-    const absl::StatusOr<auth::Caller> caller = identify(token);
+    const absl::StatusOr<auth::Caller> caller = identify(token, exchange->peer().certificate_verified);
     if (!caller.ok()) return refuse(*exchange, self, caller.status());
     membership.promote({.reply_on = &exchange->executor(), .caller = *caller, .client = exchange.get()}, MemberId(id),
                        std::move(token),

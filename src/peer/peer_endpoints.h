@@ -89,8 +89,8 @@ class PeerEndpoints final : public http::HttpHandler {
 inline constexpr const char* kPromotePath = "/members/promote/";
 
 // Returns the user of the token that the other member forwards, or an error if the token is invalid. The token is empty
-// if the client sent none. Called on the peer thread.
-using IdentifyToken = std::function<absl::StatusOr<auth::Caller>(std::string_view token)>;
+// if the client sent none. `is_verified` is true if that member has a valid peer certificate. Called on the peer thread.
+using IdentifyToken = std::function<absl::StatusOr<auth::Caller>(std::string_view token, bool is_verified)>;
 
 // Returns the handler for PeerEndpoints::add(kPromotePath, ...). The references must outlive it.
 PeerEndpoints::Handler promote_endpoint(const Identity& self, server::MembershipChanges& membership,

@@ -54,6 +54,24 @@ class PeerTls(unittest.TestCase):
         leader.start().wait_ready()
         self.assertEqual(leader.get("k"), "after")
 
+    def test_a_follower_forwards_the_promotion_of_a_certificates_user(self):  # FWD-01
+        cluster = Cluster(*[harness.HOLDFAST] * 2, flags=[*self.flags, "--bcrypt-cost=4"], peer_scheme="https")
+        self.addCleanup(cluster.close)
+        cert, key = self.authority.issue("server")
+        urls = {member.name: f"https://127.0.0.1:{port}" for member, port in zip(cluster.members, harness.free_ports(2))}
+        for member in cluster.members:
+            member.flags = [f"--listen-client-urls={member.url},{urls[member.name]}", f"--cert-file={cert}", f"--key-file={key}",
+                            "--client-cert-auth", f"--trusted-ca-file={self.authority.certificate}"]
+        follower, = cluster.start().followers()
+        learner = follower.etcdctl_when_healthy("member", "add", "m3", "--learner", "--peer-urls=https://127.0.0.1:1").split()[1]
+        for command in "user add root:pw", "user add ann:pw", "user grant-role root root", "auth enable":
+            follower.etcdctl(*command.split())
+        for user, expected in ("ann", "permission denied"), ("root", "which is in sync with leader"):  # only the leader knows the latter
+            cert, key = self.authority.issue(user)
+            done = subprocess.run([harness.CTL, f"--endpoints={urls[follower.name]}", f"--cacert={self.authority.certificate}", f"--cert={cert}",
+                                   f"--key={key}", "--command-timeout=30s", "member", "promote", learner], capture_output=True, text=True)
+            self.assertIn(expected, done.stderr)
+
     def test_helper_threads_encrypt_large_appends_and_snapshots(self):
         cluster = self.start(*[harness.HOLDFAST] * 3,
                              flags=[*self.flags, "--io-threads=4", "--snapshot-count=20", "--snapshot-catchup-entries=5"])

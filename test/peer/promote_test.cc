@@ -39,7 +39,7 @@ struct PromoteTest : ::testing::Test, PeerPort {
   std::string token;
   OneEndpoint endpoint{promote_endpoint(
       self, cluster.membership,
-      [this](std::string_view t) {
+      [this](std::string_view t, bool) {
         token = t;
         return caller;
       },
