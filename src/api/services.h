@@ -126,7 +126,8 @@ class DatabaseSnapshot {
   // must poll pressure() while it sends.
   enum class Pressure : uint8_t {
     none,
-    // The disk or the quota is full, or the database has grown by over 1 GiB: abort if the client has stalled.
+    // Abort if the client has stalled: the disk or the quota is full, the database has grown by over 1 GiB, or the member
+    // is installing a snapshot.
     short_of_space,
     // Abort now: --limit-open-snapshots was reached, and this snapshot's slot was given to another client host.
     taken_back,

@@ -144,6 +144,9 @@ absl::Status LmdbEnv::open_with_lmdb() {
     if (rc == 0) rc = mdb_env_open(env_, options_.path.c_str(), flags, 0600);
     if (rc == 0) break;
     mdb_env_close(std::exchange(env_, nullptr));
+    if (rc == ENOMEM && share)
+      return absl::UnavailableError(fmt::format(
+          "backend: open {}: replaced databases that are still being read use up `ulimit -v`", options_.path));
     const bool too_large = rc == ENOMEM || rc == EINVAL;  // EINVAL: under valgrind
     if (!too_large || share || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options_.path);
   }

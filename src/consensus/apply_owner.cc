@@ -89,7 +89,8 @@ void ApplyOwner::begin_install(const raft::Snapshot& snapshot) {
   const raft::SnapshotMetadata& metadata = snapshot.metadata;
   CHECK(metadata.index > applied_, "unexpected leader snapshot at index {}, {} applied", metadata.index.value,
         applied_.value);
-  running_ = is_installing_ = true;
+  running_ = true;
+  parts_.raft_state.set_installs_snapshot(true);
   parts_.installer.install(snapshot, [this, metadata] { finish_install(metadata); });
 }
 
@@ -104,7 +105,7 @@ void ApplyOwner::finish_install(const raft::SnapshotMetadata& snapshot) {
   for (const auto& [id, member] : parts_.machine.cluster()->members())
     if (id != self_) parts_.peers.add(id, member.peer_urls);
   for (ApplyListener* listener : listeners_) listener->on_installed(applied_);
-  is_installing_ = false;
+  parts_.raft_state.set_installs_snapshot(false);
   run();
 }
 

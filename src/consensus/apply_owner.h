@@ -52,7 +52,7 @@ class ApplyOwner : public ApplySink {
     add_listener(listener);
   }
   // On the executor. True from the start of a snapshot's installation until the listeners have been notified.
-  bool is_installing() const { return is_installing_; }
+  bool is_installing() const { return parts_.raft_state.installs_snapshot(); }
   // Thread-safe. Queues the committed entries in `request`, a MsgStorageApply.
   void apply(raft::Message request) override;
   // Thread-safe. Queues a received snapshot (shared with raft's message) for installation. Calls of install() and
@@ -89,7 +89,6 @@ class ApplyOwner : public ApplySink {
   std::function<void(Task)> raise_no_space_;
   std::vector<ApplyListener*> listeners_;
   EntryListener* entry_listener_ = nullptr;
-  bool is_installing_ = false;
   std::deque<Order> requests_;
   // Processing is paused until the backend has capacity or a snapshot is installed; run() then continues.
   bool running_ = false;

@@ -63,6 +63,7 @@ class MemberInfo {
   // True for a learner without --learner-serves-clients, which refuses most requests (GEN-08).
   virtual bool is_restricted_learner() const { return is_learner(); }
   virtual Fence fence() const { return Fence::none; }
+  virtual bool installs_snapshot() const { return false; }
   virtual int64_t db_size() const = 0;     // bytes allocated, BKT-15
   virtual int64_t quota_size() const = 0;  // bytes that count towards the quota
   // The store to read from; never null. Installing a snapshot replaces the store. Reads in progress share the old one

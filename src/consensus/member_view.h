@@ -45,6 +45,7 @@ class MemberView : public MemberInfo {
   bool is_learner() const override { return raft_state_.is_learner(); }
   bool is_restricted_learner() const override { return !learner_serves_clients_ && is_learner(); }
   Fence fence() const override { return raft_state_.fence(); }
+  bool installs_snapshot() const override { return raft_state_.installs_snapshot(); }
   std::shared_ptr<mvcc::Store> store() const override { return store_.load(); }
 
   int64_t db_size() const override { return backend()->size(); }

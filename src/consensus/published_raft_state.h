@@ -36,6 +36,7 @@ class PublishedRaftState {
   void set_ticked(env::Instant at) { ticked_.store(at.nanoseconds, std::memory_order_relaxed); }
   // Called by ApplyOwner, after everything up to `index` has become readable.
   void set_applied(Index index) { applied_.store(index.value, std::memory_order_release); }
+  void set_installs_snapshot(bool installs) { installs_snapshot_.store(installs, std::memory_order_relaxed); }
 
   // True if this member has applied every write that was acknowledged by any member. A member that leads and is alone
   // applies each write before it acknowledges it. So it can serve linearizable reads at once, as soon as it has applied
@@ -57,6 +58,7 @@ class PublishedRaftState {
   bool lacks_entries() const { return lacks_entries_.load(std::memory_order_relaxed); }
   Fence fence() const { return fence_.load(std::memory_order_relaxed); }
   bool is_learner() const { return is_learner_.load(std::memory_order_relaxed); }
+  bool installs_snapshot() const { return installs_snapshot_.load(std::memory_order_relaxed); }
 
  private:
   std::atomic<uint64_t> term_{0};
@@ -66,6 +68,7 @@ class PublishedRaftState {
   std::atomic<uint64_t> alone_since_{0};
   std::atomic<bool> is_learner_{false};
   std::atomic<bool> lacks_entries_{false};
+  std::atomic<bool> installs_snapshot_{false};
   std::atomic<Fence> fence_{Fence::none};
   std::atomic<int64_t> ticked_{0};
   // In another cache line, because another thread writes it. With alignas, g++ 12's ASan would misplace it on the

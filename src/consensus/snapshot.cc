@@ -341,6 +341,7 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   job->successor.reset();
   auto successor = job->current->resume_successor(job->snapshot.metadata.index.value);
   absl::Status imported = successor.status();
+  const bool lacks_address_space = absl::IsUnavailable(imported);
   if (successor.ok()) {
     job->successor = *std::move(successor);
     imported = datadir::import_received_snapshot(
@@ -348,7 +349,7 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
         [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
   }
   if (imported.ok()) imported = job->successor->settle();
-  if (absl::IsResourceExhausted(imported) && !stopped_.load(std::memory_order_acquire)) {
+  if ((absl::IsResourceExhausted(imported) || lacks_address_space) && !stopped_.load(std::memory_order_acquire)) {
     coverage_probe<"consensus.snapshot_waits_for_space">();
     parts_.log.error("no space left to install a snapshot; trying again", {{"error", message(imported)}});
     parts_.background.post_after(std::chrono::seconds(1),

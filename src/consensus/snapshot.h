@@ -223,7 +223,7 @@ class SnapshotInstaller {
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
   // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs on the apply
-  // executor. The installation waits while the disk is full. Any other error terminates the process, because the WAL
+  // executor. The installation waits for disk space and address space. Any other error terminates the process, because the WAL
   // already contains the snapshot.
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.

@@ -111,8 +111,8 @@ inline constexpr LimitRow kLimitTable[] = {
      "A new download replaces one from the host with the most downloads. If it comes from that host, it fails with "
      "`too many requests`."},
     {&Limits::snapshot_pause_seconds, "limit-snapshot-pause", "seconds",
-     "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full or the database file "
-     "has grown by 1 GiB (0: 60 seconds).",
+     "Time in which a client must read 1 MiB of a snapshot, while the disk or the quota is full, the database file "
+     "has grown by 1 GiB, or the member is catching up from its leader's snapshot (0: 60 seconds).",
      "The request fails."},
     {&Limits::received_snapshots, "limit-received-snapshots", "bytes",
      "Disk space for the snapshots that are arriving at the peer ports (0: twice the backend quota plus 256 MiB).",

@@ -101,6 +101,27 @@ class Sandboxes(Case):
         mebibytes = int(re.search(r"raise it to (\d+) MiB", member.start_in_vain())[1])
         self.run_scenarios(["prlimit", f"--as={mebibytes << 20}"])
 
+    def test_stalled_downloads_do_not_use_up_the_address_space(self):
+        for member in self.create(3, "--snapshot-count=20", "--snapshot-catchup-entries=5", "--election-timeout=5000", "--limit-snapshot-pause=1"):
+            member.prefix = ["prlimit", f"--as={10 << 30}"]
+        self.cluster.start()
+        leader, follower = self.cluster.leader(), self.cluster.followers()[0]
+        self.fill(leader, 1000)
+        downloads = []
+        for number in range(2):  # each keeps the memory map of a replaced database
+            client = rpc.Client(f"127.0.0.1:{follower.client_port}", **{"grpc.http2.bdp_probe": 0, "connection": number})
+            self.addCleanup(client.close)
+            downloads.append(client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b""))
+            next(downloads[-1])
+            ctl(follower, "defrag")
+        before = follower.metric("etcd_network_snapshot_receive_success")
+        follower.pause()
+        subprocess.run([harness.BENCH, "put", f"--endpoint={leader.url}", "--value-size=500000", "--requests=400", "--connections=1", "--streams=1",
+                        "--key-space=1", "--timeout=60s"], check=True, capture_output=True)
+        follower.resume()
+        self.cluster.assert_equal_hashes(self)
+        self.assertGreater(follower.metric("etcd_network_snapshot_receive_success"), before)
+
 
 class FullVolumes(Case):
     def check(self, *mkfs):
