@@ -50,6 +50,8 @@ struct LmdbOptions {
 std::optional<uint64_t> map_bytes_limit();
 // Returns the `ulimit -v`, in bytes, that allows maps of this size.
 uint64_t address_space_for(uint64_t map_bytes);
+// Returns true if a file couldn't be opened because its map didn't fit. That can succeed once other files are closed.
+bool lacks_address_space(const absl::Status& status);
 
 // Opens the LMDB file at `options.path`, or creates it. LMDB opens the path itself, and must find the same file as
 // `files`. If the newest state is corrupt in its meta page or its small buckets, the file is rolled back to the

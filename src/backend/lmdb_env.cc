@@ -100,6 +100,10 @@ uint64_t address_space_for(uint64_t map_bytes) {
   return kMaps * map_bytes + std::max(map_bytes, kUnmappedBytesMin);
 }
 
+bool lacks_address_space(const absl::Status& status) {
+  return absl::IsUnknown(status) && message(status).ends_with(mdb_strerror(ENOMEM));
+}
+
 absl::Status lmdb_status(int rc, std::string_view operation, std::string_view path) {
   if (rc == MDB_SUCCESS) return absl::OkStatus();
   absl::Status status = make_status(code_of(rc), fmt::format("backend: {} {}: {}", operation, path, mdb_strerror(rc)));
@@ -144,9 +148,6 @@ absl::Status LmdbEnv::open_with_lmdb() {
     if (rc == 0) rc = mdb_env_open(env_, options_.path.c_str(), flags, 0600);
     if (rc == 0) break;
     mdb_env_close(std::exchange(env_, nullptr));
-    if (rc == ENOMEM && share)
-      return absl::UnavailableError(fmt::format(
-          "backend: open {}: replaced databases that are still being read use up `ulimit -v`", options_.path));
     const bool too_large = rc == ENOMEM || rc == EINVAL;  // EINVAL: under valgrind
     if (!too_large || share || map_bytes / 2 < kMapBytesMin) return lmdb_status(rc, "open", options_.path);
   }

@@ -9,6 +9,7 @@
 #include "backend/backend.h"
 #include "backend/bbolt_reader.h"
 #include "backend/bbolt_writer.h"
+#include "backend/lmdb_engine.h"
 #include "base/check.h"
 #include "base/coverage_probe.h"
 #include "base/errors.h"
@@ -341,7 +342,6 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
   job->successor.reset();
   auto successor = job->current->resume_successor(job->snapshot.metadata.index.value);
   absl::Status imported = successor.status();
-  const bool lacks_address_space = absl::IsUnavailable(imported);
   if (successor.ok()) {
     job->successor = *std::move(successor);
     imported = datadir::import_received_snapshot(
@@ -349,7 +349,8 @@ void SnapshotInstaller::build(std::shared_ptr<Job> job) {
         [this] { return stopped_.load(std::memory_order_relaxed); }, parts_.log, parts_.thresholds);
   }
   if (imported.ok()) imported = job->successor->settle();
-  if ((absl::IsResourceExhausted(imported) || lacks_address_space) && !stopped_.load(std::memory_order_acquire)) {
+  const bool lacks_space = absl::IsResourceExhausted(imported) || backend::lacks_address_space(imported);
+  if (lacks_space && !stopped_.load(std::memory_order_acquire)) {
     coverage_probe<"consensus.snapshot_waits_for_space">();
     parts_.log.error("no space left to install a snapshot; trying again", {{"error", message(imported)}});
     parts_.background.post_after(std::chrono::seconds(1),
