@@ -249,9 +249,10 @@ class MemoryLimit(unittest.TestCase):
         self.assertLess(clients[0].Range(key=b"/", range_end=b"0", count_only=True).count, 200_000)
         self.check("a burst of new keys while the leader is paused")
 
+        first = clients[0].Range(key=b"/", range_end=b"0", limit=1).kvs[0].key  # any of the transactions may have been refused
         ranges = [{"request_range": {"key": b"/", "range_end": b"0", "keys_only": True}}] * 127
         with self.assertRaisesRegex(rpc.grpc.RpcError, "--limit-client-memory"):
-            clients[0].call("Txn", rpc.pb.TxnRequest(success=[{"request_delete_range": {"key": b"/00000000"}}, *ranges]), timeout=120)
+            clients[0].call("Txn", rpc.pb.TxnRequest(success=[{"request_delete_range": {"key": first}}, *ranges]), timeout=120)
         self.check("a transaction that lists them 127 times")
 
         with concurrent.futures.ThreadPoolExecutor() as threads:
