@@ -1,5 +1,5 @@
-// The storage engine of members: one LMDB file (MDB_NOSUBDIR) with a tree for each bucket, and a checksum for each
-// record (lmdb_state.h). open_lmdb_engine() opens it, and is_in_use() checks whether another process has it open.
+// open_lmdb_engine() opens a member's storage engine: one LMDB file (MDB_NOSUBDIR) with a tree for each bucket, and a
+// checksum for each record (lmdb_state.h). is_in_use() checks whether another process has the file open.
 //
 // Files next to <path>:
 //   -lock        LMDB's table of readers

@@ -1,6 +1,6 @@
-// Applies committed entries to the state machine in log order, and sends the results to the callers that proposed them
-// (etcd applyAll, applyEntryNormal, applyConfChange). Runs on one executor. Only this
-// executor may change the state machine or write to the store and the backend.
+// ApplyOwner applies committed entries to the state machine in log order, and sends the results to the callers that
+// proposed them (etcd applyAll, applyEntryNormal, applyConfChange). It runs on one executor. Only this executor may
+// change the state machine or write to the store and the backend.
 #pragma once
 
 #include <deque>

@@ -1,6 +1,6 @@
-// These classes create, send and install snapshots of a member's state. BackendSnapshots streams the backend as a bbolt
-// file, and SnapshotPieces reads that stream in pieces for a client. SnapshotSaver saves raft snapshots to disk, so
-// that the WAL before them can be deleted. SnapshotSender and SnapshotInstaller bring a lagging follower up to date.
+// SnapshotSender and SnapshotInstaller bring a lagging follower up to date with a snapshot of the leader's state.
+// SnapshotSaver saves raft snapshots to disk, so that the WAL before them can be deleted. BackendSnapshots streams the
+// backend as a bbolt file, and SnapshotPieces reads that stream in pieces for a client.
 //
 // The steps of a snapshot to a lagging follower (RAFT-17..19, SNP-03):
 //
@@ -223,8 +223,8 @@ class SnapshotInstaller {
   SnapshotInstaller(Parts parts, std::string snap_dir, std::string backend_path);
 
   // Call it on the apply executor, between two entries, and for one snapshot at a time. `done` runs on the apply
-  // executor. The installation waits for disk space and address space. Any other error terminates the process, because the WAL
-  // already contains the snapshot.
+  // executor. The installation waits for disk space and address space. Any other error terminates the process, because
+  // the WAL already contains the snapshot.
   void install(const raft::Snapshot& snapshot, Task done);
   // Any thread. An installation in progress ends at its next step; the next start repeats it.
   void stop() { stopped_.store(true, std::memory_order_release); }
