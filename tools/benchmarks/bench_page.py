@@ -63,7 +63,7 @@ TABLES = {
         ("Anonymous memory with a million keys", "memory", "RssAnon", " MiB"),
         ("Resident memory after a restart", "memory", "after restart", " MiB"),
         ("Peak anonymous memory of a joining member", "catch-up", "receiver peak", " MiB"),
-        ("Extra anonymous memory of the leader meanwhile", "catch-up", "sender", " MiB"),
+        ("Extra anonymous memory of a leader that sends a snapshot", "catch-up", "sender", " MiB"),
         ("Memory per watcher, all on one key", "watch-memory", "bytes", " B"),
         ("Empty data directory", "small", "empty", " MiB"),
         ("Wake-ups per second when idle", "small", "wakes", ""),
