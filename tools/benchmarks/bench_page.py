@@ -41,8 +41,8 @@ CHARTED = [LOADS[name] for name in ("control-plane", "cluster-put-100", "cluster
 # The heading of each table, and its rows: label, measurement, figure and unit.
 TABLES = {
     "cpu": ("CPU time per operation", [(label, name, "cpu", " µs") for name, label in LOADS.items()] + [
-        ("Writes, pipelined, with watchers that keep up", "watch-put", "synced", " µs"),
-        ("Writes, pipelined, with stalled watchers", "watch-put", "stuck", " µs")]),
+        ("Writes, pipelined, 1 watcher that keeps up, data on tmpfs", "watch-put", "synced", " µs"),
+        ("Writes, pipelined, 1 stalled watcher, data on tmpfs", "watch-put", "stuck", " µs")]),
     "throughput": ("Throughput", [(label, name, "rate", "/s") for name, label in LOADS.items()]),
     "latency": ("Elapsed time", [
         ("The whole Kubernetes workload", "control-plane", "seconds", " s"),
@@ -53,9 +53,9 @@ TABLES = {
         ("Write to a random key, pipelined, p99", "put-keys", "p99", " µs"),
         ("Write at 2,000/s, p99", "compaction", "quiet", " µs"),
         ("Write at 2,000/s during a compaction, p99", "compaction", "busy", " µs"),
-        ("Read from the leader, in round trips between members", "read-trips", "leader", ""),
-        ("Read from a follower, in round trips between members", "read-trips", "follower", ""),
-        ("First write after the leader is killed", "cluster-failover", "seconds", " s"),
+        ("Read from the leader, mean, in round trips between 3 members", "read-trips", "leader", ""),
+        ("Read from a follower, mean, in round trips between 3 members", "read-trips", "follower", ""),
+        ("First write after kill -9 of the leader, 3 members", "cluster-failover", "seconds", " s"),
         ("Restart with a million keys", "memory", "restart", " s"),
         ("Adding a member with a million keys", "catch-up", "seconds", " s")]),
     "footprint": ("Resource use", [
@@ -134,6 +134,7 @@ class Page:
         workloads = [rows for name in names if (rows := list(self.workload(name)))]
         main = sorted((rows[0] for rows in workloads), key=Row.ratio)
         losses = sorted((row for rows in [*self.tables.values(), *workloads] for row in rows if round(row.ratio(), 2) < 1), key=Row.ratio)
+        losses = [dataclasses.replace(row, label=row.label + ": CPU time") if row.unit == " ms" else row for row in losses]
         median = f"The median ratio of these {len(main)} workloads is {statistics.median(map(Row.ratio, main)):.1f}.\n\n" if main else ""
         cancelled = dict.fromkeys(f"{server} cancelled watchers in this {name.format('N')}, and so did less work."
                                   for (name, figure, server), values in self.samples.items() if figure.startswith("cancelled") and any(values))

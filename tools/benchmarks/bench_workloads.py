@@ -219,14 +219,14 @@ def ranges(run, n):
     run.start()
     run.fill(scattered(n, n), 100)
     first = lambda **order: [kv.key for kv in run.call("Range", **ALL, limit=1, **order).kvs]
-    for name, times, read, wanted in (("count", 30, run.count, n), ("first", 30, first, [key(0)]),
-                                      ("last", 4, lambda: first(sort_order="DESCEND"), [key(n - 1)])):
-        with run.measure(name + " of {} keys"):
+    for name, times, read, wanted in (("counts", 30, run.count, n), ("reads of the first", 30, first, [key(0)]),
+                                      ("reads of the last", 4, lambda: first(sort_order="DESCEND"), [key(n - 1)])):
+        with run.measure(f"{times} {name} of {{}} keys"):
             for _ in range(times):
                 expect(name, read(), wanted)
     expect("deleted keys", run.call("DeleteRange", **ALL).deleted, n)
     run.note_writes(n)
-    with run.measure("queue behind {} tombstones"):
+    with run.measure("64 queue jobs behind {} tombstones"):
         for job in map(key, range(n, n + 64)):
             run.call("Put", key=job, value=b"job")
             expect("head of the queue", first(sort_order="ASCEND"), [job])
@@ -251,7 +251,7 @@ def maintenance(run, n):
     # The Raft log keeps 5,000 entries. After more than that, a new member needs a snapshot.
     run.bench.holdfast_bench("workload-maintenance (before)", run.server, "put", "--requests=7000", "--value-size=1")
     run.note_writes(7000)
-    with run.measure("HashKV of {} keys of 3.5 kB"):
+    with run.measure("5 HashKV requests on {} keys of 3.5 kB"):
         hashes = {run.call("HashKV", revision=run.new_revision()).hash for _ in range(5)}
         expect("different hashes of five revisions", len(hashes), 5)
     snapshot = run.client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot", None, rpc.pb.SnapshotResponse.FromString)
@@ -262,7 +262,7 @@ def maintenance(run, n):
         time.sleep(run.bench.args.seconds * 2)
     new = run.new_server()
     new.initial_cluster, new.state = f"{run.server.initial_cluster},{new.initial_cluster}", "existing"
-    with run.measure("new member for {} keys of 3.5 kB"):
+    with run.measure("adding a member with {} keys of 3.5 kB"):
         run.call("MemberAdd", peerURLs=[new.peer_url], isLearner=True)
         new.launch()
         run.bench.wait_applied(new, run.call("Status").raftAppliedIndex, run.server)
