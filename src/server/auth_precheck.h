@@ -1,9 +1,9 @@
-// AuthPrecheck rejects a write before it is proposed if its caller isn't a user, or may not write its keys. etcd
-// appends such writes to every member's WAL, and rejects them only when it applies them.
+// AuthPrecheck checks the caller of a write, and in some cases its key permissions, before the write is proposed. etcd
+// appends unauthorized writes to every member's WAL, and rejects them only when it applies them.
 //
-// Key permissions are checked only if consensus::PrefixGate may refuse the write. Otherwise a forbidden write would use
-// up the prefix's share of write throughput, and its error would reveal whether the key exists or how full the prefix
-// is. Thread-safe.
+// Key permissions are checked for large requests, and for all requests while consensus::PrefixGate may refuse writes.
+// Without that check, a forbidden write would use up the prefix's share of write throughput, and its error would reveal
+// whether the key exists or how full the prefix is. Thread-safe.
 #pragma once
 
 #include <atomic>
@@ -22,7 +22,7 @@ class AuthPrecheck {
   // Returns OK if the serialized `request` may be proposed. Otherwise returns the error that applying it would give,
   // judging by this member's state, which may lag.
   absl::Status check(const auth::Caller& caller, api::Command command, std::string_view request) const;
-  // Like check() for a Put of `key`, without parsing the request again. The value takes no room in the key index.
+  // Like check() for a Put of `key`, without parsing it again. Only the key's size counts: values aren't indexed.
   bool allows_put(const auth::Caller& caller, std::string_view key) const {
     return !is_unauthenticated(caller) && (!checks_permissions(key.size()) || auth_.may_put(caller, key).ok());
   }
