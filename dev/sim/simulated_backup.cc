@@ -99,7 +99,12 @@ Verdict SimulatedBackup::check_members(const std::vector<std::unique_ptr<Machine
   // The documented delay, on a clock at half its rate.
   const env::Duration delay = 2 * (options_.audit_intervals + 16) * options_.interval + std::chrono::seconds(1);
   const SimClock truth(scheduler_);
+  if (!has_log_objects()) without_log_at_ = scheduler_.now();
   for (const auto& machine : machines) {
+    if (scheduler_.now() - without_log_at_ < std::chrono::seconds(5)) {
+      if (machine->in_cluster()) possible_creators_.insert(machine.get());
+      has_lost_creator_ |= !machine->in_cluster() && possible_creators_.contains(machine.get());
+    }
     const env::Clock& clock = machine->clock();
     if (std::abs(clock.unix_nanoseconds() - truth.unix_nanoseconds()) > 100'000'000)
       wrong_clocks_.insert(machine->name());

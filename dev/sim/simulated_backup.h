@@ -45,6 +45,8 @@ class SimulatedBackup {
   // True if the latest restore point is at least `revision`. With `reads`, its objects must also be readable.
   bool can_restore(Revision revision, bool reads);
   bool has_log_objects() const;
+  // True if a member left the cluster before the repository was a few seconds old. It may have created the repository.
+  bool has_lost_creator() const { return has_lost_creator_; }
   Verdict check();
 
  private:
@@ -69,6 +71,9 @@ class SimulatedBackup {
   std::multiset<const Machine*> moves_;
   std::set<std::string> unreadable_;  // archived or corrupt
   env::Instant restorable_at_;
+  env::Instant without_log_at_;  // the last time that the repository had no log object
+  std::set<const Machine*> possible_creators_;
+  bool has_lost_creator_ = false;
   std::set<std::string> wrong_clocks_;  // by machine
   bool has_right_time_ = true;          // a majority of the clocks always had
   std::map<env::Instant, Revision> revisions_;

@@ -350,7 +350,8 @@ void Simulation::judge_backup() {
     const auto members = part_of_cluster();
     Machine& machine = *machines_[members.front()];
     const bool may_be_in_doubt = nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) ||
-                                 !backup_->has_log_objects() || std::ranges::all_of(members, [&](size_t i) {
+                                 !backup_->has_log_objects() || backup_->has_lost_creator() ||
+                                 std::ranges::all_of(members, [&](size_t i) {
                                    return machines_[i]->lives() != 0 || backup_->has_moved(*machines_[i]);
                                  });
     if (may_be_in_doubt && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
