@@ -71,6 +71,7 @@ absl::StatusOr<std::string> predict_log_repair(const wal::WalEnvironment& enviro
 DataRepair::DataRepair(Parts parts, const cluster::MemberConfig& config)
     : parts_(std::move(parts)),
       config_(config),
+      desired_(config, parts_.environment.logger),
       peers_(parts_.executor, parts_.remote, local_, config.election_timeout()),
       fetcher_(peers_, parts_.environment, config) {}
 
@@ -83,8 +84,8 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   error_ = std::move(error);
   done_ = std::move(done);
   backoff_.reset();
-  began_ = unrepairable_since_ = next_warning_ = parts_.executor.now();
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
+  began_ = unrepairable_since_ = next_warning_ = parts_.executor.now();
   if (!local.ok()) {
     const absl::Status both = make_status(local.status().code(), fmt::format("{}. The WAL can't be used either: {}",
                                                                              message(error_), message(local.status())));
@@ -111,7 +112,10 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
 }
 
 void DataRepair::begin_round() {
-  peers_.survey([this](RepairPeers::Survey survey) {
+  // All known peers may have been replaced, and --members-file may name their successors only now.
+  desired_.reload();
+  auto listed = local_.peer_urls.empty() ? std::set<std::string>() : urls_of_others(desired_.list(), config_);
+  peers_.survey(std::move(listed), [this](RepairPeers::Survey survey) {
     survey_ = std::move(survey);
     // For example, a peer that finishes its startup between the survey's two requests responds only to the second.
     has_failed_request_ = survey_.old_urls == 0 && std::ranges::any_of(survey_.running, [this](const auto& peer) {

@@ -10,6 +10,7 @@
 
 #include "backend/database_file.h"
 #include "backend/lmdb_engine.h"
+#include "cluster/desired_members.h"
 #include "env/backoff.h"
 #include "startup/database_fetcher.h"
 
@@ -75,6 +76,7 @@ class DataRepair {
 
   const Parts parts_;
   const cluster::MemberConfig& config_;
+  cluster::DesiredMembers desired_;
   std::atomic<bool> is_waiting_ = false;
   LocalData local_;
   RepairPeers peers_;

@@ -50,6 +50,18 @@ absl::StatusOr<raft::Snapshot> describe_database(env::FileSystem& files, const s
                         {cluster->conf_state(), *index, Term(wire::read_be64(term_bytes.data()))}};
 }
 
+// Returns the corruption that would keep the WAL from being opened, apart from a torn tail. Salvaging overlooks some,
+// such as corrupt padding and missing segments.
+absl::Status check_log(const wal::WalEnvironment& environment, const std::string& directory) {
+  const auto from = wal::newest_snapshot_entry(environment, directory);
+  const absl::Status status =
+      from.ok() ? wal::read_entries(environment, directory, *from, wal::omit_all).status() : from.status();
+  // snapshot_not_found means nothing here, because reading may begin in a later segment than the snapshot's record.
+  using enum wal::Fault;
+  const std::set faults{corrupt, file_not_found, not_continuous, slice_out_of_range};
+  return faults.contains(wal::fault_of(status)) ? status : absl::OkStatus();
+}
+
 // The entry that has overwritten this one may be unreadable, so it is judged by the terms that lead to the last entry.
 bool is_in_log(const raft::Entry& entry, const wal::SalvagedLog& log) {
   raft::EntryId end = log.last;
@@ -114,17 +126,23 @@ absl::Status find_peers(env::FileSystem& files, const cluster::MemberConfig& con
       return failed_precondition("it has other members, but the list has none; check --wal-dir, or list them");
     records.clear();
   }
-  std::set<std::string> urls;
+  std::set<std::string> urls = urls_of_others(config.initial_cluster, config);
   for (const membership::MemberRecord& record : records)
     if (record.id != local.self.node_id) urls.insert(record.peer_urls.begin(), record.peer_urls.end());
-  for (const auto& [name, listed] : config.initial_cluster)
-    if (name != config.name) urls.insert(listed.begin(), listed.end());
   for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
   local.peer_urls.assign(urls.begin(), urls.end());
   return absl::OkStatus();
 }
 
 }  // namespace
+
+std::set<std::string> urls_of_others(const membership::InitialCluster& list, const cluster::MemberConfig& config) {
+  std::set<std::string> urls;
+  for (const auto& [name, listed] : list)
+    if (name != config.name) urls.insert(listed.begin(), listed.end());
+  for (const std::string& own : config.advertise_peer_urls) urls.erase(own);
+  return urls;
+}
 
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config) {
   env::FileSystem& files = environment.files;
@@ -156,6 +174,7 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
     RETURN_IF_ERROR(again.status());
     log = *std::move(again);
   }
+  if (log.corruption.ok()) log.corruption = check_log(environment, config.wal_path());
   if (!log.snapshot.index && !log.corruption.ok()) {
     const auto restored = restored_snapshot(files, config.snap_dir());
     log.snapshot = restored.value_or(log.snapshot);
@@ -270,9 +289,10 @@ void RepairPeers::report_commit(Survey survey, UniqueFunction<void(Survey)> done
        [survey = std::move(survey), done = std::move(done)](const Responses&) mutable { done(std::move(survey)); });
 }
 
-void RepairPeers::survey(UniqueFunction<void(Survey)> done) {
+void RepairPeers::survey(std::set<std::string> further_urls, UniqueFunction<void(Survey)> done) {
   learned_urls_.insert(local_.peer_urls.begin(), local_.peer_urls.end());
-  const std::vector<std::string> urls(learned_urls_.begin(), learned_urls_.end());
+  further_urls.insert(learned_urls_.begin(), learned_urls_.end());
+  const std::vector<std::string> urls(further_urls.begin(), further_urls.end());
   send(
       urls, {.kind = cluster::RepairRequest::Kind::summary},
       [this, urls, done = std::move(done)](Responses responses) mutable {

@@ -30,6 +30,9 @@ struct LocalData {
 // Changes nothing, and blocks on the disk. DataLoss if not even the member's ID can be read.
 absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment, const cluster::MemberConfig& config);
 
+// Returns the peer URLs in `list`, without those of this member.
+std::set<std::string> urls_of_others(const membership::InitialCluster& list, const cluster::MemberConfig& config);
+
 // Adjusts the lease records that another member has sent for `gaps` to this member's applied index, using the grants and
 // revocations in the local WAL. The result is a guess, which the rebuild verifies against its digest.
 void align_leases(const LocalData& local, std::span<const backend::Gap> gaps,
@@ -52,8 +55,8 @@ class RepairPeers {
     std::string removed_by;              // the URL of a member that has removed this one
     absl::Status error;                  // of the first URL that failed
   };
-  // Asks all peers for their state.
-  void survey(UniqueFunction<void(Survey)> done);
+  // Asks all known peers, and the members at `further_urls`, for their state.
+  void survey(std::set<std::string> further_urls, UniqueFunction<void(Survey)> done);
 
   // Sends `request` to all `urls` concurrently, and returns the responses in the same order.
   using Responses = std::vector<absl::StatusOr<cluster::RepairResponse>>;

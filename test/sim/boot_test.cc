@@ -1,6 +1,8 @@
 // Tests member::Boot on simulated machines (docs/decisions/0112).
+#include "base/wire.h"
 #include "datadir/member_identity.h"
 #include "sim_cluster.h"
+#include "wal/record.h"
 
 namespace holdfast::sim {
 namespace {
@@ -54,6 +56,73 @@ INSTANTIATE_TEST_SUITE_P(Boot, BootMarkers,
                                          MarkerCase{"lacks-entries", BootState::waiting_for_leader},
                                          MarkerCase{"snap/cluster-1", BootState::waiting_for_cluster},
                                          MarkerCase{"snap/db.refused", BootState::repairing}));
+
+// Stops the machine, and returns its files with a database that only a peer can replace. It fails before the WAL.
+Machine::Backup with_corrupt_database(Machine& machine) {
+  machine.crash(Machine::Loss::process);
+  machine.expects_corruption = true;
+  Machine::Backup data = machine.back_up();
+  data.files["/data/member/snap/db.diverged"] = "";
+  return data;
+}
+
+class BootWithCorruptPadding : public testing::TestWithParam<bool> {};  // true: the WAL also has a torn tail
+
+// Salvaging ignores the padding of records. Both repairs then open the WAL, to append entries or a fetched snapshot.
+TEST_P(BootWithCorruptPadding, RepairsTheWalAndTheDatabase) {
+  SimCluster cluster(quiet_knobs(3, 3));
+  cluster.start();
+  Machine::Backup data = with_corrupt_database(cluster[0]);
+  std::string& segment = data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal");
+  size_t end = 0, padding = 0;
+  while (const uint64_t field = wire::read_le64(&segment[end])) {
+    const wal::Frame frame = wal::decode_frame(field).value();
+    end += wal::kFrameBytes + frame.record_bytes + frame.pad_bytes;
+    if (frame.pad_bytes != 0) padding = end - 1;
+  }
+  ASSERT_NE(padding, 0u);
+  segment[padding] = 1;
+  if (GetParam()) segment[end + 1] = 8;  // the length of a record whose 2,048 bytes didn't reach the disk
+  cluster[0].restore(data);
+  cluster[0].start();
+  cluster.run(std::chrono::seconds(30));
+  EXPECT_EQ(cluster.ended, std::vector<std::string>());
+  EXPECT_EQ(cluster[0].boot_state(), BootState::serving);
+}
+
+INSTANTIATE_TEST_SUITE_P(Boot, BootWithCorruptPadding, testing::Bool());
+
+std::string entry_of(const Machine& machine) { return fmt::format("{}={}\n", machine.name(), machine.peer_url()); }
+
+// Lists only `successor`. It gets the list last, because it would bootstrap a new cluster unless the leader has called.
+void list_only(SimCluster& cluster, Machine& successor) {
+  for (auto& machine : cluster.machines)
+    if (machine.get() != &successor) machine->members_file = entry_of(successor);
+  cluster.run(std::chrono::seconds(5));
+  successor.members_file = entry_of(successor);
+}
+
+TEST(BootRepair, RereadsTheMembersFileIfAllKnownPeersWereReplaced) {
+  Knobs knobs = quiet_knobs(3, 4);
+  knobs.config.initial_cluster_state = cluster::ClusterState::automatic;
+  SimCluster cluster(knobs);
+  cluster.start();
+  const Machine::Backup data = with_corrupt_database(cluster[0]);
+  list_only(cluster, cluster[3]);
+  cluster.run(std::chrono::minutes(2));
+  ASSERT_EQ(cluster[3].member().info().cluster()->members().size(), 1u);
+
+  for (size_t removed : {1u, 2u}) cluster[removed].crash(Machine::Loss::process);
+  cluster[0].members_file = entry_of(cluster[0]) + entry_of(cluster[1]) + entry_of(cluster[2]);
+  cluster[0].restore(data);
+  cluster[0].start();
+  cluster.run(std::chrono::seconds(10));
+  ASSERT_EQ(cluster[0].boot_state(), BootState::repairing);
+
+  for (auto& machine : cluster.machines) machine->members_file = entry_of(cluster[0]) + entry_of(cluster[3]);
+  cluster.run(std::chrono::minutes(2));
+  EXPECT_EQ(cluster[0].boot_state(), BootState::serving) << cluster[0].boot_progress();
+}
 
 }  // namespace
 }  // namespace holdfast::sim
