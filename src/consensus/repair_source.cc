@@ -17,6 +17,28 @@ namespace holdfast::consensus {
 namespace {
 // An open snapshot keeps old pages in the file.
 constexpr env::Duration kIdleMax = std::chrono::seconds(30);
+
+// Returns the highest entries in [first, last] that `log` has. They exceed `bytes_max` by at most one entry.
+wal::LogFragments fragments_in_memory(const raft::Log& log, Index first, Index last, size_t bytes_max) {
+  constexpr size_t kEntriesMax = 1024;  // so that Raft isn't delayed
+  wal::LogFragments fragments;
+  const auto add_term_boundary = [&](Index index) {
+    const Term term = log.term_or_zero(index), previous = log.term_or_zero(index - 1);
+    if (previous && previous != term) fragments.before_term[term] = {previous, index - 1};
+  };
+  if (last < log.last_index()) add_term_boundary(last + 1);  // the requester may not know the term of `last`
+  size_t bytes = 0;
+  first = std::max(first, log.first_index());
+  for (Index index = std::min(last, log.last_index()); index >= first; index = index - 1) {
+    const raft::StorageResult<raft::Entries> found = log.slice(index, index + 1, raft::kNoLimit);
+    if (!found.ok() || bytes >= bytes_max || fragments.entries.size() == kEntriesMax) break;
+    const raft::Entry& entry = *found->begin();
+    add_term_boundary(index);
+    bytes += entry.data.size();
+    fragments.add(entry);
+  }
+  return fragments;
+}
 }  // namespace
 
 // One request per member at a time, so that nobody can queue up work.
@@ -57,11 +79,11 @@ void RepairSource::respond(std::string_view bytes, Done on_response) {
       if (request.member) parts_.raft.report_committed(request.committed, request.term);
       done(cluster::encode(cluster::RepairResponse{.summary = summarize_log()}));
     });
+  if (request->kind == cluster::RepairRequest::Kind::entries)
+    return parts_.raft.executor().post([this, request = *std::move(request), done = std::move(done)]() mutable {
+      read_entries(std::move(request), std::move(done));
+    });
   parts_.bulk.post([this, request = *std::move(request), done = std::move(done)]() mutable {
-    if (request.kind == cluster::RepairRequest::Kind::entries) {
-      const auto response = cluster::donate_entries(parts_.files, parts_.config, request);
-      return response.ok() ? done(cluster::encode(*response)) : done(response.status());
-    }
     if (request.kind == cluster::RepairRequest::Kind::piece) return done(read_piece(request));
     // Opening a large database may have taken longer than the other member has waited.
     if (const auto found = sessions_.find(request.member); request.kind == cluster::RepairRequest::Kind::open &&
@@ -92,6 +114,20 @@ cluster::LogSummary RepairSource::summarize_log() const {
           .committed = {raft.log().term_or_zero(committed), committed},
           .applied = applied,
           .voters = {voters.begin(), voters.end()}};
+}
+
+// Runs on the raft executor. Raft's copy of an entry may be the last intact one, and the WAL reaches further back.
+void RepairSource::read_entries(cluster::RepairRequest request, Done done) {
+  wal::LogFragments in_memory = fragments_in_memory(parts_.raft.node().raft().log(), request.first, request.index,
+                                                    parts_.config.thresholds.repair_piece_bytes);
+  parts_.bulk.post(
+      [this, request = std::move(request), in_memory = std::move(in_memory), done = std::move(done)]() mutable {
+        auto on_disk = cluster::donate_entries(parts_.files, parts_.config, request);
+        if (!on_disk.ok() && in_memory.entries.empty()) return done(on_disk.status());
+        cluster::RepairResponse response = std::move(on_disk).value_or(cluster::RepairResponse());
+        response.fragments.merge(std::move(in_memory));
+        done(cluster::encode(response));
+      });
 }
 
 // Records after `revision` may still be incomplete.

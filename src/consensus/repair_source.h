@@ -54,6 +54,7 @@ class RepairSource {
   bool begin_request(MemberId member);
   void end_request(MemberId member);
   cluster::LogSummary summarize_log() const;
+  void read_entries(cluster::RepairRequest request, Done done);
   void open(const cluster::RepairRequest& request, Done done);
   std::string read_records(backend::Backend& backend, int64_t revision, const cluster::RepairRequest& request) const;
   absl::StatusOr<std::string> read_piece(const cluster::RepairRequest& request);

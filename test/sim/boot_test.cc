@@ -1,5 +1,6 @@
 // Tests member::Boot on simulated machines (docs/decisions/0112).
 #include "base/wire.h"
+#include "consensus/request_proposer.h"
 #include "datadir/member_identity.h"
 #include "sim_cluster.h"
 #include "wal/record.h"
@@ -91,6 +92,36 @@ TEST_P(BootWithCorruptPadding, RepairsTheWalAndTheDatabase) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Boot, BootWithCorruptPadding, testing::Bool());
+
+// Flips a bit in the copy of `text` in the machine's WAL.
+void corrupt_in_wal(Machine& machine, std::string_view text) {
+  const std::string path = machine.wal_dir() + "/0000000000000000-0000000000000000.wal";
+  const size_t offset = machine.disk().peek(path, 0, SIZE_MAX).find(text);
+  ASSERT_NE(offset, std::string::npos);
+  machine.disk().flip_bit(path, offset, 0);
+  machine.expects_corruption = true;
+}
+
+TEST(BootRepair, FetchesAnEntryThatIsIntactOnlyInAPeersMemory) {
+  SimCluster cluster(quiet_knobs(2, 2));
+  cluster.start();
+  Machine& leader = *cluster.leader();
+  Machine& follower = cluster[&leader == &cluster[0] ? 1 : 0];
+  cluster.network.block(follower.address(), leader.address());  // so that no database gets the entry
+  std::string put;
+  wire::Writer(put).put_bytes(1, "the last copy");
+  leader.member().proposer().propose({.reply_on = &leader.rpc()}, api::Command::put, put, [](auto) {});
+  cluster.run(std::chrono::seconds(5));
+  follower.crash(Machine::Loss::process);
+  for (auto& machine : cluster.machines) corrupt_in_wal(*machine, "the last copy");
+
+  cluster.network.heal();
+  follower.start();
+  cluster.run(std::chrono::seconds(30));
+  ASSERT_EQ(follower.boot_state(), BootState::serving) << follower.boot_progress();
+  EXPECT_EQ(follower.member().info().store()->read().range("the last copy", {}, {})->count, 1);
+  EXPECT_EQ(cluster.violations, std::vector<std::string>());
+}
 
 std::string entry_of(const Machine& machine) { return fmt::format("{}={}\n", machine.name(), machine.peer_url()); }
 
