@@ -8,6 +8,9 @@ namespace holdfast::cluster {
 
 namespace {
 
+// More elections than can take place before the kernel writes a WAL witness to disk, which takes about 30 seconds.
+constexpr uint64_t kForgottenTermsMax = 1000;
+
 // The member knows what it has promised. Besides its own log, it may take one that a leader could have sent it. Any
 // other could contradict the entries that the current leader believes it to have.
 LogRecoveryPlan plan_with_known_end(const LogSummary& self, std::span<const LogSummary> peers) {
@@ -42,8 +45,11 @@ LogRecoveryPlan plan_with_unknown_end(const LogSummary& self, std::span<const Lo
   if (2 * lost_ends > voters.size() && (has_unknown_record || voters.size() == 1))
     return {.waits_for =
                 "the end of the WAL is unreadable on a quorum of the voters, so acknowledged writes may be lost"};
+  // If both a candidate and its voter have lost their ends, nobody may remember their term. It must not be used again.
+  const bool skips_terms = self.end > wal::LogEnd::torn && lost_ends > 1;
+  const Term highest = std::ranges::max_element(all, {}, &LogSummary::term)->term;
   return {.targets = {std::ranges::max_element(all, {}, &LogSummary::last)->last},
-          .term = std::ranges::max_element(all, {}, &LogSummary::term)->term,
+          .term = skips_terms ? highest + kForgottenTermsMax : highest,
           .is_uncertain = 2 * lost_ends > voters.size()};
 }
 

@@ -37,7 +37,8 @@ TEST(LogRecoveryPlan, WithAKnownEnd) {
 TEST(LogRecoveryPlan, WithALostEnd) {
   EXPECT_EQ(plan_for(log_of(1, 2, 25, corrupt), {log_of(2, 4, 46)}), "waits") << "it may have voted for member 3";
   EXPECT_EQ(plan_for(log_of(1, 2, 25, corrupt), {log_of(2, 4, 46), log_of(3, 7, 39)}), "46 term 7");
-  EXPECT_EQ(plan_for(log_of(1, 2, 25, truncated), {log_of(2, 2, 24, truncated), log_of(3, 2, 23)}), "25 term 2");
+  EXPECT_EQ(plan_for(log_of(1, 2, 25, truncated), {log_of(2, 2, 24, truncated), log_of(3, 2, 23)}), "25 term 1002")
+      << "it may have voted for member 2 in a term that both have forgotten";
   EXPECT_EQ(plan_for(log_of(1, 2, 25, truncated), {log_of(2, 2, 25, corrupt), log_of(3, 2, 25)}), "waits");
   EXPECT_EQ(plan_for(log_of(1, 2, 25, torn), {log_of(2, 2, 26, torn), log_of(3, 2, 25, torn)}), "26 term 2");
 
