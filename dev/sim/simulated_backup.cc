@@ -1,10 +1,12 @@
 #include "sim/simulated_backup.h"
 
+#include "backup/ownership.h"
 #include "base/coverage_probe.h"
 #include "base/crc32c.h"
 #include "base/errors.h"
 #include "base/text.h"
 #include "fmt/format.h"
+#include "json/struct_codec.h"
 #include "sim/machine.h"
 #include "sim/restoring_machine.h"
 
@@ -39,9 +41,16 @@ SimulatedBackup::SimulatedBackup(SimScheduler& scheduler, uint64_t seed)
 backup::BackupOptions SimulatedBackup::options_for_start(const Machine& machine) {
   if (moves_members_ && !is_healed_ && machine.has_had_data() && random_.chance(1, 2)) moves_.insert(&machine);
   backup::BackupOptions options = options_;
-  options.locate = [location = fmt::format("{} {}", machine.address().value, moves_.count(&machine))](
-                       const std::string&) { return location; };
+  options.locate = [location = location_of(machine)](const std::string&) { return location; };
   return options;
+}
+
+std::string SimulatedBackup::location_of(const Machine& machine) const {
+  return fmt::format("{} {}", machine.address().value, moves_.count(&machine));
+}
+
+bool SimulatedBackup::knows_owner(const Machine& machine) const {
+  return confirmed_.contains({machine.id(), location_of(machine)}) && !machine.has_lost_fsyncs;
 }
 
 absl::Status SimulatedBackup::connect() {
@@ -99,12 +108,11 @@ Verdict SimulatedBackup::check_members(const std::vector<std::unique_ptr<Machine
   // The documented delay, on a clock at half its rate.
   const env::Duration delay = 2 * (options_.audit_intervals + 16) * options_.interval + std::chrono::seconds(1);
   const SimClock truth(scheduler_);
-  if (!has_log_objects()) without_log_at_ = scheduler_.now();
   for (const auto& machine : machines) {
-    if (scheduler_.now() - without_log_at_ < std::chrono::seconds(5)) {
-      if (machine->in_cluster()) possible_creators_.insert(machine.get());
-      has_lost_creator_ |= !machine->in_cluster() && possible_creators_.contains(machine.get());
-    }
+    const std::string stored = machine->disk().peek(machine->config().member_dir() + "/backup", 0, SIZE_MAX);
+    const auto record = json::read_record<backup::BackupRecord>(stored);
+    if (machine->serving() && !machine->is_detached() && record && record->is_confirmed())
+      confirmed_.emplace(machine->id(), record->location);
     const env::Clock& clock = machine->clock();
     if (std::abs(clock.unix_nanoseconds() - truth.unix_nanoseconds()) > 100'000'000)
       wrong_clocks_.insert(machine->name());

@@ -33,7 +33,7 @@ class SimulatedBackup {
 
   // Returns the options for a process that starts. In some runs its data directory may have moved since the last start.
   backup::BackupOptions options_for_start(const Machine& machine);
-  bool has_moved(const Machine& machine) const { return moves_.contains(&machine); }
+  bool has_moved_members() const { return !moves_.empty(); }
 
   backup::ObjectStore& store() { return faulty_; }
 
@@ -45,12 +45,13 @@ class SimulatedBackup {
   // True if the latest restore point is at least `revision`. With `reads`, its objects must also be readable.
   bool can_restore(Revision revision, bool reads);
   bool has_log_objects() const;
-  // True if a member left the cluster before the repository was a few seconds old. It may have created the repository.
-  bool has_lost_creator() const { return has_lost_creator_; }
+  // True if the member has once stored that its cluster owns the repository, and hasn't been moved or rolled back.
+  bool knows_owner(const Machine& machine) const;
   Verdict check();
 
  private:
   bool strikes() { return !is_healed_ && random_.chance(fault_percent_, 100); }
+  std::string location_of(const Machine& machine) const;
   absl::Status connect();
   absl::Status change(const std::function<void()>& request);
   void damage();
@@ -71,11 +72,9 @@ class SimulatedBackup {
   std::multiset<const Machine*> moves_;
   std::set<std::string> unreadable_;  // archived or corrupt
   env::Instant restorable_at_;
-  env::Instant without_log_at_;  // the last time that the repository had no log object
-  std::set<const Machine*> possible_creators_;
-  bool has_lost_creator_ = false;
-  std::set<std::string> wrong_clocks_;  // by machine
-  bool has_right_time_ = true;          // a majority of the clocks always had
+  std::set<std::pair<MemberId, std::string>> confirmed_;  // members that knew the owner, with their locations then
+  std::set<std::string> wrong_clocks_;                    // by machine
+  bool has_right_time_ = true;                            // a majority of the clocks always had
   std::map<env::Instant, Revision> revisions_;
   std::map<Revision, uint32_t> digests_;
 };

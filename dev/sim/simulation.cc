@@ -56,6 +56,7 @@ class Simulation final : public ClusterRun {
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
   void watch_backup();
+  bool may_need_adoption() const;
   void judge_backup();
   void compare_digests();
   void add_digest(Machine& machine);
@@ -340,21 +341,25 @@ void Simulation::watch_backup() {
   scheduler_.after(seconds(1), [this] { watch_backup(); });
 }
 
+// Only the file member/backup shows whose repository it is, so the cluster may need `backup adopt` if no remaining
+// member has that record. Once there is a log object, that takes a corrupt file, or a member that has moved or left.
+bool Simulation::may_need_adoption() const {
+  if (nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file))) return true;
+  if (std::ranges::any_of(part_of_cluster(), [this](size_t i) { return backup_->knows_owner(*machines_[i]); }))
+    return false;
+  const bool has_removed_members = std::ranges::any_of(machines_, [](const auto& each) {
+    return each->serving() && !each->member().info().cluster()->removed().empty();
+  });
+  return !backup_->has_log_objects() || backup_->has_moved_members() || has_removed_members;
+}
+
 void Simulation::judge_backup() {
   const env::Instant deadline = scheduler_.now() + std::chrono::minutes(10);  // for rereading the chain
   while (!report_.lost_majority && !scheduler_.stopped() && !backup_->can_restore(Revision(last_change_), true)) {
     if (scheduler_.now() > deadline) return violate(fmt::format("backup: it doesn't reach revision {}", last_change_));
     scheduler_.run_until(scheduler_.now() + seconds(1));
-    // Only member/backup shows whose repository it is. Before the first log object, only its creator may have that
-    // record. A new or moved member needs a few seconds together with one that has it.
-    const auto members = part_of_cluster();
-    Machine& machine = *machines_[members.front()];
-    const bool may_be_in_doubt = nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file)) ||
-                                 !backup_->has_log_objects() || backup_->has_lost_creator() ||
-                                 std::ranges::all_of(members, [&](size_t i) {
-                                   return machines_[i]->lives() != 0 || backup_->has_moved(*machines_[i]);
-                                 });
-    if (may_be_in_doubt && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
+    Machine& machine = *machines_[part_of_cluster().front()];
+    if (may_need_adoption() && machine.serving() && machine.uploader().state().error.ends_with("backup adopt`"))
       machine.uploader().request(backup::BackupAction::adopt).IgnoreError();
   }
   require(backup_->check(), "backup");
