@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "fmt/format.h"
+#include "sim/data_copies.h"
 
 namespace holdfast::sim {
 
@@ -123,6 +124,7 @@ void AutoOperator::mount(Machine& machine, Machine::Volume volume, FaultKind kin
 // A member that the quorum needs doesn't restart by itself, but it must report its state.
 void AutoOperator::finish() {
   is_over_ = true;
+  scheduler_.after(seconds(120), [this] { list_donor(); });
   scheduler_.after(seconds(30), [this] {
     for (const auto& machine : machines_) {
       if (!machine->is_detached()) continue;
@@ -165,6 +167,24 @@ void AutoOperator::change_list() {
     if (const Machine* machine = machines_[random_.below(machines_.size())].get(); list.erase(machine) == 0)
       list.insert(machine);
   if (std::ranges::none_of(list, &Machine::has_had_data)) return;
+  publish(std::move(list));
+}
+
+// A member that repairs its data can't find the cluster if all peers that it knows were replaced, and the list names no
+// running member either. The operator must list one (docs/decisions/0116).
+void AutoOperator::list_donor() {
+  List list = lists_.back().list;
+  const bool is_stranded = std::ranges::any_of(machines_, [this](const auto& each) {
+    return each->is_wanted && each->boot_state() == member::Boot::State::repairing &&
+           !knows_running_peer(*each, machines_);
+  });
+  const Machine* const donor = most_advanced();
+  if (donor == nullptr || !is_stranded || std::ranges::any_of(list, &Machine::serving)) return;
+  list.insert(donor);
+  publish(std::move(list));
+}
+
+void AutoOperator::publish(List list) {
   std::string text;
   for (const auto& machine : machines_) {
     machine->is_wanted = list.contains(machine.get());

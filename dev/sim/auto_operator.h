@@ -24,7 +24,7 @@ class AutoOperator {
                Logger& log, std::function<void(std::string)> violation);
 
   void start();
-  // Makes no more changes. Lists that are in flight still arrive.
+  // Injects no more faults. Lists that are in flight still arrive.
   void finish();
   // Must be called after each change of a member's raft state.
   void on_step(const raft::Raft& raft);
@@ -44,6 +44,8 @@ class AutoOperator {
   void wipe();
   void mount(Machine& machine, Machine::Volume volume, FaultKind kind);
   void change_list();
+  void list_donor();
+  void publish(List list);
   std::vector<List> lists_in_use() const;
   std::vector<MemberId> current_voters() const;
   Machine* most_advanced() const;

@@ -23,6 +23,12 @@ struct Copy {
   startup::LocalData data;
   bool can_send_snapshot;
 
+  // True if the member's Raft log has all entries that the other member hasn't applied.
+  bool has_in_memory(const cluster::LogSummary& other) const {
+    if (!machine.serving()) return false;
+    const raft::Log& log = machine.member().node().raft().log();
+    return log.first_index() <= other.committed.index + 1 && log.term_or_zero(other.last.index) == other.last.term;
+  }
   bool has_record(const std::string& key) const {
     const auto file = backend::open_corrupt_lmdb_file(*disk, machine.database_path());
     const auto cursor = file.ok() ? (*file)->cursor_near(backend::Bucket::key, key) : nullptr;
@@ -53,6 +59,7 @@ std::string find_lost_entry(const Copy& own, const std::vector<Copy>& copies, co
         voters.empty())
       return "the end of the WAL";
   }
+  if (std::ranges::any_of(copies, [&](const Copy& each) { return each.has_in_memory(log); })) return "";
   wal::LogFragments all = own.data.log.fragments;
   Index missing;
   for (bool has_grown = true; std::exchange(has_grown, false);) {
@@ -128,6 +135,16 @@ bool has_intact_files(Machine& machine) {
     if (!scrub.ok() || !(*scrub)->step(SIZE_MAX).ok()) return false;
     sequence = (*scrub)->sequence() + 1;
   }
+}
+
+bool knows_running_peer(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines) {
+  NullLogger quiet;
+  env::NullMetrics metrics;
+  const auto data =
+      startup::read_local_data({*machine.disk().clone(0), machine.clock(), quiet, metrics}, machine.config());
+  return data.ok() && std::ranges::any_of(machines, [&](const auto& each) {
+           return each->serving() && std::ranges::count(data->peer_urls, each->peer_url()) != 0;
+         });
 }
 
 std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines) {

@@ -16,4 +16,7 @@ bool has_intact_files(Machine& machine);
 // Names data that a member needs and that no disk has an intact copy of. Returns "" if there is none.
 std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines);
 
+// True if the machine's data, or the member list with which it started, names a machine that is serving.
+bool knows_running_peer(Machine& machine, const std::vector<std::unique_ptr<Machine>>& machines);
+
 }  // namespace holdfast::sim

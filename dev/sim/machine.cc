@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/errors.h"
 #include "base/wire.h"
+#include "cluster/desired_members.h"
 #include "datadir/file_names.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
@@ -317,6 +318,8 @@ void Machine::start() {
   ++starts_;
   started_at_ = world_.scheduler.now();
   metrics_.clear();
+  if (config_.read_members_file)  // as apps/holdfast/member_settings.cc does
+    config_.initial_cluster = cluster::parse_members_file(members_file).value_or(membership::InitialCluster());
   died_joining_ = is_joining_ = false;
   started_ = stopping_ = told_ = lacks_entries_ = power_is_cut_ = false;
   process_options_.seed = world_.scheduler.random().next();
