@@ -241,6 +241,18 @@ class Migrate(unittest.TestCase):
         self.switch("etcd", "m2")
         self.switch("etcd")
 
+    def test_rollback_of_a_stopped_member_compares_the_data(self):
+        self.start_debian(MEMBERS)
+        self.sh("holdfastctl put k original-value")
+        for member in "m1", "m2":
+            self.switch("holdfast", member)
+        self.sh(f"systemctl stop etcd; LC_ALL=C sed -i s/original-value/diverged-value/g {DATA}/member/snap/db", "m3")
+        self.sh("systemctl stop etcd", "m2")
+        self.migrate("rollback --yes", 0, "can't compare", on="m2")
+        self.sh("systemctl start etcd", "m3")
+        self.sh("systemctl stop etcd")
+        self.migrate("rollback --yes", 3, "different data")
+
     def at_each_step(self, fault, check):
         """Injects the fault at the first step in both directions, then at the second, and so on. Repeating the command must succeed."""
         for step in itertools.count(1):
