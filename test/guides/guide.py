@@ -51,8 +51,7 @@ class Guide:
             pending |= dict(each.partition(" ")[::2] for each in (match["options"] or "").split(", ") if each)
             assert set(pending) <= OPTIONS, f"{page}:{line}: unknown option in {pending}"
             if "repeat" in pending:
-                other, _, name = pending["repeat"].rpartition("#")
-                step = Step(line, (Guide(other).named if other else named)[name].text, pending)
+                step = Step(line, "", pending)  # the named block may come later
             elif "join" in pending or match["hidden"] or match["shown"]:
                 step = Step(line, textwrap.dedent(match["hidden"] or match["shown"] or ""), pending, bool(match["shown"]),
                             match if match["output"] is not None else None)
@@ -62,6 +61,10 @@ class Guide:
             if "skip" not in step.options:
                 self.steps.append(step)
         self.named = named
+        for step in self.steps:
+            if "repeat" in step.options:
+                other, _, name = step.options["repeat"].rpartition("#")
+                step.text = (Guide(other).named if other else named)[name].text
 
     def follow(self, machines, random):
         terminal, default, background = f"/run/terminal-{uuid.uuid4()}", random.choice(MEMBERS), []
