@@ -151,6 +151,7 @@ void ClusterFinder::find(Done done) {
     auto members = membership::bootstrap_members(config_.initial_cluster, config_.initial_cluster_token);
     if (!members.ok()) return finish(members.status());
     members_ = *std::move(members);
+    unasked_urls_ = urls_of_others();
     if (config_.initial_cluster_state == cluster::ClusterState::existing) return join();
     bootstrap();
   });
@@ -179,18 +180,20 @@ std::vector<std::string> ClusterFinder::urls_of_others() const {
   return urls;
 }
 
-void ClusterFinder::query_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
+void ClusterFinder::query_members(env::Duration timeout,
                                   UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done) {
-  if (parts_.remote == nullptr || next >= urls.size())
+  if (parts_.remote == nullptr || unasked_urls_.empty())
     return done(failed_precondition("could not retrieve cluster information from the given URLs"));
-  const cluster::RemoteCluster::Request request{urls[next], timeout, &parts_.executor};
-  parts_.remote->get_members(request, [this, urls = std::move(urls), next, timeout, done = std::move(done)](
+  const std::string url = unasked_urls_.front();
+  unasked_urls_.erase(unasked_urls_.begin());
+  const cluster::RemoteCluster::Request request{url, timeout, &parts_.executor};
+  parts_.remote->get_members(request, [this, url, timeout, done = std::move(done)](
                                           absl::StatusOr<cluster::RemoteCluster::Membership> cluster) mutable {
     if (!cluster.ok()) {
       if (config_.initial_cluster_state == cluster::ClusterState::existing)
         parts_.log.warn("failed to get cluster response",
-                        {{"address", urls[next] + "/members"}, {"error", message(cluster.status())}});
-      return query_members(std::move(urls), next + 1, timeout, std::move(done));
+                        {{"address", url + "/members"}, {"error", message(cluster.status())}});
+      return query_members(timeout, std::move(done));
     }
     if (cluster->members.empty())
       return done(failed_precondition("failed to get raft cluster member(s) from the given URLs"));
@@ -222,21 +225,18 @@ void ClusterFinder::bootstrap() {
 
 // MEM-12: a member that lost its disk must not bootstrap the cluster again, because it may already have voted.
 void ClusterFinder::query_bootstrapped() {
-  query_members(
-      urls_of_others(), 0, kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
-        if (!cluster.ok()) return discover();
-        for (const membership::MemberRecord& member : cluster->members)
-          if (member.id == self().id && !member.client_urls.empty())
-            return finish(
-                failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
-        const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout,
-                                            LogLevel::debug};
-        survey.query(others(), [this](const cluster::MemberVersions& versions) {
-          if (absl::Status status = cluster::check_none_too_old(versions); !status.ok())
-            return finish(std::move(status));
-          discover();
-        });
-      });
+  query_members(kBootstrapTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
+    if (!cluster.ok()) return discover();
+    for (const membership::MemberRecord& member : cluster->members)
+      if (member.id == self().id && !member.client_urls.empty())
+        return finish(
+            failed_precondition(fmt::format("member {} has already been bootstrapped", hex_id(member.id.value))));
+    const cluster::VersionSurvey survey{parts_.executor, parts_.remote, parts_.log, kBootstrapTimeout, LogLevel::debug};
+    survey.query(others(), [this](const cluster::MemberVersions& versions) {
+      if (absl::Status status = cluster::check_none_too_old(versions); !status.ok()) return finish(std::move(status));
+      discover();
+    });
+  });
 }
 
 void ClusterFinder::discover() {
@@ -275,24 +275,37 @@ void ClusterFinder::join() {
 }
 
 void ClusterFinder::query_membership() {
-  query_members(urls_of_others(), 0, kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
+  query_members(kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> cluster) {
+    if (!cluster.ok() && !mismatch_.ok()) return finish(mismatch_);
     if (!cluster.ok())
       return finish(
           failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
+    if (!mismatch_.ok() && cluster->cluster != existing_.cluster) return query_membership();
     existing_ = *std::move(cluster);
-    if (existing_.members.size() != members_.size())
-      return finish(failed_precondition(
-          fmt::format("error validating peerURLs {}: member count is unequal", describe(existing_))));
+    if (existing_.members.size() != members_.size()) return on_mismatch("member count is unequal");
     std::vector<size_t> free(members_.size());
     for (size_t i = 0; i < free.size(); ++i) free[i] = i;
     match(0, std::move(free));
   });
 }
 
+// Unlike etcd, asks the next peer. This one may lag, and may be unable to catch up until this member votes.
+void ClusterFinder::on_mismatch(std::string_view reason) {
+  mismatch_.Update(failed_precondition(fmt::format("error validating peerURLs {}: {}", describe(existing_), reason)));
+  query_membership();
+}
+
+// If the peers disagree, the matching list may be the outdated one, so the ID in it must be unused.
+void ClusterFinder::on_match() {
+  const auto own = std::ranges::find(existing_.members, self().id, &membership::MemberRecord::id);
+  if (!mismatch_.ok() && !own->client_urls.empty()) return finish(mismatch_);
+  check_compatible();
+}
+
 // Finds the member in the flags that has the same URLs as the cluster's member number `existing`, and sets its id. Then
 // continues with the next member.
 void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
-  if (existing == existing_.members.size()) return check_compatible();
+  if (existing == existing_.members.size()) return on_match();
   const membership::MemberRecord& member = existing_.members[existing];
   absl::Status last;
   for (size_t i = 0; i < free.size(); ++i) {
@@ -307,10 +320,8 @@ void ClusterFinder::match(size_t existing, std::vector<size_t> free) {
     last = std::move(equal);
   }
   const auto refuse = [this, member](const absl::Status& why) {
-    finish(failed_precondition(
-        fmt::format("error validating peerURLs {}: PeerURLs: no match found for existing member ({}, [{}]), "
-                    "last resolver error ({})",
-                    describe(existing_), hex_id(member.id.value), fmt::join(member.peer_urls, " "), message(why))));
+    on_mismatch(fmt::format("PeerURLs: no match found for existing member ({}, [{}]), last resolver error ({})",
+                            hex_id(member.id.value), fmt::join(member.peer_urls, " "), message(why)));
   };
   if (free.empty() || last.code() != absl::StatusCode::kUnavailable) return refuse(last);
   // A name can't be resolved: retry until it can, then match this member again.

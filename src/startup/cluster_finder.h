@@ -58,12 +58,14 @@ class ClusterFinder {
   void join();
   void query_membership();
   void match(size_t existing, std::vector<size_t> free);
+  void on_mismatch(std::string_view reason);
+  void on_match();
   void check_compatible();
   void query_downgrading(size_t next);
   void check_versions(bool downgrading);
 
-  // Requests the member list from the URLs, one after the other, until one responds.
-  void query_members(std::vector<std::string> urls, size_t next, env::Duration timeout,
+  // Requests the member list from `unasked_urls_`, one after the other, until one responds.
+  void query_members(env::Duration timeout,
                      UniqueFunction<void(absl::StatusOr<cluster::RemoteCluster::Membership>)> done);
   // Compares two URL lists as etcd does: if the texts differ, by their resolved addresses. Retries until `deadline`
   // while a name can't be resolved.
@@ -77,6 +79,8 @@ class ClusterFinder {
   const cluster::MemberConfig& config_;
   Done done_;
   Members members_;  // from the flags
+  std::vector<std::string> unasked_urls_;
+  absl::Status mismatch_;  // of the first member list that differs from the flags
   cluster::RemoteCluster::Membership existing_;
   cluster::MemberVersions versions_;
 };

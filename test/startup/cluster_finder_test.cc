@@ -252,6 +252,24 @@ TEST_F(ClusterFinderTest, DoesNotJoinAMismatchedCluster) {
             "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs");
 }
 
+TEST_F(ClusterFinderTest, JoinsAlthoughTheFirstPeerLags) {
+  cluster::RemoteCluster::Membership& lagging = run_cluster();
+  auto& current = *remote.memberships.emplace("http://10.0.0.3:2380", lagging).first->second;
+  const auto is_self = [](const MemberRecord& member) { return member.peer_urls.front() == "http://10.0.0.1:2380"; };
+  std::erase_if(lagging.members, is_self);
+  find();
+  EXPECT_EQ(outcome(), "joined");
+
+  current.cluster = ClusterId(0xd);
+  find();
+  EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "another cluster";
+
+  current.cluster = lagging.cluster;
+  std::ranges::find_if(current.members, is_self)->client_urls = {"http://10.0.0.1:2379"};
+  find();
+  EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "the first peer may have removed this member";
+}
+
 // VER-09
 TEST_F(ClusterFinderTest, VersionsMustBeCompatible) {
   run_cluster();
