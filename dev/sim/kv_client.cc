@@ -162,6 +162,8 @@ pb::RangeRequest range_request(const KvOp& op) {
   request.set_revision(op.revision);
   request.set_serializable(op.serializable);
   if (op.descending) request.set_sort_order(pb::RangeRequest::DESCEND);
+  // Every key passes this filter, but the server then sorts the range instead of reading it backwards.
+  if (op.descending && op.limit % 2 == 1) request.set_min_create_revision(1);
   return request;
 }
 
