@@ -282,6 +282,8 @@ void ClusterFinder::query_membership() {
           failed_precondition(fmt::format("cannot fetch cluster info from peer urls: {}", message(cluster.status()))));
     if (!mismatch_.ok() && cluster->cluster != existing_.cluster) return query_membership();
     existing_ = *std::move(cluster);
+    for (const membership::MemberRecord& member : existing_.members)
+      if (!member.client_urls.empty()) started_.insert(member.id);
     if (existing_.members.size() != members_.size()) return on_mismatch("member count is unequal");
     std::vector<size_t> free(members_.size());
     for (size_t i = 0; i < free.size(); ++i) free[i] = i;
@@ -295,10 +297,9 @@ void ClusterFinder::on_mismatch(std::string_view reason) {
   query_membership();
 }
 
-// If the peers disagree, the matching list may be the outdated one, so the ID in it must be unused.
+// If the peers disagree, the matching list may be the outdated one, so no peer may have seen this ID in use.
 void ClusterFinder::on_match() {
-  const auto own = std::ranges::find(existing_.members, self().id, &membership::MemberRecord::id);
-  if (!mismatch_.ok() && !own->client_urls.empty()) return finish(mismatch_);
+  if (!mismatch_.ok() && started_.contains(self().id)) return query_membership();
   check_compatible();
 }
 

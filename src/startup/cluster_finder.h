@@ -8,6 +8,7 @@
 #pragma once
 
 #include <memory>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -80,7 +81,8 @@ class ClusterFinder {
   Done done_;
   Members members_;  // from the flags
   std::vector<std::string> unasked_urls_;
-  absl::Status mismatch_;  // of the first member list that differs from the flags
+  absl::Status mismatch_;       // of the first member list that differs from the flags
+  std::set<MemberId> started_;  // members that have published client URLs, according to any peer
   cluster::RemoteCluster::Membership existing_;
   cluster::MemberVersions versions_;
 };

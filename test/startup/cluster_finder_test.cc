@@ -268,6 +268,11 @@ TEST_F(ClusterFinderTest, JoinsAlthoughTheFirstPeerLags) {
   std::ranges::find_if(current.members, is_self)->client_urls = {"http://10.0.0.1:2379"};
   find();
   EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "the first peer may have removed this member";
+
+  lagging.members = {*std::ranges::find_if(current.members, is_self)};
+  std::ranges::find_if(current.members, is_self)->client_urls.clear();
+  find();
+  EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "only the first peer has seen this member run";
 }
 
 // VER-09
