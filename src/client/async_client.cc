@@ -172,6 +172,10 @@ class AsyncClient::RepeatedCall final : public TransportCall,
   void on_end(const absl::Status& status, Sent sent) override {
     if (!client_) return;
     call_.reset();
+    // The server's reaction to the deadline can arrive before the timer has run.
+    const bool is_late = options_.timeout && executor().now() >= deadline_;
+    if (is_late && (absl::IsCancelled(status) || absl::IsUnavailable(status)))
+      return end(error(EtcdError::deadline_exceeded));
     if (std::exchange(outdated_, false)) {
       const absl::Status behind = failed_precondition(
           "etcdclient: no cluster members have a revision higher than the previously received revision");

@@ -282,6 +282,11 @@ TEST_P(Concurrency, SharedMutexHasReadersOrOneWriter) {
   EXPECT_TRUE(first.release(kLongTimeout).ok());
   waiting.join();
   EXPECT_TRUE(absl::IsDeadlineExceeded(first.acquire_shared({.timeout = milliseconds(50)})));
+  // The error is the same if the server notices the deadline first.
+  for (int i = 1; i <= 200; ++i) {
+    const absl::Status status = first.acquire_shared({.timeout = i * std::chrono::microseconds(20)});
+    ASSERT_TRUE(absl::IsDeadlineExceeded(status)) << status;
+  }
 }
 
 // CNC-05: no money is lost, and none is made.
