@@ -293,7 +293,8 @@ class Upgrades(unittest.TestCase):
     def test_an_unchecked_sync_leaves_the_pods_alone(self):
         self.install("db", "--set=replicaCount=1")
         before = self.api.call("GET", f"{STATEFUL_SETS}/db-etcd")["spec"]
-        self.assertIn("updates to statefulset spec", self.api.kubectl("apply", "-f-", stdin=template("nameOverride=etcd").stdout).stderr)
+        self.assertRegex(self.api.kubectl("apply", "-f-", stdin=template("nameOverride=etcd").stdout).stderr,
+                         "updates to statefulset spec|spec.volumeClaimTemplates: .*field is immutable")
         self.assertEqual(self.api.call("GET", f"{STATEFUL_SETS}/db-etcd")["spec"], before)
 
     def test_variables_from_other_objects_are_checked(self):

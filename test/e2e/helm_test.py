@@ -236,7 +236,7 @@ class WithoutNode(ChartCase):
         self.assertIn("--reset-then-reuse-values", self.upgrade(check=False).stderr)
         self.assertIn(PLAIN_PEERS, self.helm("upgrade", "holdfast", CHART, check=False).stderr)
         self.assertEqual(len(json.loads(self.helm("history", "holdfast", "--output=json").stdout)), 1)
-        self.assertIn("updates to statefulset spec", self.sync("--dry-run=server").stderr)
+        self.assertRegex(self.sync("--dry-run=server").stderr, "updates to statefulset spec|spec.volumeClaimTemplates: .*field is immutable")
         self.helm("uninstall", "holdfast")
         self.assertIn(PLAIN_PEERS, self.install(check=False).stderr)
 

@@ -18,7 +18,6 @@ from cluster_harness import harness_wait
 
 BUILD = reference_etcd.ROOT / "build"
 OLD, NEW = kubernetes_release.PREVIOUS_PROGRAMS, kubernetes_release.PROGRAMS
-ETCD = BUILD / "etcd-3.5.16" / "etcd"
 MANIFESTS = pathlib.Path("/etc/kubernetes/manifests")
 GUIDE = (reference_etcd.ROOT / "docs" / "kubeadm.md").read_text()
 NEW_CLUSTER, MOVED_CLUSTER = re.findall(r"(?ms)^```yaml\n(.*?)^```", GUIDE)
@@ -28,7 +27,7 @@ NODE, ADDRESS = "node1", "10.0.0.1"
 
 def setUpModule():
     harness.require((OLD / "kubeadm").exists() and (NEW / "kubeadm").exists(), "no kubeadm: micromamba is not installed")
-    harness.require(ETCD.exists(), "no etcd 3.5.16: tools/reference_etcd.py builds it")
+    harness.require(etcd().exists(), f"no {etcd().parent.name}: tools/reference_etcd.py builds it")
     network.enter()
     network.sh(f"ip link add eth0 type veth peer name other && ip addr add {ADDRESS}/24 dev eth0 && ip link set eth0 up"
                " && ip link set other up && ip route add default via 10.0.0.254")
@@ -38,6 +37,19 @@ def setUpModule():
 def version_of(folder):
     return subprocess.run([folder / "kubeadm", "version", "-o", "short"], check=True, capture_output=True,
                           text=True).stdout.strip().split("+")[0].split("-")[0]
+
+
+@functools.cache
+def etcd_series():
+    """Returns the minor version of the etcd that the older kubeadm installs, such as "3.5"."""
+    images = subprocess.run([OLD / "kubeadm", "config", "images", "list", f"--kubernetes-version={version_of(OLD)}"],
+                            check=True, capture_output=True, text=True).stdout
+    return re.search(r"/etcd:(3\.\d+)", images)[1]
+
+
+def etcd():
+    releases = [reference_etcd.REFERENCE, *reference_etcd.other_releases()]
+    return BUILD / f"etcd-{next(each for each in releases if each.startswith(etcd_series() + '.'))}" / "etcd"
 
 
 def kubectl(*arguments, stdin=None, check=True):
@@ -89,7 +101,7 @@ class Kubelet(threading.Thread):
         if "/kube-apiserver:" in image:
             return (OLD if image.endswith(version_of(OLD)) else NEW) / "kube-apiserver"
         if "/etcd:" in image:
-            return harness.HOLDFAST if "holdfast" in image else ETCD
+            return harness.HOLDFAST if "holdfast" in image else etcd()
         return None
 
     def report(self, name):
@@ -178,19 +190,20 @@ class Kubeadm(unittest.TestCase):
         self.assert_runs(harness.HOLDFAST)
 
     def test_move_and_return(self):
+        moved_cluster, roll_back = (block.replace("3.5", etcd_series()) for block in (MOVED_CLUSTER, RETURN))
         self.create_cluster()
-        self.assert_runs(ETCD)
+        self.assert_runs(etcd())
         self.sh(FETCH)
         configuration = self.folder / "cluster.yaml"
         original = configuration.read_text()
-        configuration.write_text(re.sub(r"(?m)^etcd:\n( .*\n)+", MOVED_CLUSTER, original))
+        configuration.write_text(re.sub(r"(?m)^etcd:\n( .*\n)+", moved_cluster, original))
         self.sh(UPLOAD)
         for block in "", MOVE, COMPARE:
             print(self.sh(PREPARE + block))
         self.assert_runs(harness.HOLDFAST)
-        self.assertIn("rollback failed", self.sh(PREPARE + RETURN.replace("--timeout", "--wal-dir /missing --timeout")))
+        self.assertIn("rollback failed", self.sh(PREPARE + roll_back.replace("--timeout", "--wal-dir /missing --timeout")))
         self.assert_runs(harness.HOLDFAST)
-        print(self.sh(PREPARE + RETURN))
-        self.assert_runs(ETCD)
+        print(self.sh(PREPARE + roll_back))
+        self.assert_runs(etcd())
         configuration.write_text(original)
         self.sh(UPLOAD)
