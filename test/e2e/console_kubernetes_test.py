@@ -22,6 +22,7 @@ class RealData(BrowserCase):
     def test_objects_are_readable(self):
         api = ControlPlane(KUBERNETES, pathlib.Path(self.enterContext(tempfile.TemporaryDirectory())))
         self.addCleanup(api.close)
+        self.addCleanup(lambda: print(api.logs()))  # shown after a failure
         api.start("--feature-gates=CBORServingAndStorage=true", "--authorization-mode=RBAC")
         api.call("POST", "/apis/apps/v1/namespaces/default/statefulsets", {"metadata": {"name": "web"}, "spec": {
             "replicas": 20, "podManagementPolicy": "Parallel", "selector": {"matchLabels": {"app": "web"}}, "template": POD}})

@@ -44,6 +44,8 @@ class ControlPlane:
             with contextlib.suppress(OSError):
                 return self.call("GET", f"/api/v1/namespaces/{NAMESPACE}")
         harness_wait(is_ready, 120, self.logs)
+        # The controller manager exits unless this check passes within ten seconds.
+        harness_wait(lambda: self.kubectl("get", "--raw=/healthz").returncode == 0, 120, self.logs)
         self.run(programs / "kube-controller-manager", f"--kubeconfig={self.kubeconfig}", "--leader-elect=false",
                  "--secure-port=0", "--controllers=statefulset,job,disruption,garbagecollector,pvc-protection", *controller_flags)
 

@@ -99,7 +99,8 @@ class DeletedNamespace(MonitorCase):
         self.wait(lambda: len(self.items(SHOP + "/pods")) == 6)
         for taken in NODE_PORT, {"clusterIP": self.service["spec"]["clusterIP"], "ports": [{"port": 80}]}:
             self.assertIsNone(self.api.call("POST", SHOP + "-eu/services", {"metadata": {"name": "rival"}, "spec": taken}))
-        self.assertIn("Nothing to change", self.undo(0))
+        # A controller may have replaced the restored endpoint slice in the meantime.
+        self.assertRegex(self.undo(0), r'(?s)Nothing to change|restore "/registry/endpointslices/.*Keys changed: 1\n')
 
         self.delete_shop()
         self.create(SHOP + "-eu/services", "rival", spec=NODE_PORT)
