@@ -155,6 +155,7 @@ class Salvager {
   absl::Status take(const FramedRecord& record);
   void collect(raft::Entry entry);
   void take(const SyncPoint& point);
+  void take(const raft::HardState& state);
   void note_position();
   void note_hole(std::string_view what);
 
@@ -171,6 +172,7 @@ class Salvager {
   TermHistory terms_;  // since the last hole
   BatchDetector since_sync_point_;
   bool knows_state_ = true;
+  bool follows_hole_ = false;  // no entry, snapshot or new commit index has been read since the last hole
   uint64_t collected_bytes_ = 0;
   size_t highest_bytes_ = 0;
   std::vector<SnapshotRecord> snapshots_;  // not yet committed
@@ -246,6 +248,7 @@ void Salvager::note_hole(std::string_view what) {
   last_hole_ = at_;
   terms_ = {};
   knows_state_ = false;
+  follows_hole_ = true;
 }
 
 void Salvager::note_position() {
@@ -266,6 +269,18 @@ void Salvager::take(const SyncPoint& point) {
   knows_state_ = true;
   if (terms_.empty() || terms_.last() != point.last) terms_ = TermHistory(point.last);
   if (point.before_term.index) log.fragments.before_term[point.last.term] = point.before_term;
+}
+
+// A received snapshot replaces the log only with the next hard state, so the sync point between them still describes
+// the old log. If the hole may have held such a snapshot, the last entry is unknown.
+void Salvager::take(const raft::HardState& state) {
+  const bool matches_leader = log.last.term == state.term && log.last.index >= state.commit;
+  if (state.commit > log.state.commit) {  // a new segment repeats the previous hard state
+    if (follows_hole_ && !matches_leader) terms_ = {};
+    follows_hole_ = false;
+  }
+  log.state = state;
+  knows_state_ = true;
 }
 
 void Salvager::collect(raft::Entry entry) {
@@ -307,16 +322,17 @@ absl::Status Salvager::take(const FramedRecord& record) {
     absl::StatusOr<raft::Entry> entry = decode_entry(data_of(record));
     RETURN_IF_ERROR(entry.status());
     terms_.on_entry({entry->term, entry->index});
+    follows_hole_ = false;
     if (entry->index >= collected.first && entry->index <= collected.last) collect(*std::move(entry));
   } else if (record.type == RecordType::state) {
     const absl::StatusOr<raft::HardState> state = decode_state(data_of(record));
     RETURN_IF_ERROR(state.status());
-    log.state = *state;
-    knows_state_ = true;
+    take(*state);
   } else {
     absl::StatusOr<SnapshotRecord> snapshot = decode_snapshot(data_of(record));
     RETURN_IF_ERROR(snapshot.status());
     terms_.on_snapshot({snapshot->term, snapshot->index});
+    follows_hole_ = false;
     snapshots_.push_back(*std::move(snapshot));
   }
   note_position();
@@ -392,7 +408,8 @@ void Salvager::apply_witness(const Witness& witness) {
 
 SalvagedLog Salvager::finish() {
   if (!log.corruption.ok() && (!knows_state_ || terms_.empty())) log.end = LogEnd::corrupt;
-  if (log.last.index < log.snapshot.index) log.last = {log.snapshot.term, log.snapshot.index};
+  if (log.last.index < log.snapshot.index || log.last.term < log.snapshot.term)
+    log.last = {log.snapshot.term, log.snapshot.index};
   // A crash may have come between entries and their hard state.
   if (log.state.term < log.last.term) log.state = {.term = log.last.term, .commit = log.state.commit};
   return std::move(log);

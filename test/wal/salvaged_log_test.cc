@@ -109,6 +109,43 @@ TEST_F(SyncPointTest, WitnessRevealsAMissingLastSegment) {
   EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::truncated);
 }
 
+// The snapshot either conflicts with the last entry, or lies beyond it.
+class SalvagedSnapshot : public SyncPointTest, public testing::WithParamInterface<EntryId> {
+ protected:
+  const EntryId snapshot = GetParam();
+  const SnapshotRecord record{snapshot.index, snapshot.term, raft::ConfState{.voters = {MemberId(7)}}};
+  const raft::HardState committed = state(snapshot.term.value, 7, snapshot.index.value);
+  const std::unique_ptr<Wal> wal = write();
+  const uint64_t offset = wal->tail_offset();  // of the record
+};
+
+TEST_P(SalvagedSnapshot, ItsLossDoesNotReviveTheReplacedLog) {
+  ASSERT_EQ(wal->save_received(record, committed, {}), absl::OkStatus());
+  disk_.overwrite(path_, offset, std::string(16, '\0'));
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+
+  wal->update_witness();
+  const SalvagedLog witnessed = *salvage(disk_, "/wal", "/witness");
+  EXPECT_EQ(witnessed.end, LogEnd::intact);
+  EXPECT_EQ(witnessed.last, snapshot);
+}
+
+TEST_P(SalvagedSnapshot, ItsLossIsNoticedInTheNextSegment) {
+  ASSERT_TRUE(wal->save_snapshot(record).ok() && wal->cut_after(0).ok());
+  ASSERT_TRUE(wal->save(committed, {}, Sync::always).ok());
+  disk_.overwrite(path_, offset, std::string(16, '\0'));
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+}
+
+TEST_P(SalvagedSnapshot, ReplacesTheLogAfterACorruptSyncPoint) {
+  ASSERT_EQ(wal->save_received(record, committed, {}), absl::OkStatus());
+  disk_.flip_bit(path_, read_witness(disk_, "/witness")->value().point.position.offset + kFrameBytes + 1, 0);
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->last, snapshot);
+}
+
+INSTANTIATE_TEST_SUITE_P(Wal, SalvagedSnapshot,
+                         testing::Values(EntryId{Term(5), Index(12)}, EntryId{Term(4), Index(20)}));
+
 // The value is a copy of the WAL, so it contains valid sync points at other offsets.
 TEST_F(SyncPointTest, PowerCutIsNeverCorruption) {
   const auto wal = write();
