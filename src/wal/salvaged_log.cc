@@ -275,7 +275,8 @@ void Salvager::take(const SyncPoint& point) {
 // the old log. If the hole may have held such a snapshot, the last entry is unknown.
 void Salvager::take(const raft::HardState& state) {
   const bool matches_leader = log.last.term == state.term && log.last.index >= state.commit;
-  if (state.commit > log.state.commit) {  // a new segment repeats the previous hard state
+  // A new segment repeats the previous hard state, which may have been in the hole.
+  if (knows_state_ && state.commit > log.state.commit) {
     if (follows_hole_ && !matches_leader) terms_ = {};
     follows_hole_ = false;
   }

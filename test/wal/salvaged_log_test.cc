@@ -109,6 +109,17 @@ TEST_F(SyncPointTest, WitnessRevealsAMissingLastSegment) {
   EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::truncated);
 }
 
+TEST_F(SyncPointTest, NoticesASnapshotThatWasLostWithThePreviousHardState) {
+  const auto wal = write();
+  const uint64_t offset = wal->tail_offset();
+  ASSERT_TRUE(wal->save(state(4, 7, kEntries), {}, Sync::always).ok());
+  ASSERT_TRUE(wal->save_snapshot({Index(20), Term(4), raft::ConfState{.voters = {MemberId(7)}}}).ok());
+  const uint64_t end = wal->tail_offset();
+  ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(4, 7, 20), {}, Sync::always).ok());
+  disk_.overwrite(path_, offset, std::string(end - offset, '\xff'));
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+}
+
 // The snapshot either conflicts with the last entry, or lies beyond it.
 class SalvagedSnapshot : public SyncPointTest, public testing::WithParamInterface<EntryId> {
  protected:
