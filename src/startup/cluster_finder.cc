@@ -299,8 +299,14 @@ void ClusterFinder::on_mismatch(std::string_view reason) {
 
 // If the peers disagree, the matching list may be the outdated one, so no peer may have seen this ID in use.
 void ClusterFinder::on_match() {
-  if (!mismatch_.ok() && started_.contains(self().id)) return query_membership();
-  check_compatible();
+  if (mismatch_.ok()) return check_compatible();
+  if (started_.contains(self().id)) return query_membership();
+  query_members(kJoinTimeout, [this](absl::StatusOr<cluster::RemoteCluster::Membership> other) {
+    if (!other.ok()) return check_compatible();
+    for (const membership::MemberRecord& member : other->members)
+      if (member.id == self().id && !member.client_urls.empty()) return finish(mismatch_);
+    on_match();
+  });
 }
 
 // Finds the member in the flags that has the same URLs as the cluster's member number `existing`, and sets its id. Then

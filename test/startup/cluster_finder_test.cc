@@ -269,6 +269,12 @@ TEST_F(ClusterFinderTest, JoinsAlthoughTheFirstPeerLags) {
   find();
   EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "the first peer may have removed this member";
 
+  auto& third = *remote.memberships.emplace("http://10.0.0.4:2380", current).first->second;
+  std::ranges::find_if(current.members, is_self)->client_urls.clear();
+  find();
+  EXPECT_TRUE(outcome().ends_with("member count is unequal")) << "only the third peer has seen this member run";
+
+  std::swap(third, current);
   lagging.members = {*std::ranges::find_if(current.members, is_self)};
   std::ranges::find_if(current.members, is_self)->client_urls.clear();
   find();
