@@ -296,7 +296,9 @@ void hash(CommandContext& session, const EndpointOptions& options) {
                                    ? hash_at_common_revision(session, endpoints, add)
                                    : query_each(session, endpoints, request, "hash", add);
   print(session, responses);
-  if (!failure.ok()) throw cli::Exit{cli::kExitError, error_text(failure), ""};
+  // A difference between the endpoints that responded matters more than the failure of another.
+  const bool has_difference = std::ranges::any_of(keys, [](const auto& each) { return each.second.size() > 1; });
+  if (!failure.ok() && !(options.compare && has_difference)) throw cli::Exit{cli::kExitError, error_text(failure), ""};
   if (options.compare) require_equal(session, endpoints, keys);
 }
 

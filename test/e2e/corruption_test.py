@@ -92,6 +92,14 @@ class Corruption(unittest.TestCase):
         for name, count in {"different-data": 3, "different-passwords": 1}.items():
             self.assertEqual([finding["id"] for finding in findings].count(name), count)
 
+    def test_a_difference_is_reported_while_another_member_is_down(self):
+        cluster, leader, victim = self.start()
+        victim.stop()
+        alter(victim)
+        victim.start().wait_ready()
+        next(member for member in cluster.members if member not in (leader, victim)).stop()
+        self.assertIn("the members differ", ctl(leader, "endpoint", "hashkv", "--cluster", "--compare").stderr)
+
     def test_the_data_are_compared_at_start_and_while_serving(self):
         _, leader, victim = self.start("--corrupt-check-time=1s")
         victim_id = victim.id()
