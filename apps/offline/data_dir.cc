@@ -307,6 +307,25 @@ absl::Status prepare_etcd_downgrade(Console& console, const DataDir& dir, Locked
   return again.status();
 }
 
+// etcd ignores the marker files, so it would let the member vote.
+absl::Status check_may_vote(env::FileSystem& files, const cluster::MemberConfig& paths) {
+  using enum datadir::Marker;
+  for (const auto& [marker, problem] : {std::pair(lacks_entries, "has lost writes that it had acknowledged"),
+                                        {duplicate, "may be a clone of another member"},
+                                        {retired, "has been removed from its cluster"},
+                                        {contradicted, "has a different history than its cluster"},
+                                        {restoring, "hasn't finished restoring a backup"}}) {
+    const absl::StatusOr<bool> is_set = datadir::has_marker(files, paths, marker);
+    RETURN_IF_ERROR(is_set.status());
+    if (*is_set)
+      return failed_precondition(
+          fmt::format("this member {} ({}), and etcd would let it vote. Nothing was changed. Replace the member or, if "
+                      "the cluster has lost its quorum, rebuild it with `holdfastutl recover`",
+                      problem, datadir::marker_path(paths, marker)));
+  }
+  return absl::OkStatus();
+}
+
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<backend::DatabaseFile>> open_database(Console& console, const std::string& path) {
@@ -343,6 +362,7 @@ absl::Status migrate_to_etcd(Console& console, const DataDir& dir, const Migrate
   const FileOwners owners(dir);
   auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
+  RETURN_IF_ERROR(check_may_vote(console.files, dir.paths()));
   // A missing WAL is reported later, with advice about --wal-dir.
   if (wal::exists(console.files, dir.paths().wal_path()).value_or(true))
     if (const absl::Status log = datadir::check_log_intact(console.files, dir.paths()); !log.ok())

@@ -40,6 +40,8 @@ absl::Status defragment(Console& console, const DataDir& dir);
 // `target_version` ("3.6") is the storage version to write (UTL-08); empty: the stored one, which follows the
 // cluster's. The WAL needn't be checked for newer entries, because the snapshot contains them. In an etcd data
 // directory, only this version changes.
+//
+// Refuses a member that must not vote (datadir::Marker), even with `force`.
 struct MigrateOptions {
   std::string target_version;
   bool force = false;  // accepts a version that this binary doesn't know, and a database from before 3.5

@@ -3,6 +3,7 @@ Directories that can't be converted must be rejected and stay unchanged. etcd's 
 restore our snapshots. (TRP-58, DIR-06, SNP-05, MNT-08, UTL-03, UTL-04)"""
 import json
 import os
+import pathlib
 import shutil
 import subprocess
 import unittest
@@ -300,6 +301,12 @@ class GivenBack(unittest.TestCase):
             self.assertIn(error, refused.stderr)
         refused = subprocess.run([UTL, "migrate", "--data-dir", data, "--target-version", "3.5"], capture_output=True, text=True)
         self.assertIn("the cluster's version is 3.6", refused.stderr)
+        for name in "lacks-entries", "duplicate", "retired", "contradicted", "restoring":
+            marker = pathlib.Path(data, "member", name)
+            marker.touch()
+            refused = subprocess.run([UTL, "migrate", "--force", "--data-dir", data], capture_output=True, text=True)
+            self.assertIn(f"({marker}), and etcd would let it vote", refused.stderr)
+            marker.unlink()
         subprocess.run([UTL, "migrate", "--data-dir", data, "--target-version", "3.6"], check=True, capture_output=True)
         status = subprocess.run([UTL, "snapshot", "status", os.path.join(snap, "db"), "-w", "json"], check=True,
                                 capture_output=True, text=True).stdout
