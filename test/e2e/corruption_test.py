@@ -96,9 +96,10 @@ class Corruption(unittest.TestCase):
         cluster, leader, victim = self.start()
         victim.stop()
         alter(victim)
+        next(member for member in cluster.members if member not in (leader, victim)).stop()  # so that nothing is repaired
         victim.start().wait_ready()
-        next(member for member in cluster.members if member not in (leader, victim)).stop()
-        self.assertIn("the members differ", ctl(leader, "endpoint", "hashkv", "--cluster", "--compare").stderr)
+        result = ctl(leader, "endpoint", "hashkv", "--cluster", "--compare", "--command-timeout=5s")
+        self.assertIn("the members differ", result.stderr, result.stdout)
 
     def test_the_data_are_compared_at_start_and_while_serving(self):
         _, leader, victim = self.start("--corrupt-check-time=1s")
