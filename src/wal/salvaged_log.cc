@@ -172,6 +172,7 @@ class Salvager {
   TermHistory terms_;  // since the last hole
   BatchDetector since_sync_point_;
   bool knows_state_ = true;
+  bool may_be_stale_ = false;  // no sync point proves that the records after the last hole belong there
   bool follows_hole_ = false;  // no entry, snapshot or new commit index has been read since the last hole
   uint64_t collected_bytes_ = 0;
   size_t highest_bytes_ = 0;
@@ -267,6 +268,7 @@ void Salvager::take(const SyncPoint& point) {
   since_sync_point_ = {};
   log.state = point.state;
   knows_state_ = true;
+  may_be_stale_ = false;
   if (terms_.empty() || terms_.last() != point.last) terms_ = TermHistory(point.last);
   if (point.before_term.index) log.fragments.before_term[point.last.term] = point.before_term;
 }
@@ -381,6 +383,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
       break;
     }
     note_hole("a record that was written completely is corrupt");
+    may_be_stale_ = !resume && log.salt != 0;  // a misdirected write may have put older records here
     if (next && (!resume || next->end <= resume->first)) resume = {next->end, next->crc};  // only its payload
     if (!resume) {
       if (used_bytes_ > witnessed.offset + kSectorBytes) last_hole_.offset = used_bytes_;
@@ -408,7 +411,7 @@ void Salvager::apply_witness(const Witness& witness) {
 }
 
 SalvagedLog Salvager::finish() {
-  if (!log.corruption.ok() && (!knows_state_ || terms_.empty())) log.end = LogEnd::corrupt;
+  if (!log.corruption.ok() && (!knows_state_ || may_be_stale_ || terms_.empty())) log.end = LogEnd::corrupt;
   if (log.last.index < log.snapshot.index || log.last.term < log.snapshot.term)
     log.last = {log.snapshot.term, log.snapshot.index};
   // A crash may have come between entries and their hard state.

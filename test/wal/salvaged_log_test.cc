@@ -109,6 +109,22 @@ TEST_F(SyncPointTest, WitnessRevealsAMissingLastSegment) {
   EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::truncated);
 }
 
+// The copy's records have valid checksums among themselves, and may happen to begin where a record is expected.
+TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
+  const auto wal = write();
+  for (uint64_t term = 5; term < 60; ++term) {
+    ASSERT_TRUE(wal->save(state(term, 7, kEntries), {}).ok());
+    wal->update_witness();
+    const uint64_t last_sector = (wal->tail_offset() - 1) / kSectorBytes * kSectorBytes;
+    for (uint64_t source = 0; source < last_sector; source += kSectorBytes) {
+      const auto copy = disk_.clone(1);
+      copy->overwrite(path_, last_sector, disk_.peek(path_, source, kSectorBytes));
+      const SalvagedLog log = *salvage(*copy, "/wal", "/witness");
+      ASSERT_TRUE(log.end == LogEnd::corrupt || log.state.term == Term(term)) << term << " " << source;
+    }
+  }
+}
+
 TEST_F(SyncPointTest, NoticesASnapshotThatWasLostWithThePreviousHardState) {
   const auto wal = write();
   const uint64_t offset = wal->tail_offset();
