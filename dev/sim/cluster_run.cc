@@ -80,7 +80,7 @@ Machine* ClusterRun::find_url(const std::string& url) {
 bool ClusterRun::last_voter_is_stranded() const {
   const auto can_vote = [this](MemberId id) {
     return std::ranges::any_of(machines_, [id](const auto& each) {
-      return each->id() == id && !(each->serving() && each->member().is_removed(id));
+      return each->id() == id && !each->exits_as_removed() && !(each->serving() && each->member().is_removed(id));
     });
   };
   return std::ranges::any_of(machines_, [&](const auto& last) {

@@ -454,6 +454,7 @@ void Machine::told_of_removal() {
     if (serving()) member_->removed_by_peers();
     return;
   }
+  removed_id_ = id_;
   if (std::exchange(told_, true)) return;
   world_.scheduler.after(kStopAfterRemoval, [this, start = starts_] {
     if (start == starts_) stop();

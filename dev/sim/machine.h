@@ -175,6 +175,8 @@ class Machine {
   const cluster::MemberConfig& config() const { return config_; }
   // The last process has learned that its member was removed.
   bool was_told_of_removal() const { return told_; }
+  // True if any process has learned that the member was removed, and so has exited or will exit.
+  bool exits_as_removed() const { return id_ && id_ == removed_id_; }
   bool stopping() const { return process_ != nullptr && stopping_; }
   member::Boot::State boot_state() const { return boot_state_; }  // of the last process
   backup::Uploader& uploader() { return *boot_->uploader(); }     // while it is serving, with a backup_store
@@ -246,6 +248,7 @@ class Machine {
   const bool is_clone_;
   bool must_stay_silent_ = false;
   std::optional<MemberId> mounted_id_;
+  MemberId removed_id_;
   bool has_ended_detached_ = false;
   cluster::MemberConfig config_;
   const Wiring wiring_;

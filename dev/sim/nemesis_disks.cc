@@ -241,10 +241,12 @@ void Nemesis::corrupt_wal(Machine& machine) {
 
 void Nemesis::corrupt_other_file(Machine& machine) {
   std::vector<std::string> files = machine.disk().files_under(machine.config().member_dir());
-  // The witness must survive as long as the WAL needs it.
+  // The witness must survive as long as the WAL needs it. In a copy of a new member's volume, only last-start has that
+  // member's name; without it, the machine would be a clone, which is a fault of its own.
   std::erase_if(files, [&](const std::string& path) {
     return path.ends_with(".wal") || path.ends_with("-lock") || path == machine.database_path() ||
-           (machine.may_lose_id && path == machine.config().witness_path());
+           (machine.may_lose_id && path == machine.config().witness_path()) ||
+           ((!machine.id() || machine.is_detached()) && path.ends_with("/last-start"));
   });
   for (const std::string& path : files) {
     const std::string bytes = machine.disk().peek(path, 0, 1 << 20);
