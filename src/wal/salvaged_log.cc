@@ -356,6 +356,7 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
     terms_ = {};  // if a needed segment is missing, LogFragments::trace() notices
   } else if (crc_ && header && header->crc != *crc_) {
     note_hole("records are missing at the end");
+    may_be_stale_ = log.salt != 0;  // or this is a copy of another segment's first sector
   }
   path_ = path;
   at_ = {name.sequence, 0};
@@ -404,6 +405,7 @@ void Salvager::apply_witness(const Witness& witness) {
   if (position < verified_) return;
   const bool has_later_hole = !log.corruption.ok() && last_hole_ > position;
   if (position > verified_) note_hole("records that were durable are missing");
+  if (may_be_stale_ && log.end == LogEnd::torn) log.end = LogEnd::corrupt;
   if (!knows_state_) log.end = has_later_hole ? LogEnd::corrupt : LogEnd::truncated;
   take(witness.point);
   note_position();

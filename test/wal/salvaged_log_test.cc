@@ -125,6 +125,14 @@ TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
   }
 }
 
+TEST_F(SyncPointTest, NoticesAnotherSegmentsFirstSector) {
+  const auto wal = write();
+  ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(5, 7, kEntries), {}).ok());
+  wal->update_witness();
+  disk_.overwrite("/wal/" + wal->tail_name(), 0, disk_.peek(path_, 0, kSectorBytes));
+  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+}
+
 TEST_F(SyncPointTest, NoticesASnapshotThatWasLostWithThePreviousHardState) {
   const auto wal = write();
   const uint64_t offset = wal->tail_offset();
