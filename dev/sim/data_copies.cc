@@ -157,6 +157,8 @@ std::string find_lost_data(const std::vector<std::unique_ptr<Machine>>& machines
     auto data = startup::read_local_data({*disk, machine->clock(), quiet, metrics}, machine->config());
     if (absl::IsDataLoss(data.status()) && machine->expects_corruption) return "the ID of " + machine->name();
     if (!data.ok()) continue;
+    // Later corruption may have erased records that the member has seen, and can't account for.
+    if (const auto* repair = machine->repairing()) data->summary.end = std::max(data->summary.end, repair->log_end());
     const bool can_send = machine->serving() && has_intact_database(*disk, machine->database_path());
     copies.push_back({*machine, std::move(disk), *std::move(data), can_send});
   }

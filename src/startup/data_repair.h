@@ -47,6 +47,9 @@ class DataRepair {
   // True from a round that couldn't repair anything until a download begins or run() is called again. Any thread.
   bool is_waiting() const { return is_waiting_; }
 
+  // The end of the WAL as run() found it. Only on the executor.
+  wal::LogEnd log_end() const { return local_.summary.end; }
+
   // Handles an encoded RepairRequest while run() is in progress. Any thread; `done` runs on any thread.
   void respond(std::string_view request, UniqueFunction<void(absl::StatusOr<std::string>)> done);
 
