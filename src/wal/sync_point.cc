@@ -53,6 +53,8 @@ std::string encode(const Witness& witness) {
   writer.put_bytes(1, point);
   writer.put_bytes(2, witness.metadata);
   writer.put_uint64(3, crc32c(witness.metadata));
+  // If the file grew with the record, a power failure could keep the old length, and cut the record short.
+  bytes.resize(kWitnessBytes);
   return bytes;
 }
 

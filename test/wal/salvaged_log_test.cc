@@ -125,6 +125,18 @@ TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
   }
 }
 
+TEST_F(SyncPointTest, PowerCutKeepsAWitnessWhoseNumbersHaveGrown) {
+  const auto wal = write();
+  disk_.write_back("/witness");
+  ASSERT_TRUE(wal->save(state(uint64_t{1} << 40, 7, kEntries), {}).ok());
+  wal->update_witness();
+  for (uint64_t seed = 1; seed <= 30; ++seed) {
+    const auto copy = disk_.clone(seed);
+    copy->crash();
+    EXPECT_TRUE(read_witness(*copy, "/witness")->has_value()) << seed;
+  }
+}
+
 TEST_F(SyncPointTest, NoticesAnotherSegmentsFirstSector) {
   const auto wal = write();
   ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(5, 7, kEntries), {}).ok());
