@@ -174,7 +174,7 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     call_.reset();
     // The server's reaction to the deadline can arrive before the timer has run.
     const bool is_late = options_.timeout && executor().now() >= deadline_;
-    if (is_late && (absl::IsCancelled(status) || absl::IsUnavailable(status)))
+    if (is_late && (absl::IsCancelled(status) || absl::IsUnavailable(status) || absl::IsUnknown(status)))
       return end(error(EtcdError::deadline_exceeded));
     if (std::exchange(outdated_, false)) {
       const absl::Status behind = failed_precondition(
