@@ -152,9 +152,10 @@ void AutoOperator::wipe() {
         env::Duration(random_.between(0, 30'000'000'000) >> random_.below(5)),
         [this, &machine, kind, volume = machine.copy_volume()]() mutable { mount(machine, std::move(volume), kind); });
   machine.wipe();
+  // Unless the other machine is serving, it may hold an old copy of this machine's volume, which makes this a rollback.
   if (kind == FaultKind::wrong_volume && !other.expects_corruption && !other.is_detached() &&
       (other.serving() || !other.has_had_data()))
-    mount(machine, {.disk = other.copy_volume().disk}, kind);
+    mount(machine, {.disk = other.copy_volume().disk, .has_lost_fsyncs = !other.serving()}, kind);
   scheduler_.after(env::Duration(random_.between(0, 3'000'000'000) >> random_.below(8)), [&machine] {
     if (machine.down()) machine.start();
   });
