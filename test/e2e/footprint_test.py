@@ -8,7 +8,7 @@ from cluster_harness import Cluster, harness_wait
 
 
 def mebibytes(folder):
-    return sum(file.stat().st_blocks for file in pathlib.Path(folder).rglob("*")) * 512 / 2**20
+    return harness.disk_usage(folder) / 2**20
 
 
 @unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")

@@ -4,6 +4,7 @@ terminated by their process id."""
 import base64
 import json
 import os
+import pathlib
 import shutil
 import signal
 import socket
@@ -142,6 +143,15 @@ def anonymous_memory(pid):
             return next((int(line.split()[1]) << 10 for line in f if line.startswith("RssAnon")), 0)
     except (FileNotFoundError, ProcessLookupError):
         return 0
+
+
+def disk_usage(directory):
+    """Returns the bytes allocated under a directory. Scans again if a running member renames or deletes a file meanwhile."""
+    while True:
+        try:
+            return sum(path.lstat().st_blocks for path in pathlib.Path(directory).rglob("*")) * 512
+        except FileNotFoundError:
+            pass
 
 
 def note_crash(process, read_log):

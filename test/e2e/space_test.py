@@ -41,7 +41,7 @@ class Space(unittest.TestCase):
         return connection.getresponse()
 
     def du(self):
-        return sum(entry.stat().st_blocks * 512 for entry in os.scandir(self.server.folder + "/data/member/snap"))
+        return harness.disk_usage(self.server.folder + "/data/member/snap")
 
     def shrinks(self, meanwhile):
         full, began = self.du(), time.monotonic()
