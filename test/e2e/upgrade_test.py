@@ -1,4 +1,4 @@
-"""Upgrades clusters from the previous release of Holdfast, and repairs corruption while both releases run."""
+"""Upgrades clusters from Holdfast 0.1.0, and repairs corruption while both releases run."""
 import hashlib
 import os
 import pathlib
