@@ -280,8 +280,8 @@ class Restore(unittest.TestCase):
         self.assertEqual((code, text.splitlines()[-1]), (0, "A start would succeed."), text)
         self.assertEqual(before, digests(data))
         log = next(path for path in before if path.endswith(".wal"))
-        content = content_of(log)
-        write(log, content[:3000] + b"\xff" * 8 + content[3008:])
+        # A fixed offset could hit a sync point, which a member can start without.
+        write(log, content_of(log).replace(b"v" * 100, b"v" * 92 + b"\xff" * 8, 1))
         code, text = check()
         self.assertEqual(code, 1)
         self.assertIn("WAL: can't be used.", text)
