@@ -139,7 +139,8 @@ endfunction()
 # `cold` is for code outside the request path, such as flag parsing and the command-line tools.
 set(HOLDFAST_PROTO_DIR ${CMAKE_BINARY_DIR}/proto/gen)
 if(CMAKE_BUILD_TYPE MATCHES "^([Dd]ebug|DEBUG)$")
-  holdfast_profile(default OPTIONS -O0)
+  # fmt uses `#pragma GCC optimize` at -O0. In a precompiled header, that leaves __OPTIMIZE__ defined for our own code.
+  holdfast_profile(default OPTIONS -O0 "$<$<CXX_COMPILER_ID:GNU>:-DFMT_GCC_PRAGMA(x)=>")
 elseif(HOLDFAST_FUZZ)
   holdfast_profile(default OPTIONS -O1)
 else()
