@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/errors.h"
+#include "fmt/format.h"
 #include "sim/sim_file.h"
 
 namespace holdfast::sim {
@@ -28,7 +29,9 @@ std::vector<std::string> split(const std::string& path) {
 
 }  // namespace
 
-SimDisk::SimDisk(uint64_t seed) : random_(seed), root_(std::make_shared<Node>()) { root_->directory = true; }
+SimDisk::SimDisk(uint64_t seed) : random_(seed), boot_(seed, 0), root_(std::make_shared<Node>()) {
+  root_->directory = true;
+}
 
 SimDisk::~SimDisk() = default;
 
@@ -40,7 +43,8 @@ absl::Status SimDisk::begin(const DiskOperation& operation) {
     if (halted_) return make_status(absl::StatusCode::kUnavailable, "the process has ended");
     if (latency_) busy_.fetch_add(latency_(operation).count(), std::memory_order_relaxed);
     hook = hook_;
-    if (operation.action != DiskAction::read && operation.action != DiskAction::list) under_way_.reset();
+    using enum DiskAction;
+    if (operation.action != read && operation.action != list && operation.action != write) under_way_.reset();
   }
   return hook ? hook(operation) : absl::OkStatus();
 }
@@ -274,6 +278,7 @@ void SimDisk::halt() {
 void SimDisk::crash(Unsynced unsynced, env::Instant at) {
   MutexLock lock(mutex_);
   halted_ = false;
+  ++boot_.second;
   drop_handles();
   undo_sync(at);
   lied_about_.clear();
@@ -293,9 +298,24 @@ void SimDisk::crash(Unsynced unsynced, env::Instant at) {
   }
 }
 
+std::string SimDisk::boot_id() const {
+  const MutexLock lock(mutex_);
+  return fmt::format("{}-{}", boot_.first, boot_.second);
+}
+
+// Call it before the write. The fsync under way can no longer be undone, unless this write can be undone too.
+void SimDisk::note_write(const NodePointer& file, uint64_t offset, size_t bytes) {
+  if (!under_way_ || under_way_->later || under_way_->file == file || bytes > kSectorBytes ||
+      offset + bytes > file->size)
+    return under_way_.reset();
+  under_way_->later = {file, offset, std::string(bytes, '\0')};
+  file->read(offset, under_way_->later->before.data(), bytes);
+}
+
 void SimDisk::undo_sync(env::Instant not_returned_by) {
   if (!under_way_ || under_way_->returns <= not_returned_by) return under_way_.reset();
   Sync& sync = *under_way_;
+  if (sync.later) sync.later->file->write(sync.later->offset, sync.later->before);
   if (sync.file) sync.file->undo(sync.persisted);
   if (sync.lied_before) lied_about_.insert(sync.lied_before);
   for (auto entry = sync.before.rbegin(); entry != sync.before.rend(); ++entry)
@@ -351,6 +371,7 @@ std::unique_ptr<SimDisk> SimDisk::clone(uint64_t seed) const {
     return made;
   };
   MutexLock copy_lock(copy->mutex_);
+  copy->boot_ = boot_;
   copy->root_ = copy_node(root_);
   for (const NameChange& change : pending_names_) {
     NameChange copied;

@@ -7,7 +7,8 @@
 //  - Of unsynced directory changes (create, remove, rename), any subset. A change is lost if an earlier one that it
 //    depends on is lost. A rename is kept or lost as a whole.
 //  - A file's fsync doesn't make its name durable, as the contract says, although most file systems do that.
-//  - The last fsync is undone if it hadn't returned yet in virtual time and nothing was changed after it.
+//  - The last fsync is undone if it hadn't returned yet in virtual time and nothing was changed after it. One later
+//    overwrite of a sector in another file, such as the WAL's witness, is undone with it.
 //
 // After a failed fsync, the data that it should have written counts as clean but isn't on the disk, as on Linux. A
 // later successful fsync doesn't write it.
@@ -85,6 +86,7 @@ class SimDisk final : public env::FileSystem {
   absl::StatusOr<bool> exists(const std::string& path) override;
   absl::StatusOr<bool> is_directory(const std::string& path) override;
   absl::StatusOr<env::DiskSpace> disk_space(const std::string& path) override;  // with DiskFaults::capacity_bytes
+  std::string boot_id() const override;  // depends on the seed, and changes with crash()
 
   // For simulated_lmdb.h. mirror() keeps `memory` equal to an open file of this disk, until the result is destroyed.
   static SimDisk* last_opened_on();                                       // by this thread
@@ -159,12 +161,19 @@ class SimDisk final : public env::FileSystem {
     std::vector<NameChange> changes;
     NameChange before;
     NodePointer lied_before;  // an earlier fsync of this node was lost, and this one made up for it
+    struct Overwrite {
+      NodePointer file;
+      uint64_t offset;
+      std::string before;
+    };
+    std::optional<Overwrite> later = {};
   };
 
   void change_names(NameChange change) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void commit_names(const Node* directory) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   static void set_entry(std::map<std::string, NodePointer>& entries, const Entry& entry);
   env::Instant returns() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return returns_ ? returns_() : env::Instant{}; }
+  void note_write(const NodePointer& file, uint64_t offset, size_t bytes) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void undo_sync(env::Instant not_returned_by) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Draws whether this fsync is lost, and remembers the node if so.
   bool loses_sync(const NodePointer& node) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -182,7 +191,8 @@ class SimDisk final : public env::FileSystem {
   std::function<void(std::string_view)> renamed_ ABSL_GUARDED_BY(mutex_);
   DiskHook hook_ ABSL_GUARDED_BY(mutex_);
   std::function<env::Instant()> returns_ ABSL_GUARDED_BY(mutex_);
-  uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;  // open files of an older generation are invalid
+  uint64_t generation_ ABSL_GUARDED_BY(mutex_) = 1;             // open files of an older generation are invalid
+  std::pair<uint64_t, uint64_t> boot_ ABSL_GUARDED_BY(mutex_);  // the seed, and the number of power cuts
   bool halted_ ABSL_GUARDED_BY(mutex_) = false;
   uint64_t syncs_ ABSL_GUARDED_BY(mutex_) = 0;
   NodePointer root_ ABSL_GUARDED_BY(mutex_);

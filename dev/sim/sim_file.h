@@ -39,6 +39,7 @@ class SimFile final : public env::File {
     MutexLock lock(disk_.mutex_);
     RETURN_IF_ERROR(alive("write"));
     if (!writable_) return failure(absl::StatusCode::kUnknown, "write", path_, "Bad file descriptor");
+    disk_.note_write(node_, offset, data.size());
     if (disk_.strikes(disk_.faults_.write_error_ppm)) {
       // A failed write ends at a sector boundary.
       const uint64_t end = (offset + disk_.random_.below(data.size() + 1)) / kSectorBytes * kSectorBytes;

@@ -280,6 +280,22 @@ TEST(SimDisk, SyncCompletesWhenTheNextOperationBegins) {
   EXPECT_EQ(content(disk, "/f"), "newer");
 }
 
+TEST(SimDisk, OverwriteInAnotherFileIsUndoneWithAnUnfinishedSync) {
+  for (uint64_t seed = 1; seed <= 20; ++seed) {
+    SimDisk disk(seed);
+    env::Instant returns{0};
+    disk.set_return_time([&] { return returns; });
+    auto witness = *disk.open("/witness", env::OpenMode::create);
+    ASSERT_TRUE(witness->write_at(0, "old").ok() && witness->sync().ok());
+    auto file = durable_file(disk, "old");
+    returns = env::Instant{100};
+    ASSERT_TRUE(file->write_at(0, "new").ok() && file->sync_data().ok() && witness->write_at(0, "new").ok());
+    disk.crash(seed == 1 ? SimDisk::Unsynced::gone : SimDisk::Unsynced::kept_in_part, env::Instant{99});
+    EXPECT_EQ(content(disk, "/witness"), "old");
+    EXPECT_TRUE(seed != 1 || content(disk, "/f") == "old");
+  }
+}
+
 TEST(SimDisk, NothingHappensOnceTheProcessHasEnded) {
   SimDisk disk(1);
   auto file = durable_file(disk, "as it was");
