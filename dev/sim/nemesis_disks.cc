@@ -216,7 +216,8 @@ void Nemesis::corrupt_sector(Machine& machine, const std::string& path, uint64_t
   disk.overwrite(path, sector, bytes);
 }
 
-// Spares what was written after the witness, because zeros there can't be told from a power cut (docs/decisions/0115).
+// Spares what was written after the witness. After a power cut, zeros there are harmless only if another copy is in
+// time for the election (docs/decisions/0130), which test/sim/boot_test.cc arranges.
 void Nemesis::corrupt_wal(Machine& machine) {
   SimDisk& disk = machine.disk();
   const std::string witness_path = machine.config().witness_path();

@@ -99,6 +99,8 @@ absl::Status Consensus::open_raft() {
       datadir::has_marker(environment.files, config, datadir::Marker::lacks_entries);
   RETURN_IF_ERROR(lacks_entries.status());
   options.lacks_entries = *lacks_entries && !mutant("server.forgets_lost_entries");
+  options.has_unconfirmed_end = log.contents.has_unconfirmed_end;
+  options.confirm_end = [this] { writer_->after_appends([this] { dependencies_.log.wal->confirm_end(); }); };
   options.store_lacks_entries = [this](bool lacks) {
     writer_->after_appends([this, lacks] { store_lacks_entries(lacks); });
   };

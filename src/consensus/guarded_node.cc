@@ -72,12 +72,13 @@ void drop_superseded_commits(std::vector<raft::Message>& messages) {
 
 }  // namespace
 
-GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries)
+GuardedNode::GuardedNode(const raft::Config& config, bool lacks_entries, bool has_unconfirmed_end)
     : RawNode(config),
       logger_(*config.logger),
       unsaved_ticks_max_(kUnsavedTimeoutsMax * config.election_tick),
       silent_ticks_max_(config.election_tick),
       rollback_(raft(), config, lacks_entries),
+      reboot_(raft(), config, has_unconfirmed_end),
       conf_state_(config.storage->initial_state().conf_state) {}
 
 void GuardedNode::tick() {
@@ -86,6 +87,7 @@ void GuardedNode::tick() {
   const bool has_saved = std::exchange(first_unsaved_, unsaved.offset()) != unsaved.offset();
   unsaved_ticks_ = has_saved || (unsaved.empty() && unsaved.snapshot() == nullptr) ? 0 : unsaved_ticks_ + 1;
   rollback_.tick();
+  reboot_.tick();
   idle_ticks_ = may_campaign() ? 0 : idle_ticks_ + 1;
   if (idle_ticks_ == 0) RawNode::tick();
   // A voter notices the loss of its leader by campaigning. Clients that require a leader must leave a learner too.
@@ -206,7 +208,7 @@ void GuardedNode::learn_commit_from(const raft::Message& request) {
 }
 
 void GuardedNode::step_from_peer(raft::Message message) {
-  if (!admit(message)) return;
+  if (!admit(message) || !reboot_.allows(message)) return;
   if (message.from == lead()) idle_ticks_ = 0;
   if (is_vote_request(message)) {
     (void)step(message);

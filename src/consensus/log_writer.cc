@@ -30,7 +30,6 @@ void LogWriter::write_commit_index() {
   parts_.executor.post([this] {
     flush();
     if (!stopped_) require(parts_.wal.write_buffered());
-    parts_.wal.update_witness();
   });
 }
 
@@ -80,7 +79,6 @@ void LogWriter::flush() {
     begin = end;
   }
   deliver(std::move(requests));
-  if (parts_.wal.is_witness_due()) parts_.executor.post([this] { parts_.wal.update_witness(); });
 }
 
 namespace {
@@ -194,7 +192,6 @@ void LogWriter::save_snapshot(raft::Snapshot snapshot, Task done) {
     if (saved.code() == absl::StatusCode::kResourceExhausted) return done();
     require(saved);
     require(parts_.wal.save_snapshot({metadata.index, metadata.term, metadata.conf_state}));
-    parts_.wal.update_witness();
     parts_.wal.release_lock_to(metadata.index);
     (void)parts_.snapshotter.release_databases(metadata.index);
     parts_.log.info("saved snapshot to disk", {{"snapshot-index", metadata.index}});

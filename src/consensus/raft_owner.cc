@@ -35,7 +35,7 @@ RaftOwner::RaftOwner(Parts parts, Options options)
       waits_(parts.waits),
       peers_(parts.peers),
       options_(options),
-      node_(with_parts(options.config, parts), options.lacks_entries),
+      node_(with_parts(options.config, parts), options.lacks_entries, options.has_unconfirmed_end),
       retention_(parts.storage, options.retention) {
   env::Metrics& m = parts.metrics;
   metrics_ = {
@@ -191,6 +191,10 @@ void RaftOwner::publish_rollback() {
   if (const bool lacks = rollback_guard().lacks_entries(); lacks != raft_state_.lacks_entries()) {
     raft_state_.set_lacks_entries(lacks);
     if (options_.store_lacks_entries) options_.store_lacks_entries(lacks);
+  }
+  if (options_.has_unconfirmed_end && !has_confirmed_end_ && !node_.reboot_guard().outlasts_restart()) {
+    has_confirmed_end_ = true;
+    options_.confirm_end();
   }
   if (!rollback_guard().needs_replacement() || has_requested_replacement_) return;
   has_requested_replacement_ = true;

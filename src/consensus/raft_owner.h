@@ -42,6 +42,9 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
     bool lacks_entries = false;
     // Called to persist each change of `lacks_entries`. Must not block.
     std::function<void(bool)> store_lacks_entries = {};
+    bool has_unconfirmed_end = false;  // see RebootGuard
+    // Called once if that was true, when RebootGuard::outlasts_restart() becomes false. Must not block.
+    std::function<void()> confirm_end = {};
     // Called once, when RollbackGuard::needs_replacement() becomes true. Must not block.
     std::function<void()> on_needs_replacement = {};
     // Returns the bytes left for the WAL, or nullopt if space isn't low. A leader refuses writes that don't fit.
@@ -185,6 +188,7 @@ class RaftOwner : public ReadIndexRequester, public RaftControl {
   std::atomic<bool> is_idle_follower_ = false;  // its log writer has nothing to do
   std::optional<uint64_t> log_space_;           // see Options::free_log_space_if_low
   bool were_waiting_ = false;                   // proposals_ had to wait for a leader
+  bool has_confirmed_end_ = false;
   bool has_requested_replacement_ = false;
   bool ready_scheduled_ = false;
   bool started_ = false;

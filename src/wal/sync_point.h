@@ -40,7 +40,8 @@ std::optional<SyncPoint> decode_sync_point(std::string_view payload);
 
 struct Witness {
   SyncPoint point;
-  std::string metadata;  // as in the header of each segment
+  std::string metadata;      // as in the header of each segment
+  std::string boot_id = {};  // of the writer (env::FileSystem); empty while the end of the WAL is unconfirmed
 };
 std::string encode(const Witness& witness);
 // Returns nullopt if `path` is empty, or if the file is missing or corrupt. Other I/O errors are returned.

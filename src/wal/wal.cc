@@ -21,8 +21,6 @@ constexpr env::Duration kSlowSync = std::chrono::seconds(1);
 constexpr uint64_t kSmallLogBytes = 1 << 20, kSmallTailBytes = 4 << 20;
 // For this long, free space isn't checked again.
 constexpr env::Duration kAmpleSpaceTime = std::chrono::milliseconds(5);
-// Under load, the witness is updated at this interval.
-constexpr env::Duration kWitnessInterval = std::chrono::milliseconds(5);
 
 std::string without_trailing_slashes(std::string path) {
   while (path.size() > 1 && path.back() == '/') path.pop_back();
@@ -103,6 +101,7 @@ absl::Status Wal::rewrite(const WalEnvironment& environment, const WalOptions& o
   env::FileSystem& files = environment.files;
   Wal wal(environment, options, without_trailing_slashes(directory), old.metadata);
   if (old.salt != 0) wal.sync_point_.salt = old.salt;
+  RETURN_IF_ERROR(wal.check_witness(old.salt != 0));
   const auto names = list_segments(files, environment.logger, directory);
   RETURN_IF_ERROR(names.status());
   RETURN_IF_ERROR(wal.open_segments({names->back()}));  // for its lock
@@ -153,7 +152,9 @@ absl::Status Wal::create_in(const std::string& temporary, const SegmentName& nam
     if (decoder.last_offset() != written_) return fault_status(Fault::corrupt, "wal: a write was lost in " + temporary);
   }
   RETURN_IF_ERROR(files.rename(temporary, directory_ + "/" + name.text()));
-  return sync_directory_timed(directory_);
+  RETURN_IF_ERROR(sync_directory_timed(directory_));
+  update_witness();
+  return absl::OkStatus();
 }
 
 bool Wal::may_be_small(uint64_t used) const {
@@ -266,7 +267,7 @@ absl::Status Wal::check_end(const Replay& replay, Decoder& decoder) const {
 
 // Everything before the end of the buffer must be durable before the buffer becomes part of the WAL.
 void Wal::add_sync_point() {
-  if (options_.witness_path.empty() || options_.fsync == Fsync::unsafe_no) return;
+  if (!writes_sync_points()) return;
   terms_.on_commit(state_.commit);
   sync_point_ = {.salt = sync_point_.salt,
                  .position = {segments_.back().name.sequence, tail_offset()},
@@ -278,24 +279,35 @@ void Wal::add_sync_point() {
   writer_.put_crc(encoded_sync_point_);
 }
 
-bool Wal::is_witness_due() const {
-  return sync_point_.position != witnessed_.position &&
-         (sync_point_.state.term != witnessed_.state.term || sync_point_.state.vote != witnessed_.state.vote ||
-          environment_.clock.now() - witnessed_at_ >= kWitnessInterval);
+// The witness isn't fsynced, so it is up to date only until the machine reboots. A WAL without sync points, as from etcd
+// or a restore, isn't expected to have one.
+absl::Status Wal::check_witness(bool has_sync_points) {
+  if (!writes_sync_points()) return absl::OkStatus();
+  const auto witness = read_witness(environment_.files, options_.witness_path);
+  RETURN_IF_ERROR(witness.status());
+  has_unconfirmed_end_ = *witness ? boot_id_.empty() || (*witness)->boot_id != boot_id_ : has_sync_points;
+  return absl::OkStatus();
 }
 
+void Wal::confirm_end() {
+  has_unconfirmed_end_ = false;
+  if (health_.ok()) update_witness();
+}
+
+// Copies the newest sync point, which must be true by now, without an fsync. A failure is ignored, because the member
+// must keep running on a full disk.
 void Wal::update_witness() {
-  if (!health_.ok() || sync_point_.position == witnessed_.position) return;
-  witnessed_ = sync_point_;
-  witnessed_at_ = environment_.clock.now();
+  if (!writes_sync_points()) return;
   if (witness_ == nullptr)
     witness_ = environment_.files.open(options_.witness_path, env::OpenMode::create_or_open).value_or(nullptr);
-  if (witness_ != nullptr) witness_->write_at(0, encode(Witness{sync_point_, metadata_})).IgnoreError();
+  const Witness witness{sync_point_, metadata_, has_unconfirmed_end_ ? "" : boot_id_};
+  if (witness_ != nullptr) witness_->write_at(0, encode(witness)).IgnoreError();
 }
 
 absl::Status Wal::end_batch() {
   RETURN_IF_ERROR(flush_and_sync());
   add_sync_point();
+  update_witness();
   return absl::OkStatus();
 }
 
@@ -338,6 +350,7 @@ absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
 
 absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder, const SnapshotRecord& from,
                                                std::vector<raft::Entry> entries) {
+  RETURN_IF_ERROR(check_witness(replay.salt() != 0));
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
   last_index_ = replay.last_index();
@@ -350,7 +363,8 @@ absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decod
   terms_ = TermHistory({from.term, from.index});
   for (const raft::Entry& entry : entries) terms_.on_entry({entry.term, entry.index});
   add_sync_point();
-  return Contents{metadata_, state_, std::move(entries)};
+  update_witness();
+  return Contents{metadata_, state_, std::move(entries), has_unconfirmed_end_};
 }
 
 // Replaces everything after the last valid record with zeros (WAL-11). A torn write may have left valid data after a
@@ -547,6 +561,7 @@ absl::Status Wal::cut() {
 
   if (absl::Status s = environment_.files.rename(next->path, path); !s.ok()) return poison(s);
   if (absl::Status s = sync_directory_timed(directory_); !s.ok()) return poison(s);
+  update_witness();
   environment_.logger.info("created a new WAL segment", {{"path", path}});
   return absl::OkStatus();
 }
@@ -566,7 +581,6 @@ absl::Status Wal::close() {
   // that the next start needs.
   absl::Status status = end_batch();
   if (status.ok()) status = flush();
-  update_witness();
   if (health_.ok()) health_ = absl::FailedPreconditionError("wal: closed");
   return status;
 }

@@ -79,6 +79,9 @@ struct Contents {
   std::string metadata;
   raft::HardState hard_state;
   std::vector<raft::Entry> entries;  // consecutive, from snapshot.index + 1; the last ones may be uncommitted
+  // True if the disk may have lost further records without a trace, because the witness is missing or isn't known to be
+  // from this boot. It stays true for later opens until Wal::confirm_end() is called.
+  bool has_unconfirmed_end = false;
 };
 
 class Decoder;
@@ -132,10 +135,8 @@ class Wal {
   absl::Status sync();
   // Writes the buffered records without an fsync. They then survive a process crash, but not a power failure.
   absl::Status write_buffered() { return health_.ok() ? flush() : health_; }
-  // Copies the newest sync point to the witness, without an fsync. Failures are ignored, because a witness may be out
-  // of date. Call it regularly, and whenever is_witness_due() is true after a save().
-  void update_witness();
-  bool is_witness_due() const;
+  // Records that Contents::has_unconfirmed_end has been dealt with. It is false for further opens until the next reboot.
+  void confirm_end();
   // Begins a new segment, unless the tail's sequence number is already above `sequence`, or the disk is nearly full.
   absl::Status cut_after(uint64_t sequence);
   // Unlocks the segments that only contain entries before `index`, except the last of them, so that they can be purged.
@@ -165,7 +166,10 @@ class Wal {
   absl::Status create_in(const std::string& temporary, const SegmentName& name, const SnapshotRecord& base,
                          const raft::HardState& state, std::span<const raft::Entry> entries);
   void buffer(const raft::HardState& state, std::span<const raft::Entry> entries);
+  bool writes_sync_points() const { return !options_.witness_path.empty() && options_.fsync == Fsync::yes; }
   void add_sync_point();
+  absl::Status check_witness(bool has_sync_points);
+  void update_witness();
   absl::Status check_end(const Replay& replay, Decoder& decoder) const;
   absl::Status settle_tail() const;
   absl::Status open_segments(const std::vector<SegmentName>& names);
@@ -189,6 +193,7 @@ class Wal {
   const WalEnvironment environment_;
   const WalOptions options_;
   const std::string directory_;
+  const std::string boot_id_ = environment_.files.boot_id();
   std::unique_ptr<Instruments> instruments_;
   std::shared_ptr<SegmentPreparer> preparer_;
 
@@ -196,10 +201,10 @@ class Wal {
   raft::HardState state_;
   Index last_index_;
   TermHistory terms_;
-  SyncPoint sync_point_, witnessed_;  // the newest one, and the one in the witness
-  std::string encoded_sync_point_;    // a member, to save an allocation
+  SyncPoint sync_point_;            // the newest one
+  std::string encoded_sync_point_;  // a member, to save an allocation
   std::unique_ptr<env::File> witness_;
-  env::Instant witnessed_at_;
+  bool has_unconfirmed_end_ = false;  // see Contents
   RecordWriter writer_;
   std::vector<LockedSegment> segments_;  // in order; the last is the tail
   uint64_t written_ = 0;                 // offset in the tail where the buffered records will be written

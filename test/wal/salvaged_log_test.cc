@@ -20,8 +20,14 @@ class SyncPointTest : public testing::Test {
       entries_.push_back(entry(i, (i + 2) / 3, std::string(i * 60, 'v')));
       EXPECT_EQ(wal->save(state((i + 2) / 3, 7, i - 1), {&entries_.back(), 1}), absl::OkStatus());
     }
-    wal->update_witness();
+    old_witness_ = disk_.peek("/witness", 0, SIZE_MAX);
     return wal;
+  }
+  // Salvages the WAL as if a power failure had left the witness as write() did.
+  SalvagedLog salvage_with_old_witness() {
+    const auto copy = disk_.clone(1);
+    copy->overwrite("/witness", 0, old_witness_);
+    return *salvage(*copy, "/wal", "/witness");
   }
   Fault open(sim::SimDisk& disk) {
     return fault_of(Wal::open_newest(TestWorld(disk).world, options_, "/wal").status());
@@ -37,6 +43,7 @@ class SyncPointTest : public testing::Test {
   WalOptions options_{.segment_bytes = 16 << 10, .witness_path = "/witness"};
   std::string path_ = "/wal/" + SegmentName().text();
   std::vector<raft::Entry> entries_;
+  std::string old_witness_;
 };
 
 TEST_F(SyncPointTest, EachZeroedSectorIsCorruptionThatAnotherCopyRepairs) {
@@ -109,12 +116,44 @@ TEST_F(SyncPointTest, WitnessRevealsAMissingLastSegment) {
   EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::truncated);
 }
 
+TEST_F(SyncPointTest, WitnessRevealsTheLossOfEachWriteAsSoonAsItIsSaved) {
+  const auto wal = write();
+  for (uint64_t index = kEntries + 1; wal->held_segments() < 3; ++index) {
+    const auto before = disk_.clone(1);
+    const raft::Entry next = entry(index, 4, std::string(1000, 'v'));
+    ASSERT_EQ(wal->save({}, {&next, 1}), absl::OkStatus());
+    before->overwrite("/witness", 0, disk_.peek("/witness", 0, SIZE_MAX));
+    EXPECT_EQ(open(*before), Fault::corrupt) << index;
+  }
+}
+
+TEST_F(SyncPointTest, EndIsUnconfirmedFromARebootUntilItIsConfirmed) {
+  const auto reopen = [&] { return *Wal::open_newest(test_.world, options_, "/wal"); };
+  const auto rewrite = [&] {
+    const SalvagedLog log = *salvage(disk_, "/wal", "/witness");
+    EXPECT_EQ(Wal::rewrite(test_.world, options_, "/wal", log, {}, log.state, entries_), absl::OkStatus());
+  };
+  write();
+  rewrite();
+  EXPECT_FALSE(reopen().contents.has_unconfirmed_end);
+  disk_.write_back("/witness");
+  disk_.crash();
+  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
+  rewrite();
+  const raft::Entry next = entry(kEntries + 1, 4, "");
+  ASSERT_EQ(reopen().wal->save({}, {&next, 1}), absl::OkStatus());
+  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
+  reopen().wal->confirm_end();
+  EXPECT_FALSE(reopen().contents.has_unconfirmed_end);
+  ASSERT_TRUE(disk_.remove("/witness").ok());
+  EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
+}
+
 // The copy's records have valid checksums among themselves, and may happen to begin where a record is expected.
 TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
   const auto wal = write();
   for (uint64_t term = 5; term < 60; ++term) {
     ASSERT_TRUE(wal->save(state(term, 7, kEntries), {}).ok());
-    wal->update_witness();
     const uint64_t last_sector = (wal->tail_offset() - 1) / kSectorBytes * kSectorBytes;
     for (uint64_t source = 0; source < last_sector; source += kSectorBytes) {
       const auto copy = disk_.clone(1);
@@ -129,7 +168,6 @@ TEST_F(SyncPointTest, PowerCutKeepsAWitnessWhoseNumbersHaveGrown) {
   const auto wal = write();
   disk_.write_back("/witness");
   ASSERT_TRUE(wal->save(state(uint64_t{1} << 40, 7, kEntries), {}).ok());
-  wal->update_witness();
   for (uint64_t seed = 1; seed <= 30; ++seed) {
     const auto copy = disk_.clone(seed);
     copy->crash();
@@ -140,7 +178,6 @@ TEST_F(SyncPointTest, PowerCutKeepsAWitnessWhoseNumbersHaveGrown) {
 TEST_F(SyncPointTest, NoticesAnotherSegmentsFirstSector) {
   const auto wal = write();
   ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(5, 7, kEntries), {}).ok());
-  wal->update_witness();
   disk_.overwrite("/wal/" + wal->tail_name(), 0, disk_.peek(path_, 0, kSectorBytes));
   EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
 }
@@ -153,7 +190,7 @@ TEST_F(SyncPointTest, NoticesASnapshotThatWasLostWithThePreviousHardState) {
   const uint64_t end = wal->tail_offset();
   ASSERT_TRUE(wal->cut_after(0).ok() && wal->save(state(4, 7, 20), {}, Sync::always).ok());
   disk_.overwrite(path_, offset, std::string(end - offset, '\xff'));
-  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+  EXPECT_EQ(salvage_with_old_witness().end, LogEnd::corrupt);
 }
 
 // The snapshot either conflicts with the last entry, or lies beyond it.
@@ -169,9 +206,8 @@ class SalvagedSnapshot : public SyncPointTest, public testing::WithParamInterfac
 TEST_P(SalvagedSnapshot, ItsLossDoesNotReviveTheReplacedLog) {
   ASSERT_EQ(wal->save_received(record, committed, {}), absl::OkStatus());
   disk_.overwrite(path_, offset, std::string(16, '\0'));
-  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+  EXPECT_EQ(salvage_with_old_witness().end, LogEnd::corrupt);
 
-  wal->update_witness();
   const SalvagedLog witnessed = *salvage(disk_, "/wal", "/witness");
   EXPECT_EQ(witnessed.end, LogEnd::intact);
   EXPECT_EQ(witnessed.last, snapshot);
@@ -181,13 +217,14 @@ TEST_P(SalvagedSnapshot, ItsLossIsNoticedInTheNextSegment) {
   ASSERT_TRUE(wal->save_snapshot(record).ok() && wal->cut_after(0).ok());
   ASSERT_TRUE(wal->save(committed, {}, Sync::always).ok());
   disk_.overwrite(path_, offset, std::string(16, '\0'));
-  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->end, LogEnd::corrupt);
+  EXPECT_EQ(salvage_with_old_witness().end, LogEnd::corrupt);
 }
 
 TEST_P(SalvagedSnapshot, ReplacesTheLogAfterACorruptSyncPoint) {
+  const uint64_t sync_point = read_witness(disk_, "/witness")->value().point.position.offset;
   ASSERT_EQ(wal->save_received(record, committed, {}), absl::OkStatus());
-  disk_.flip_bit(path_, read_witness(disk_, "/witness")->value().point.position.offset + kFrameBytes + 1, 0);
-  EXPECT_EQ(salvage(disk_, "/wal", "/witness")->last, snapshot);
+  disk_.flip_bit(path_, sync_point + kFrameBytes + 1, 0);
+  EXPECT_EQ(salvage_with_old_witness().last, snapshot);
 }
 
 INSTANTIATE_TEST_SUITE_P(Wal, SalvagedSnapshot,
