@@ -39,6 +39,8 @@ bool mentions(const std::string& cause, std::initializer_list<std::string_view> 
 // `reason` is what a member waits for.
 std::string advice_to_proceed(const std::string& reason) {
   const std::pair<std::string_view, std::string_view> kAdvice[] = {
+      {"the other members lack entry",
+       "Don't replace this member: it may have the only copy of some writes. Follow docs/volumes.md."},
       {"waiting to repair",
        "Keep its data directory, and start all other members, even corrupt ones. If the repair still waits, replace "
        "this member if the cluster has a quorum; otherwise follow docs/lost-majority.md."},

@@ -34,6 +34,13 @@ size_t bytes_in(const wal::LogFragments& fragments) {
   return bytes;
 }
 
+// Returns true if the log that has `entries` after the committed index `base` contains `entry`.
+bool contains(Index base, std::span<const raft::Entry> entries, raft::EntryId entry) {
+  if (entry.index <= base) return true;
+  const uint64_t position = entry.index.value - base.value - 1;
+  return position < entries.size() && entries[position].term == entry.term;
+}
+
 }  // namespace
 
 std::string advice_without_peers(const cluster::MemberConfig& config) {
@@ -147,8 +154,11 @@ void DataRepair::end_round(const std::string& obstacle) {
   if (const env::Instant now = parts_.executor.now(); now >= next_warning_) {
     next_warning_ = now + kRepairWarningInterval;
     parts_.environment.logger.warn(
-        "can't repair this member yet; trying again. Start the other members. If the cluster has a quorum, you can "
-        "replace this member instead. If it has none and the others are lost, use `holdfastutl recover`",
+        is_contradicted_
+            ? "can't repair this member, and it may have the only copy of some writes. Keep its data directory"
+            : "can't repair this member yet; trying again. Start the other members. If the cluster has a quorum, you "
+              "can "
+              "replace this member instead. If it has none and the others are lost, use `holdfastutl recover`",
         {{"reason", obstacle},
          {"corruption", message(error_)},
          {"peer-error", survey_.etcd_urls != 0  ? "etcd members can't send data for a repair"
@@ -170,6 +180,7 @@ void DataRepair::close_database() {
 
 void DataRepair::finish(absl::Status status) {
   has_recovered_log_ = has_recovered_log_ || is_for_log_;
+  is_contradicted_ = false;
   close_database();
   local_.log = {};
   std::exchange(done_, nullptr)(std::move(status));
@@ -218,6 +229,7 @@ void DataRepair::drop_torn_tail() {
 }
 
 void DataRepair::recover_log() {
+  is_contradicted_ = false;
   plan_ = cluster::plan_log_recovery(local_.summary, survey_.logs);
   if (may_drop_torn_tail() && (plan_.targets.empty() || survey_.logs.empty())) return drop_torn_tail();
   if (plan_.targets.empty()) return end_round(plan_.waits_for);
@@ -239,8 +251,13 @@ void DataRepair::complete_log(size_t target, uint64_t requests) {
     const wal::LogFragments::Trace trace =
         fragments.trace({base.metadata.term, base.metadata.index}, plan_.targets[target]);
     missing = trace.missing;
-    if (missing) continue;
-    return finish(write_log(base, trace.entries));
+    if (!missing && contains(base.metadata.index, trace.entries, local_.last_committed))
+      return finish(write_log(base, trace.entries));
+  }
+  // The other members were rolled back, and this one may have the only copy (rule 9 of docs/decisions/0117).
+  if (!missing) {
+    is_contradicted_ = true;
+    return complete_log(target + 1, 0);
   }
   // That many requests mean that the member is far behind, which is better left to Raft.
   if (local_.log.corruption.ok() && requests >= kTornTailRequestsMax) {
@@ -284,6 +301,11 @@ void DataRepair::on_log_incomplete() {
   const std::string obstacle = fmt::format("no reachable member has an intact copy of entry {}{}", missing_.value,
                                            lacks_memory_ ? ", or this member has too little memory to fetch it" : "");
   if (may_drop_torn_tail()) return drop_torn_tail();
+  if (is_contradicted_)
+    return end_round(fmt::format(
+        "the other members lack entry {}, which was committed, as after a rollback of their disks. Copy all data "
+        "directories before you choose a side (docs/volumes.md)",
+        local_.last_committed.index.value));
   if (local_.log.corruption.ok() || should_ask_again()) return end_round(obstacle);
   fetch_database(missing_, obstacle, [this](raft::Snapshot snapshot) {
     coverage_probe<"startup.wal_repaired_with_snapshot">();

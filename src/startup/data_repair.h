@@ -105,6 +105,7 @@ class DataRepair {
   bool has_failed_request_ = false;  // in this round
   size_t fetched_bytes_ = 0;         // see Thresholds::fetched_entry_bytes()
   bool lacks_memory_ = false;        // to fetch further entries
+  bool is_contradicted_ = false;     // a target lacks LocalData::last_committed
   cluster::LogRecoveryPlan plan_;
   Index missing_;  // the lowest index at which a target is incomplete
 };

@@ -201,6 +201,11 @@ absl::StatusOr<LocalData> read_local_data(const wal::WalEnvironment& environment
                    .committed = {at.term, at.index},
                    .applied = at.index,
                    .voters = {at.conf_state.voters.begin(), at.conf_state.voters.end()}};
+  local.last_committed = local.summary.committed;
+  if (log.end != wal::LogEnd::corrupt)  // otherwise, the last readable entries may have been overwritten
+    for (const auto& [id, entry] : log.fragments.entries)
+      if (entry.index > at.index && entry.index <= log.state.commit && is_in_log(entry, log))
+        local.last_committed = {entry.term, entry.index};
   local.lacks_entries = datadir::has_marker(files, config, datadir::Marker::lacks_entries).value_or(true);
   local.has_diverged = datadir::has_diverged(files, config, self->node_id);
   RETURN_IF_ERROR(find_peers(files, config, newest, local));

@@ -19,6 +19,7 @@ struct LocalData {
   wal::SalvagedLog log;
   raft::Snapshot applied = {};  // describes the database's state; empty if that can't be read
   cluster::LogSummary summary = {};
+  raft::EntryId last_committed = {};        // the newest readable entry that is known to be committed
   std::vector<std::string> peer_urls = {};  // empty if the member is alone, and with --force-new-cluster
   std::vector<std::string> own_urls = {};   // as the cluster stores them
   std::set<MemberId> removed = {};
