@@ -347,6 +347,7 @@ absl::Status defragment(Console& console, const DataDir& dir) {
   const FileOwners owners(dir);
   const auto database = lock_database(console, dir);
   if (!database.ok()) return database.status();
+  if (!database->etcd_log) RETURN_IF_ERROR(datadir::store_data_format(console.files, dir.paths()));
   absl::Status status =
       database->etcd_log ? replace_etcd_database(console, dir, *database->engine) : repack(*database->engine);
   if (status.ok() && !database->engine->corruption().empty())

@@ -23,9 +23,13 @@ absl::Status check_data_format(env::FileSystem& files, const cluster::MemberConf
 }
 
 absl::Status store_data_format(env::FileSystem& files, const cluster::MemberConfig& config) {
-  const std::string path = fmt::format("{}/{}{}", config.member_dir(), kDataFormatPrefix, kDataFormat);
-  if (const absl::StatusOr<bool> exists = files.exists(path); !exists.ok() || *exists) return exists.status();
-  RETURN_IF_ERROR(files.open(path, env::OpenMode::create_or_open).status());
+  const auto path = [&](int format) { return fmt::format("{}/{}{}", config.member_dir(), kDataFormatPrefix, format); };
+  if (const absl::StatusOr<bool> exists = files.exists(path(kDataFormat)); !exists.ok() || *exists)
+    return exists.status();
+  const absl::Status created = files.open(path(kDataFormat), env::OpenMode::create_or_open).status();
+  // Renaming the previous release's file needs no inode.
+  if (!absl::IsResourceExhausted(created) || !files.rename(path(kDataFormat - 1), path(kDataFormat)).ok())
+    RETURN_IF_ERROR(created);
   return files.sync_directory(config.member_dir());
 }
 

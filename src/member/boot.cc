@@ -326,8 +326,14 @@ void Boot::verify() {
   for (const absl::Status& status :
        {datadir::store_data_format(files, config_),
         stores_settings_ ? startup::store_start_settings(files, config_) : absl::OkStatus(),
-        datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())})
-    if (!status.ok() && !absl::IsResourceExhausted(status)) return fail(status);
+        datadir::store_cluster_of_database(files, config_, member_->info().cluster_id())}) {
+    if (status.ok()) continue;
+    if (!absl::IsResourceExhausted(status)) return fail(status);
+    parts_.environment.log.warn(
+        "no space for a marker file; restart this member once there is space, and don't "
+        "downgrade it before",
+        {{"error", message(status)}});
+  }
   parts_.on_progress("comparing the data with the other members");
   member_->check_for_corruption([this](absl::Status status) {
     parts_.executor.post([this, status = std::move(status)] { status.ok() ? opened_(status) : fail(status); });
