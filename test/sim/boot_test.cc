@@ -58,6 +58,21 @@ INSTANTIATE_TEST_SUITE_P(Boot, BootMarkers,
                                          MarkerCase{"snap/cluster-1", BootState::waiting_for_cluster},
                                          MarkerCase{"snap/db.refused", BootState::repairing}));
 
+// Without format-2, Holdfast 0.1.0 would take the new WAL records for corruption, and replace the data.
+TEST(BootFormat, IsRaisedOnADiskWithoutFreeInodes) {
+  SimCluster cluster(quiet_knobs(1, 1));
+  cluster.start();
+  cluster.end();
+  SimDisk& disk = cluster[0].disk();
+  ASSERT_TRUE(disk.rename("/data/member/format-2", "/data/member/format-1").ok());
+  disk.set_hook([](const DiskOperation& operation) {
+    const bool creates = operation.action == DiskAction::open && operation.path.ends_with("/format-2");
+    return creates ? absl::ResourceExhaustedError("No space left on device") : absl::OkStatus();
+  });
+  cluster.start();
+  EXPECT_TRUE(*disk.exists("/data/member/format-2"));
+}
+
 // Stops the machine, and returns its files with a database that only a peer can replace. It fails before the WAL.
 Machine::Backup with_corrupt_database(Machine& machine) {
   machine.crash(Machine::Loss::process);
@@ -122,6 +137,135 @@ TEST(BootRepair, FetchesAnEntryThatIsIntactOnlyInAPeersMemory) {
   EXPECT_EQ(follower.member().info().store()->read().range("the last copy", {}, {})->count, 1);
   EXPECT_EQ(cluster.violations, std::vector<std::string>());
 }
+
+void put_key(SimCluster& cluster, std::string_view key) {
+  std::string request;
+  wire::Writer(request).put_bytes(1, key);
+  Machine& leader = *cluster.leader();
+  leader.member().proposer().propose({.reply_on = &leader.rpc()}, api::Command::put, request, [](auto) {});
+  cluster.run(std::chrono::milliseconds(500));
+}
+
+bool has_key(Machine& machine, std::string_view key) {
+  return machine.serving() && machine.member().info().store()->read().range(key, {}, {})->count == 1;
+}
+
+// A bare quorum acknowledges a write. Then all machines lose power, and one follower's disk loses the write without a
+// trace (docs/decisions/0130). The parameter lists the process starts: L for the members that still have the write, F for
+// that follower, and B for those that are behind. Each dot is a pause of five seconds.
+class BootAfterPowerFailure : public testing::TestWithParam<std::string_view> {
+ protected:
+  static void run(int members, bool pre_vote, uint64_t seed) {
+    SCOPED_TRACE(fmt::format("{} members, pre-vote {}, seed {}", members, pre_vote, seed));
+    Knobs knobs = quiet_knobs(members, members);
+    knobs.config.pre_vote = pre_vote;
+    SimCluster cluster(knobs, seed);
+    cluster.start();
+    Machine& leader = *cluster.leader();
+    const std::string_view roles = members == 3 ? "LFB" : "LFLBB";
+    const auto machine_at = [&](size_t i) -> Machine& { return cluster[(leader.address().value + i) % roles.size()]; };
+    Machine& forgetful = machine_at(1);
+    forgetful.disk().write_back(forgetful.config().witness_path());
+    forgetful.disk().set_faults({.lost_sync_ppm = 1'000'000});
+    forgetful.has_lost_fsyncs = true;
+    for (size_t i = roles.find('B'); i < roles.size(); ++i)
+      cluster.network.block(leader.address(), machine_at(i).address());
+    put_key(cluster, "acknowledged");
+    ASSERT_TRUE(has_key(leader, "acknowledged"));
+    for (auto& machine : cluster.machines) machine->crash(Machine::Loss::cache);
+    forgetful.disk().set_faults({});
+    cluster.network.heal();
+
+    for (const char step : GetParam()) {
+      if (step == '.') cluster.run(std::chrono::seconds(5));
+      for (size_t i = 0; i < roles.size(); ++i) {
+        if (roles[i] != step) continue;
+        machine_at(i).crash(Machine::Loss::process);
+        machine_at(i).start();
+      }
+    }
+    cluster.run(std::chrono::seconds(20));
+    for (auto& machine : cluster.machines) EXPECT_TRUE(machine->down() || has_key(*machine, "acknowledged"));
+    EXPECT_EQ(cluster.violations, std::vector<std::string>());
+    EXPECT_EQ(cluster.ended, std::vector<std::string>());
+  }
+};
+
+TEST_P(BootAfterPowerFailure, KeepsAWriteThatOneDiskHasLost) {
+  for (const int members : {3, 5})
+    for (uint64_t seed = 1; seed <= 4; ++seed) run(members, /*pre_vote=*/seed % 2 == 0, seed);
+}
+
+INSTANTIATE_TEST_SUITE_P(AllReturn, BootAfterPowerFailure,
+                         testing::Values("FBL", "FB.L", "F......B.L", "B......F.L", "F.F.B.L"));
+// These check that the wait ends.
+INSTANTIATE_TEST_SUITE_P(SomeStayDown, BootAfterPowerFailure, testing::Values("LF", "LB"));
+
+TEST(BootAfterReboot, RestartsDoNotProlongTheWaitForAMissingVoter) {
+  SimCluster cluster(quiet_knobs(3, 3));
+  cluster.start();
+  for (auto& machine : cluster.machines) machine->crash(Machine::Loss::power);
+  for (const bool has_leader : {false, true}) {
+    for (const size_t i : {0, 1}) cluster[i].crash(Machine::Loss::process), cluster[i].start();
+    cluster.run(std::chrono::seconds(8));
+    EXPECT_EQ(cluster.leader() != nullptr, has_leader);
+  }
+}
+
+enum class WalHarm : uint8_t { torn_tail, torn_tail_and_corrupt_record, lost_end };
+// The second parameter is true if the database has the write too.
+class BootAfterRollbackOfTheOthers : public testing::TestWithParam<std::tuple<WalHarm, bool>> {};
+
+// Rule 9 of docs/decisions/0117 must also hold for a member that repairs its WAL from the others.
+TEST_P(BootAfterRollbackOfTheOthers, KeepsItsCommittedEntries) {
+  const auto [harm, is_applied] = GetParam();
+  Knobs knobs = quiet_knobs(3, 3);
+  knobs.config.backend_batch_interval = std::chrono::seconds(is_applied ? 1 : 3600);
+  SimCluster cluster(knobs);
+  cluster.start();
+  put_key(cluster, "common");
+  const auto restart_others = [&](const auto& change) {
+    for (const size_t i : {1, 2}) cluster[i].crash(Machine::Loss::process);
+    for (const size_t i : {1, 2}) change(i), cluster[i].start();
+    cluster.run(std::chrono::seconds(8));
+  };
+  Machine::Backup old[3];
+  restart_others([&](size_t i) { old[i] = cluster[i].back_up(); });
+  put_key(cluster, "the only copy");
+  Machine& survivor = cluster[0];
+  cluster.run(std::chrono::seconds(5));
+  const std::string last_key(2 * kSectorBytes, 'z');
+  if (harm == WalHarm::lost_end) put_key(cluster, last_key);
+  survivor.crash(Machine::Loss::process);
+  restart_others([&](size_t i) { cluster[i].restore(old[i]); });
+  restart_others([](size_t) {});  // for a term that the survivor hasn't seen
+  for (int i = 0; i < 5; ++i) put_key(cluster, "other history");
+
+  const std::string path = survivor.wal_dir() + "/0000000000000000-0000000000000000.wal";
+  const std::string bytes = survivor.disk().peek(path, 0, SIZE_MAX);
+  const size_t used = wal::without_trailing_zeros(bytes).size(), last_record = bytes.find(last_key);
+  ASSERT_EQ(last_record != std::string::npos, harm == WalHarm::lost_end);
+  survivor.expects_corruption = true;
+  if (harm != WalHarm::lost_end) survivor.disk().flip_bit(path, used + 2 * kSectorBytes, 0);
+  if (harm == WalHarm::torn_tail_and_corrupt_record) corrupt_in_wal(survivor, "common");
+  if (harm == WalHarm::lost_end) survivor.disk().overwrite(path, last_record, std::string(used - last_record, '\0'));
+  survivor.start();
+  cluster.run(std::chrono::seconds(30));
+  if (harm == WalHarm::lost_end && !is_applied) {  // no log that it could start with has the entry
+    EXPECT_EQ(survivor.boot_state(), BootState::repairing);
+    EXPECT_NE(survivor.boot_progress().find("other members lack entry"), std::string::npos) << survivor.boot_progress();
+    return;
+  }
+  ASSERT_TRUE(survivor.running()) << survivor.boot_progress();
+  EXPECT_EQ(survivor.member().info().fence(), consensus::Fence::other_history);
+  EXPECT_TRUE(has_key(survivor, "the only copy"));
+  EXPECT_FALSE(has_key(survivor, "other history"));
+}
+
+INSTANTIATE_TEST_SUITE_P(Boot, BootAfterRollbackOfTheOthers,
+                         testing::Combine(testing::Values(WalHarm::torn_tail, WalHarm::torn_tail_and_corrupt_record,
+                                                          WalHarm::lost_end),
+                                          testing::Bool()));
 
 std::string entry_of(const Machine& machine) { return fmt::format("{}={}\n", machine.name(), machine.peer_url()); }
 
