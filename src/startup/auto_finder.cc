@@ -90,12 +90,12 @@ BootstrapDecision find_among_running(const cluster::MemberStatus& self,
         fmt::format("{} has data, but its cluster has no leader. A majority of the members must start with "
                     "their data; if that is lost, see `holdfastutl recover`",
                     first.name));
-  return waiting(
-      first.is_auto
-          ? fmt::format("the cluster of {} hasn't added this member yet. Its leader doesn't respond, or runs etcd; a "
-                        "member with --initial-cluster-state=auto and a --leader-priority above 0 must lead",
-                        first.name)
-          : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
+  return waiting(first.is_auto
+                     ? fmt::format("the cluster of {} hasn't added this member yet. Its leader isn't listed, doesn't "
+                                   "respond, or runs etcd; a member with --initial-cluster-state=auto and a "
+                                   "--leader-priority above 0 must lead",
+                                   first.name)
+                     : fmt::format("{} runs without --initial-cluster-state=auto", first.name));
 }
 
 BootstrapDecision find_in_own_cluster(const cluster::MemberStatus& self, const datadir::ClusterIdentity& owner,
