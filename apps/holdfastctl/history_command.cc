@@ -220,6 +220,7 @@ cli::Command history_command(CommandContext& session) {
       .run = [&session, options](const cli::Arguments& arguments) {
         if (arguments.size() != 1) refuse_arguments("history needs one key");
         if (session.format() != Format::simple && session.format() != Format::json) refuse_format(session.format());
+        session.skip_leaderless_endpoints();
         KeyHistory(session, *options, arguments[0]).run();
       }};
   for (cli::Flag& flag : options->backup.store_flags()) command.flags.push_back(std::move(flag));

@@ -264,6 +264,16 @@ client::Client& CommandContext::client() {
   return *client_;
 }
 
+void CommandContext::skip_leaderless_endpoints() {
+  std::vector<std::string> usable = client().endpoints();
+  if (usable.size() < 2) return;
+  const size_t skipped = std::erase_if(usable, [this](const std::string& endpoint) {
+    const auto status = client().call(pb::StatusRequest(), {.timeout = std::chrono::seconds(1), .endpoint = endpoint});
+    return status.ok() && status->leader() == 0;
+  });
+  if (skipped != 0 && !usable.empty()) client().set_endpoints(std::move(usable));
+}
+
 std::vector<std::string> CommandContext::endpoints(bool whole_cluster) {
   if (!whole_cluster) return options().endpoints;
   const auto members = value(client().call(pb::MemberListRequest(), short_call()), cli::kExitError,

@@ -471,6 +471,7 @@ cli::Command undo_command(CommandContext& session) {
       .run = [&session, options](const cli::Arguments& arguments) {
         if (!arguments.empty()) refuse_arguments("undo takes no arguments; name the keys with --exact-key or --prefix");
         options->check();
+        session.skip_leaderless_endpoints();
         options->name_space.empty() ? KeysUndo(session, *options).run() : NamespaceUndo(session, *options).run();
       }};
   for (cli::Flag& flag : command.flags) flag.splits_at_commas = false;
