@@ -108,6 +108,7 @@ class StartCheck {
     if (const auto identity = wal::read_metadata({files_, clock_, quiet, metrics}, settings_.wal_path()); identity.ok())
       report_.note(fmt::format("identity={}/{}", identity->cluster_id.value, identity->node_id.value));
     report_.note("name=" + settings_.name);
+    report_.note(fmt::format("quota={}", api::Quota(config_.quota_backend_bytes).limit_bytes()));
     std::error_code ignored;
     report_.note("data-dir=" + std::filesystem::absolute(settings_.data_dir, ignored).string());
     report_.note("wal-dir=" + std::filesystem::absolute(settings_.wal_path(), ignored).string());

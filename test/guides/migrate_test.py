@@ -344,6 +344,42 @@ class Migrate(unittest.TestCase):
         self.migrate("rollback --yes", 3, "Stopped etcd at revision")
         self.sh("! systemctl is-active etcd")
 
+    def test_rollback_refuses_a_member_that_has_started_empty(self):
+        self.start_debian()
+        self.sh("for i in {1..200}; do holdfastctl put k v; done")
+        self.switch("holdfast")
+        self.sh("systemctl stop etcd; mount -t tmpfs -o uid=etcd tmpfs /var/lib/etcd; systemctl start etcd")
+        self.assert_unchanged("was migrated at revision", "rollback --yes")
+        self.sh("systemctl stop etcd")
+        self.assert_unchanged("was migrated at revision", "rollback --yes")
+
+    def test_rollback_measures_the_database_in_etcds_format(self):
+        self.sh("mount -t tmpfs -o size=500M,uid=etcd tmpfs /var/lib/etcd")
+        self.start_debian()
+        self.switch("holdfast")
+        self.sh(r"for i in {1..40}; do { printf 'k8s\0'; head -c 1M /dev/zero; } | holdfastctl put /registry/pods/$i; done")
+        self.sh("fallocate -l $(($(df --output=avail -B1 /var/lib/etcd | tail -n 1) - (280 << 20))) /var/lib/etcd/filler")
+        self.assert_unchanged("MiB free", "rollback --yes")
+        self.sh("rm /var/lib/etcd/filler; echo ETCD_QUOTA_BACKEND_BYTES=$((41 << 20)) >>/etc/default/etcd")
+        self.assert_unchanged("Raise the quota", "rollback --dry-run")
+        self.sh("systemctl stop etcd")
+        self.migrate("rollback --yes", 3, "Raise the quota")
+        self.sh("! systemctl is-active etcd && sed -i /QUOTA/d /etc/default/etcd")
+        self.switch("etcd")
+
+    def test_rollback_keeps_a_member_running_that_could_not_restart(self):
+        self.start_debian()
+        self.switch("holdfast")
+        self.sh("echo ETCD_LOG_OUTPUTS=/missing/log >>/etc/default/etcd")
+        self.assert_unchanged("can't be restarted", "rollback --yes")
+
+    def test_etcd_is_restored_if_holdfast_rejects_writes(self):
+        self.start_debian()
+        self.sh("for i in {1..20}; do holdfastctl put $i$(head -c 100000 /dev/zero | tr '\\0' k) v; done")
+        self.sh("echo ETCD_LIMIT_INDEX_MEMORY=1048576 >>/etc/default/etcd")
+        self.migrate(status=2, says="key index")
+        self.assert_serves("etcd")
+
     def test_a_setting_cannot_add_lines_to_the_unit(self):
         self.start_debian()
         settings = settings_of("m1", ["m1"]) | {"data-dir": DATA, "name": "m1\nnote     data: name=ExecStartPre=+/bin/false"}
