@@ -1,5 +1,7 @@
 """Tests network partitions of three members, each with its own network namespace (network.py). Skipped without the
 right to create these. RAFT-12..15 RAFT-22 RAL-04 RAL-05 TRP-44"""
+import json
+import subprocess
 import threading
 import time
 import unittest
@@ -46,6 +48,17 @@ class Partition(unittest.TestCase):
         harness_wait(lambda: self.leader.etcdctl("get", "k", "--print-value-only", check=False).stdout.strip() == "during",
                      30, lambda: self.leader.log())
         self.assertTrue(heir.leads())
+        self.settled()
+
+    def test_undo_avoids_an_endpoint_that_is_cut_off(self):
+        cut_off, other = self.followers
+        revision = json.loads(self.leader.etcdctl("put", "undone", "good", "-w", "json").stdout)["header"]["revision"]
+        self.router.cut(cut_off, [self.leader, other])
+        self.leader.etcdctl("put", "undone", "bad")
+        harness_wait(lambda: not cut_off.status().get("leader"), 30, cut_off.log)
+        subprocess.run([harness.CTL, f"--endpoints={cut_off.url},{other.url}", "undo", "--exact-key=undone",
+                        f"--to-revision={revision}", "--yes"], check=True)
+        self.assertEqual(other.get("undone"), "good")
         self.settled()
 
     def test_follower_that_does_not_hear_the_leader(self):
