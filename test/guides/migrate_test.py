@@ -371,7 +371,7 @@ class Migrate(unittest.TestCase):
         self.start_debian()
         self.switch("holdfast")
         self.sh("echo ETCD_LOG_OUTPUTS=/missing/log >>/etc/default/etcd")
-        self.assert_unchanged("can't be restarted", "rollback --yes")
+        self.assert_unchanged("run this command again.\nTo roll back anyway", "rollback --yes")
 
     def test_etcd_is_restored_if_holdfast_rejects_writes(self):
         self.start_debian()
