@@ -49,8 +49,8 @@ bool RebootGuard::allows(const raft::Message& m) {
   const bool is_voter = raft_.tracker().config.voters.contains(m.from);
   const auto [sender, is_new] = senders_.try_emplace(is_voter ? m.from : MemberId());
   if (is_new) ticks_left_ = wait_ticks_;
-  if (!is_response) sender->second = raft::EntryId{m.log_term, m.index};
-  const raft::EntryId candidate_last = is_response ? own_last : *sender->second;
+  const raft::EntryId candidate_last = is_response ? own_last : raft::EntryId{m.log_term, m.index};
+  if (!is_response) sender->second = candidate_last;
   // Raft must see a rejection, and a request that it will reject, because it learns the current term from them.
   if (ticks_left_ == 0 || m.reject || candidate_last < own_last || may_elect(candidate_last)) return true;
   coverage_probe<"consensus.vote_delayed_after_reboot">();

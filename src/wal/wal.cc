@@ -285,7 +285,8 @@ absl::Status Wal::check_witness(bool has_sync_points) {
   if (!writes_sync_points()) return absl::OkStatus();
   const auto witness = read_witness(environment_.files, options_.witness_path);
   RETURN_IF_ERROR(witness.status());
-  has_unconfirmed_end_ = *witness ? boot_id_.empty() || (*witness)->boot_id != boot_id_ : has_sync_points;
+  const std::optional<Witness>& stored = *witness;
+  has_unconfirmed_end_ = stored ? boot_id_.empty() || stored->boot_id != boot_id_ : has_sync_points;
   return absl::OkStatus();
 }
 
