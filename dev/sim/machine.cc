@@ -541,7 +541,9 @@ void Machine::crash_at_disk_operation(uint64_t nth) {
 }
 
 void Machine::crash(Loss loss) {
-  if (is_clone_ && serving() && backup_store != nullptr && uploader().state().is_restorable)
+  // The clone of a sole voter has a quorum of its own, so it can't tell (docs/guarantees.md).
+  if (is_clone_ && serving() && backup_store != nullptr && uploader().state().is_restorable &&
+      member_->info().cluster()->voters() != std::vector{id_})
     world_.violation("a clone takes its original's backup for its own");
   if (process_ != nullptr) end(loss);
 }

@@ -210,7 +210,10 @@ void Nemesis::corrupt_sector(Machine& machine, const std::string& path, uint64_t
     return disk.make_unreadable(path, offset);
   }
   if (kind >= 4) return disk.flip_bit(path, offset, static_cast<int>(disk_random_.below(8)));
-  bytes.resize(kind == 2 ? (offset - sector) / 8 * 8 : 0);
+  // A segment's header and first sync point are written together, so a lost write can't keep only a part of them.
+  constexpr uint64_t kSegmentHeaderBytesMax = 320;
+  const bool is_in_header = path.ends_with(".wal") && offset < kSegmentHeaderBytesMax;
+  bytes.resize(kind == 2 && !is_in_header ? (offset - sector) / 8 * 8 : 0);
   if (kind == 3) bytes = disk.peek(path, disk_random_.below(sector / kSectorBytes + 4) * kSectorBytes, size);
   bytes.resize(size);
   disk.overwrite(path, sector, bytes);
