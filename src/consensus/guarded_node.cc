@@ -211,6 +211,12 @@ void GuardedNode::step_from_peer(raft::Message message) {
   if (!admit(message) || !reboot_.allows(message)) return;
   if (message.from == lead()) idle_ticks_ = 0;
   if (is_vote_request(message)) {
+    // Without pre-vote, raft ignores a candidate of an earlier term. One that this member doesn't know as a voter gets no
+    // vote requests either, so it would never learn the term. Raft does reject a pre-vote with the current term.
+    if (message.term < term() && !has_leader() && !raft().tracker().config.voters.contains(message.from)) {
+      message.type = raft::MessageType::pre_vote;
+      return (void)step(std::move(message));
+    }
     (void)step(message);
     return learn_commit_from(message);
   }

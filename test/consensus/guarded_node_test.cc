@@ -210,6 +210,18 @@ TEST_F(GuardedNodeTest, TellsAStaleLeaderItsTermAtEachHeartbeat) {
   }
 }
 
+TEST_F(GuardedNodeTest, TellsItsTermToACandidateThatItDoesNotKnow) {
+  GuardedNode node = make_node({MemberId(1), MemberId(2), MemberId(3)});
+  node.campaign();
+  finish_write(node);
+  node.step_from_peer({.type = raft::MessageType::vote, .to = MemberId(1), .from = MemberId(4), .term = Term(1)});
+  std::vector<Term> told;
+  for (const raft::Message& message : node.ready().messages)
+    for (const raft::Message& response : message.responses)
+      if (response.reject && response.to == MemberId(4)) told.push_back(response.term);
+  EXPECT_EQ(told, std::vector{node.term()});
+}
+
 // Member 1 has rebooted, and ends at kFirstIndex.
 class RebootedNodeTest : public GuardedNodeTest {
  protected:
