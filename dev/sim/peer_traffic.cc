@@ -169,7 +169,7 @@ void SimRemoteCalls::get_hash(const Request& request, ClusterId cluster, Revisio
       request,
       [cluster, revision](Machine& to, Done<mvcc::HashResult> respond) {
         if (to.member().info().cluster_id() != cluster) return respond(error(EtcdError::cluster_id_mismatch));
-        to.member().operations().hash_kv(to.rpc(), revision, std::move(respond));
+        to.member().operations().comparable_hash_kv(to.rpc(), revision, std::move(respond));
       },
       std::move(done));
 }

@@ -119,6 +119,9 @@ class MemberOperations {
   // Runs mvcc::Store::hash_kv() outside the I/O threads (MNT-07). Errors: compacted, future_rev.
   virtual void hash_kv(env::Executor& reply_on, Revision revision,
                        UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) = 0;
+  // Like hash_kv(), for the corruption checks between members. FailedPrecondition if the hash isn't comparable.
+  void comparable_hash_kv(env::Executor& reply_on, Revision revision,
+                          UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done);
 };
 
 }  // namespace holdfast::consensus

@@ -116,4 +116,12 @@ void BackendOperations::hash_kv(env::Executor& reply_on, Revision revision,
   });
 }
 
+void MemberOperations::comparable_hash_kv(env::Executor& reply_on, Revision revision,
+                                          UniqueFunction<void(absl::StatusOr<mvcc::HashResult>)> done) {
+  hash_kv(reply_on, revision, [done = std::move(done)](absl::StatusOr<mvcc::HashResult> hash) mutable {
+    if (hash.ok() && !hash->is_comparable) hash = absl::FailedPreconditionError("there are no keys to compare");
+    done(std::move(hash));
+  });
+}
+
 }  // namespace holdfast::consensus

@@ -139,13 +139,14 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
   const MemberId self = parts_.member.member_id();
   parts_.log.info("starting initial corruption check",
                   {{"local-member-id", self}, {"timeout", go_duration(request_timeout_)}});
-  parts_.operations.hash_kv(
+  parts_.operations.comparable_hash_kv(
       parts_.executor, Revision(0), [this, self, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
         // The member must start so that it can be repaired.
         if (backend::is_corrupt_read(own.status())) {
           parts_.log.warn("skipping the initial corruption check, because the database has corrupt records");
           return done(absl::OkStatus());
         }
+        if (absl::IsFailedPrecondition(own.status())) return done(absl::OkStatus());  // there are no keys to compare
         if (!own.ok())
           return done(make_status(own.status().code(), fmt::format("{} failed to fetch hash ({})", hex_id(self.value),
                                                                    message(own.status()))));
@@ -171,7 +172,7 @@ void CorruptionMonitor::check_initially(UniqueFunction<void(absl::Status)> done)
 // --- check after an import ---
 
 void CorruptionMonitor::check_import(UniqueFunction<void(absl::Status)> done) {
-  parts_.operations.hash_kv(
+  parts_.operations.comparable_hash_kv(
       parts_.executor, Revision(0), [this, done = std::move(done)](absl::StatusOr<mvcc::HashResult> own) mutable {
         if (!own.ok()) parts_.log.warn("failed to hash the imported data", {{"error", message(own.status())}});
         if (!own.ok() || stopped() || mutant("backend.import_skips_digest")) return done(absl::OkStatus());
@@ -202,13 +203,13 @@ absl::Status CorruptionMonitor::judge_import(const mvcc::HashResult& own, const 
 // --- check of the current data ---
 
 void CorruptionMonitor::own_hash(WithHash then) {
-  parts_.operations.hash_kv(parts_.executor, Revision(0),
-                            [this, then = std::move(then)](absl::StatusOr<mvcc::HashResult> hash) mutable {
-                              if (stopped()) return;
-                              if (hash.ok()) return then(*hash);
-                              checking_data_ = false;
-                              parts_.log.warn("failed to check hash KV", {{"error", message(hash.status())}});
-                            });
+  parts_.operations.comparable_hash_kv(
+      parts_.executor, Revision(0), [this, then = std::move(then)](absl::StatusOr<mvcc::HashResult> hash) mutable {
+        if (stopped()) return;
+        if (hash.ok()) return then(*hash);
+        checking_data_ = false;
+        parts_.log.warn("failed to check hash KV", {{"error", message(hash.status())}});
+      });
 }
 
 void CorruptionMonitor::check_data() {

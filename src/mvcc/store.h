@@ -234,6 +234,9 @@ struct HashResult {
   Revision compact_revision;  // -1: never compacted
   Revision hash_revision;
   Revision current_revision;
+  // False for a compacted store without a live key. As in etcd, its hash then includes older records, but the hash that
+  // a compaction stores for the same revision may not.
+  bool is_comparable = true;
   bool operator==(const HashResult&) const = default;
 };
 // The HashKV at a compaction's revision. The compaction computes it while it scans the records, before they are deleted

@@ -339,7 +339,7 @@ absl::StatusOr<HashResult> StoreCore::hash_kv(Revision revision) {
   if (!kept.has_found_all()) return backend.view().report_corruption("the record of a key is missing");
   metrics.hash_revision_seconds.observe(
       std::chrono::duration<double>(environment.background.clock().now() - begin).count());
-  return HashResult{hash.value(), Revision(oldest), Revision(at), Revision(now)};
+  return HashResult{hash.value(), Revision(oldest), Revision(at), Revision(now), !kept.empty() || oldest <= 0};
 }
 
 void StoreCore::add_hash(const CompactionHash& hash) {

@@ -79,7 +79,7 @@ class PeerEndpoints final : public http::HttpHandler {
   std::optional<Parts> parts_;
   server::SingleFlight<absl::StatusOr<mvcc::HashResult>> hashes_{
       [this](int64_t revision, env::Executor& reply_on, auto done) {
-        parts_->operations.hash_kv(reply_on, Revision(revision), std::move(done));
+        parts_->operations.comparable_hash_kv(reply_on, Revision(revision), std::move(done));
       }};
 };
 

@@ -114,6 +114,23 @@ TEST(CorruptionMonitorTest, DivergedMemberDoesNotStart) {
   EXPECT_EQ(message(check()), "abc found data inconsistency with peers");
 }
 
+// A peer that has compacted at the last deletion reports another hash for the same data, also with etcd.
+TEST(CorruptionMonitorTest, AStoreWithoutKeysIsNotCompared) {
+  MonitorWorld w({.initial = true});
+  MonitorWorld peer({});
+  for (MonitorWorld* each : {&w, &peer}) {
+    each->compact(3);
+    each->v3.member.store_now->write().delete_range("a", {});
+  }
+  peer.compact(4);
+  ASSERT_NE(peer.own(4).hash, w.own().hash);
+  w.remote.hashes["http://p2"] = peer.own(4);
+  absl::Status result = absl::UnknownError("not told");
+  w.monitor.check_initially([&](absl::Status status) { result = std::move(status); });
+  w.executor.run();
+  EXPECT_EQ(result, absl::OkStatus());
+}
+
 // OPS-14
 TEST(CorruptionMonitorTest, TheLeaderRaisesAnAlarmForAMemberThatDiffers) {
   MonitorWorld w({.interval = kInterval});
