@@ -101,7 +101,7 @@ absl::Status Wal::rewrite(const WalEnvironment& environment, const WalOptions& o
   env::FileSystem& files = environment.files;
   Wal wal(environment, options, without_trailing_slashes(directory), old.metadata);
   if (old.salt != 0) wal.sync_point_.salt = old.salt;
-  RETURN_IF_ERROR(wal.check_witness(old.salt != 0));
+  RETURN_IF_ERROR(wal.check_witness(old.salt));
   const auto names = list_segments(files, environment.logger, directory);
   RETURN_IF_ERROR(names.status());
   RETURN_IF_ERROR(wal.open_segments({names->back()}));  // for its lock
@@ -279,14 +279,15 @@ void Wal::add_sync_point() {
   writer_.put_crc(encoded_sync_point_);
 }
 
-// The witness isn't fsynced, so it is up to date only until the machine reboots. A WAL without sync points, as from etcd
-// or a restore, isn't expected to have one.
-absl::Status Wal::check_witness(bool has_sync_points) {
+// The witness isn't fsynced, so it is up to date only until the machine reboots. A WAL without sync points (`salt` is 0),
+// as from etcd or a restore, isn't expected to have one. If it has, it may have lost all that was appended since.
+absl::Status Wal::check_witness(uint64_t salt) {
   if (!writes_sync_points()) return absl::OkStatus();
   const auto witness = read_witness(environment_.files, options_.witness_path);
   RETURN_IF_ERROR(witness.status());
   const std::optional<Witness>& stored = *witness;
-  has_unconfirmed_end_ = stored ? boot_id_.empty() || stored->boot_id != boot_id_ : has_sync_points;
+  const bool is_current = stored && stored->point.salt == salt && !boot_id_.empty() && stored->boot_id == boot_id_;
+  has_unconfirmed_end_ = !is_current && (stored || salt != 0);
   return absl::OkStatus();
 }
 
@@ -351,7 +352,7 @@ absl::StatusOr<Contents> Wal::read(const SnapshotRecord& from) {
 
 absl::StatusOr<Contents> Wal::resume_appending(const Replay& replay, const Decoder& decoder, const SnapshotRecord& from,
                                                std::vector<raft::Entry> entries) {
-  RETURN_IF_ERROR(check_witness(replay.salt() != 0));
+  RETURN_IF_ERROR(check_witness(replay.salt()));
   metadata_ = replay.metadata();
   state_ = replay.hard_state();
   last_index_ = replay.last_index();

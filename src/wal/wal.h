@@ -80,7 +80,7 @@ struct Contents {
   raft::HardState hard_state;
   std::vector<raft::Entry> entries;  // consecutive, from snapshot.index + 1; the last ones may be uncommitted
   // True if the disk may have lost further records without a trace, because the witness is missing or isn't known to be
-  // from this boot. It stays true for later opens until Wal::confirm_end() is called.
+  // from this WAL and this boot. It stays true for later opens until Wal::confirm_end() is called.
   bool has_unconfirmed_end = false;
 };
 
@@ -168,7 +168,7 @@ class Wal {
   void buffer(const raft::HardState& state, std::span<const raft::Entry> entries);
   bool writes_sync_points() const { return !options_.witness_path.empty() && options_.fsync == Fsync::yes; }
   void add_sync_point();
-  absl::Status check_witness(bool has_sync_points);
+  absl::Status check_witness(uint64_t salt);
   void update_witness();
   absl::Status check_end(const Replay& replay, Decoder& decoder) const;
   absl::Status settle_tail() const;

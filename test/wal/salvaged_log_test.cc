@@ -149,6 +149,22 @@ TEST_F(SyncPointTest, EndIsUnconfirmedFromARebootUntilItIsConfirmed) {
   EXPECT_TRUE(reopen().contents.has_unconfirmed_end);
 }
 
+// Without a sync point, such a WAL can't be told from one that has replaced the witness's own.
+TEST_F(SyncPointTest, EndIsUnconfirmedIfAllWritesSinceAMigrationAreLost) {
+  ASSERT_TRUE(Wal::create(test_.world, {.segment_bytes = options_.segment_bytes}, "/wal", "metadata").ok());
+  const std::string from_etcd = disk_.peek(path_, 0, SIZE_MAX);
+  {
+    const auto opened = *Wal::open_newest(test_.world, options_, "/wal");
+    EXPECT_FALSE(opened.contents.has_unconfirmed_end);
+    const raft::Entry first = entry(1, 1, "acknowledged");
+    ASSERT_EQ(opened.wal->save(state(1, 7, 0), {&first, 1}), absl::OkStatus());
+  }
+  disk_.overwrite(path_, 0, from_etcd);
+  const auto reopened = *Wal::open_newest(test_.world, options_, "/wal");
+  ASSERT_TRUE(reopened.contents.entries.empty());
+  EXPECT_TRUE(reopened.contents.has_unconfirmed_end);
+}
+
 // The copy's records have valid checksums among themselves, and may happen to begin where a record is expected.
 TEST_F(SyncPointTest, MisdirectedWriteDoesNotReviveAnOldHardState) {
   const auto wal = write();
