@@ -80,7 +80,7 @@ class Migrate(unittest.TestCase):
         keys = set(self.sh("holdfastctl get --prefix --keys-only /", on).split())
         self.assertEqual(set(acknowledged.split()) - keys, set())
         if server:
-            self.assertNotIn("/holdfast-migrate/lock", keys)
+            self.assertEqual([key for key in keys if key.startswith("/holdfast-migrate/")], [])
             found = self.sh(f"readlink /proc/{PID.replace('etcd', unit)}/exe; find /etc/systemd -name 'zz-holdfast.conf' -printf %f", on)
             self.assertEqual(found.split(), [f"/usr/bin/{server}"] + ["zz-holdfast.conf"] * (server == "holdfast"))
 
@@ -295,6 +295,13 @@ class Migrate(unittest.TestCase):
         self.migrate(status=2, at="*restart*", fault=f"{PROCEED}; holdfastctl --endpoints=10.0.0.1:2379 put late write; kill -9 {PID}; false")
         self.assert_serves("etcd")
         self.assertEqual(self.sh("holdfastctl get late --print-value-only"), "write")
+
+    def test_rollback_after_an_interrupted_trial_write(self):
+        self.start_debian()
+        put = "holdfastctl --endpoints=10.0.0.1:2379 put /holdfast-migrate/lock.probe m1"
+        self.migrate(status=None, at="*restart*", fault=f"{PROCEED}; {put}; kill -KILL -$GROUP")
+        self.assertEqual(self.sh("holdfastctl get /holdfast-migrate/lock.probe --print-value-only"), "m1")
+        self.switch("etcd")
 
     def test_rollback_of_interrupted_conversions(self):
         self.start_debian()
