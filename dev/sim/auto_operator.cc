@@ -56,6 +56,7 @@ void AutoOperator::on_step(const raft::Raft& raft) {
     if (cluster_ && cluster != cluster_) violation_(fmt::format("{} leads a second cluster", machine->name()));
     cluster_ = cluster;
     last_voters_ = machine->member().info().cluster()->voters();
+    last_applied_ = machine->member().info().applied();
   }
 }
 
@@ -88,12 +89,17 @@ std::vector<MemberId> AutoOperator::current_voters() const {
 
 // A voter that gave up good data doesn't count as lost, because that would excuse a bug.
 bool AutoOperator::has_lost_majority() const {
-  const std::vector<MemberId> voters = current_voters();
   const auto is_intact = [&](MemberId id) {
     return std::ranges::any_of(machines_,
                                [id](const auto& each) { return each->id() == id || each->abandoned_ids.contains(id); });
   };
-  return 2 * std::ranges::count_if(voters, is_intact) <= std::ssize(voters);
+  const auto lacks_majority = [&](const std::vector<MemberId>& voters) {
+    return 2 * std::ranges::count_if(voters, is_intact) <= std::ssize(voters);
+  };
+  // If all up-to-date members are lost, one that was removed long ago may be the most advanced.
+  Machine* const best = most_advanced();
+  const bool is_outdated = best != nullptr && best->member().info().applied() < last_applied_;
+  return lacks_majority(current_voters()) || (is_outdated && lacks_majority(last_voters_));
 }
 
 bool AutoOperator::has_majority_without(const Machine* lost) const {
@@ -176,8 +182,8 @@ void AutoOperator::change_list() {
 void AutoOperator::list_donor() {
   List list = lists_.back().list;
   const bool is_stranded = std::ranges::any_of(machines_, [this](const auto& each) {
-    return each->is_wanted && each->boot_state() == member::Boot::State::repairing &&
-           !knows_running_peer(*each, machines_);
+    const bool is_needed = each->is_wanted || std::ranges::count(current_voters(), each->id()) != 0;
+    return is_needed && each->boot_state() == member::Boot::State::repairing && !knows_running_peer(*each, machines_);
   });
   const Machine* const donor = most_advanced();
   if (donor == nullptr || !is_stranded || std::ranges::any_of(list, &Machine::serving)) return;

@@ -66,6 +66,7 @@ class AutoOperator {
   std::vector<size_t> delivered_;      // for each machine: the position of its list
   ClusterId cluster_;                  // the first that had a leader
   std::vector<MemberId> last_voters_;  // according to the last leader
+  Index last_applied_;                 // by the last leader
   uint64_t wipes_ = 0;
   std::set<FaultKind> injected_;
   bool is_over_ = false;
