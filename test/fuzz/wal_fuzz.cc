@@ -48,7 +48,9 @@ void try_log(std::string_view bytes) {
       CHECK(once.ok() == twice.ok());
       CHECK(!once.ok() || once->contents.entries == twice->contents.entries);
     } else {
-      CHECK(!once.ok());
+      // No member writes a snapshot record with index 0 and a nonzero term. newest_snapshot_entry() always refuses
+      // one, but open_newest() ignores it if a later snapshot is committed.
+      CHECK(!once.ok() || wal::fault_of(newest.status()) == wal::Fault::snapshot_mismatch);
     }
   }
   std::vector<raft::Entry> entries;
