@@ -36,21 +36,38 @@ WARM_UP_MINUTES = 40
 WAL_SEGMENTS_MAX = 5  # --max-wals. They are counted instead of measured, because one is larger than the tolerance.
 SURVIVOR, *RESTARTED = MEMBERS  # a restart would hide a leak, so one process lasts for the whole run
 ADDRESSES = {member: f"10.0.0.{member[1:]}" for member in MEMBERS}
-Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb backup_mb descriptors writes")
+# data_mb is the data directory without its WAL segments. It includes the database file (file_mb), of which in_use_mb isn't free.
+Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb file_mb in_use_mb backup_mb descriptors writes")
+
+
+def p90(values):
+    return statistics.quantiles(values, n=10)[-1]
+
+
+# Each figure's name, its value for a list of samples, and the growth that is allowed in addition to 10%.
+FIGURES = [("anonymous_mb", lambda samples: p90([each.anonymous_mb for each in samples]), 8),
+           ("used_mb", lambda samples: statistics.median(each.data_mb - each.file_mb + each.in_use_mb for each in samples), 40),
+           ("descriptors", lambda samples: p90([each.descriptors for each in samples]), 8)]
 
 
 def find_growth(samples):
-    """Compares the two halves of the time after warm-up. The figures are sawtooth curves with spikes, so it uses the 90th percentile."""
+    """Compares the two halves of the time after warm-up, and yields each figure and member that has grown.
+
+    If a fault makes Kubernetes miss a compaction, the extra history enlarges the database file until the next automatic defragmentation.
+    So used_mb leaves out the free pages. They have their own limit: a member defragments when half of its file stays free."""
     samples = [each for each in samples if each.seconds >= WARM_UP_MINUTES * 60]
-    halves = samples[:len(samples) // 2], samples[len(samples) // 2:]
-    for figure, tolerance in ("anonymous_mb", 8), ("data_mb", 40), ("descriptors", 8):  # a database may keep 32 MiB free
-        early, late = ({member: statistics.quantiles([getattr(each, figure) for each in half if each.member == member], n=10)[-1]
-                        for member in MEMBERS} for half in halves)
-        for member in MEMBERS:
-            print(f"{figure} of {member}: {early[member]:.0f}, then {late[member]:.0f}")
-            before = early[member] if member == SURVIVOR else max(early.values())  # the others keep starting from zero
-            if late[member] > 1.1 * before + tolerance:
+    early, late = ({member: [each for each in half if each.member == member] for member in MEMBERS}
+                   for half in (samples[:len(samples) // 2], samples[len(samples) // 2:]))
+    for member in MEMBERS:
+        for figure, value, tolerance in FIGURES:
+            print(f"{figure} of {member}: {value(early[member]):.0f}, then {value(late[member]):.0f}")
+            before = value(early[member]) if member == SURVIVOR else max(map(value, early.values()))  # the others keep starting from zero
+            if value(late[member]) > 1.1 * before + tolerance:
                 yield figure, member
+        size, limit = statistics.median(each.file_mb for each in late[member]), 2 * p90([each.in_use_mb for each in late[member]]) + 32
+        print(f"file_mb of {member}: {size:.0f}, with a limit of {limit:.0f}")
+        if size > limit:
+            yield "file_mb", member
 
 
 class Ledger:
@@ -202,11 +219,14 @@ class Soak(unittest.TestCase):
             return int(subprocess.run(["du", "-sm", "--exclude=*.wal", directory], capture_output=True).stdout.split()[0])
         backup = megabytes(self.machines.directory / "mnt")  # it grows, because the retention period is a week
         for member in MEMBERS:
-            with contextlib.suppress(OSError, LookupError):  # the member is down
+            with contextlib.suppress(OSError, LookupError):  # the member is down or paused
+                metrics = self.machines.run(member, "curl -s --max-time 2 127.0.0.1:2381/metrics | grep _db_ || true")
+                database = {name: int(float(size)) >> 20 for name, size in re.findall(r"(?m)^(\w+_bytes) (\S+)", metrics)}
                 process = self.proc / self.pid(member)
                 memory = {name: int(size) // 1024 for name, size in re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text())}
                 self.samples.append(Sample(round(time.monotonic() - self.began), member, memory["RssAnon"], memory["VmRSS"],
-                                           megabytes(self.data_dir(member).parent), backup, len(os.listdir(process / "fd")),
+                                           megabytes(self.data_dir(member).parent), database["holdfast_db_file_size_bytes"],
+                                           database["etcd_mvcc_db_total_size_in_use_in_bytes"], backup, len(os.listdir(process / "fd")),
                                            self.ledger.written))
                 self.csv.writerow(self.samples[-1])
 
@@ -296,8 +316,24 @@ class Soak(unittest.TestCase):
 
 
 class Growth(unittest.TestCase):
-    def test_tells_a_leak_from_a_sawtooth(self):
-        samples = [Sample(t, member, 50 + (member == SURVIVOR) * t / 120, 0, 300 + t % 600 / 10, t, 40, t)
+    def growth(self, memory=lambda t: 50, file=lambda t: 200, in_use=lambda t: 80 + t % 120 / 2, other_files=lambda t: 70):
+        """Returns the figures that grow on the survivor, if its sizes are these functions of the time in seconds."""
+        samples = [Sample(t, member, memory(t), 0, file(t) + other_files(t), file(t), in_use(t), t, 40, t)
                    for t in range(0, 7200, 10) for member in MEMBERS]
         with contextlib.redirect_stdout(None):
-            self.assertEqual(list(find_growth(samples)), [("anonymous_mb", SURVIVOR)])
+            return [figure for figure, member in find_growth(samples) if member == SURVIVOR]
+
+    def test_accepts_a_missed_compaction(self):
+        self.assertEqual(self.growth(file=lambda t: 290 if t > 6600 else 200, in_use=lambda t: 240 if 6600 < t < 6900 else 110), [])
+
+    def test_finds_a_memory_leak(self):
+        self.assertEqual(self.growth(memory=lambda t: 50 + t / 120), ["anonymous_mb"])
+
+    def test_finds_leaked_pages(self):
+        self.assertEqual(self.growth(file=lambda t: 200 + t / 25, in_use=lambda t: 110 + t / 25), ["used_mb"])
+
+    def test_finds_leaked_files(self):
+        self.assertEqual(self.growth(other_files=lambda t: 70 + t / 25), ["used_mb"])
+
+    def test_finds_free_pages_that_are_never_released(self):
+        self.assertEqual(self.growth(file=lambda t: 200 + t / 25), ["file_mb"])
