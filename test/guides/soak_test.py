@@ -36,38 +36,33 @@ WARM_UP_MINUTES = 40
 WAL_SEGMENTS_MAX = 5  # --max-wals. They are counted instead of measured, because one is larger than the tolerance.
 SURVIVOR, *RESTARTED = MEMBERS  # a restart would hide a leak, so one process lasts for the whole run
 ADDRESSES = {member: f"10.0.0.{member[1:]}" for member in MEMBERS}
-# data_mb is the data directory without its WAL segments. It includes the database file (file_mb), of which in_use_mb isn't free.
-Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb data_mb file_mb in_use_mb backup_mb descriptors writes")
+# The data directory consists of the database file (file_mb), the WAL segments, and other files (other_mb).
+# in_use_mb is the size of the database's used pages after the last compaction.
+Sample = collections.namedtuple("Sample", "seconds member anonymous_mb resident_mb file_mb in_use_mb other_mb backup_mb descriptors writes")
 
 
 def p90(values):
     return statistics.quantiles(values, n=10)[-1]
 
 
-# Each figure's name, its value for a list of samples, and the growth that is allowed in addition to 10%.
-FIGURES = [("anonymous_mb", lambda samples: p90([each.anonymous_mb for each in samples]), 8),
-           ("used_mb", lambda samples: statistics.median(each.data_mb - each.file_mb + each.in_use_mb for each in samples), 40),
-           ("descriptors", lambda samples: p90([each.descriptors for each in samples]), 8)]
+# For each figure: its summary statistic, and the growth that is allowed in addition to 10%. The faults make Kubernetes miss some
+# compactions. The extra history then enlarges the database file, by up to 80 MiB in our runs, until the next automatic defragmentation.
+LIMITS = {"anonymous_mb": (p90, 8), "file_mb": (statistics.median, 80), "in_use_mb": (statistics.median, 30), "other_mb": (p90, 20),
+          "descriptors": (p90, 8)}
 
 
 def find_growth(samples):
-    """Compares the two halves of the time after warm-up, and yields each figure and member that has grown.
-
-    If a fault makes Kubernetes miss a compaction, the extra history enlarges the database file until the next automatic defragmentation.
-    So used_mb leaves out the free pages. They have their own limit: a member defragments when half of its file stays free."""
+    """Compares the two halves of the time after warm-up, and yields each figure and member that has grown too much."""
     samples = [each for each in samples if each.seconds >= WARM_UP_MINUTES * 60]
-    early, late = ({member: [each for each in half if each.member == member] for member in MEMBERS}
-                   for half in (samples[:len(samples) // 2], samples[len(samples) // 2:]))
-    for member in MEMBERS:
-        for figure, value, tolerance in FIGURES:
-            print(f"{figure} of {member}: {value(early[member]):.0f}, then {value(late[member]):.0f}")
-            before = value(early[member]) if member == SURVIVOR else max(map(value, early.values()))  # the others keep starting from zero
-            if value(late[member]) > 1.1 * before + tolerance:
+    halves = samples[:len(samples) // 2], samples[len(samples) // 2:]
+    for figure, (summary, tolerance) in LIMITS.items():
+        early, late = ({member: summary([getattr(each, figure) for each in half if each.member == member])
+                        for member in MEMBERS} for half in halves)
+        for member in MEMBERS:
+            print(f"{figure} of {member}: {early[member]:.0f}, then {late[member]:.0f}")
+            before = early[member] if member == SURVIVOR else max(early.values())  # the others keep starting from zero
+            if late[member] > 1.1 * before + tolerance:
                 yield figure, member
-        size, limit = statistics.median(each.file_mb for each in late[member]), 2 * p90([each.in_use_mb for each in late[member]]) + 32
-        print(f"file_mb of {member}: {size:.0f}, with a limit of {limit:.0f}")
-        if size > limit:
-            yield "file_mb", member
 
 
 class Ledger:
@@ -214,19 +209,23 @@ class Soak(unittest.TestCase):
     def data_dir(self, member):
         return self.machines.directory / member / "var/lib/holdfast" / member
 
+    def in_use_mb(self, member):
+        """Reads the log, because the metric is a logical size that wouldn't show leaked pages."""
+        log = (self.machines.directory / member / f"run/units/holdfast@{member}.service.log").read_text(errors="replace")
+        sizes = re.findall(r'"finished scheduled compaction".*"current-db-size-in-use-bytes":(\d+)}', log)
+        return int(sizes[-1]) >> 20 if sizes else 0
+
     def sample(self):
-        def megabytes(directory):
-            return int(subprocess.run(["du", "-sm", "--exclude=*.wal", directory], capture_output=True).stdout.split()[0])
+        def megabytes(*arguments):
+            return int(subprocess.run(["du", "-sm", "--exclude=*.wal", *arguments], capture_output=True).stdout.split()[0])
         backup = megabytes(self.machines.directory / "mnt")  # it grows, because the retention period is a week
         for member in MEMBERS:
-            with contextlib.suppress(OSError, LookupError):  # the member is down or paused
-                metrics = self.machines.run(member, "curl -s --max-time 2 127.0.0.1:2381/metrics | grep _db_ || true")
-                database = {name: int(float(size)) >> 20 for name, size in re.findall(r"(?m)^(\w+_bytes) (\S+)", metrics)}
-                process = self.proc / self.pid(member)
+            with contextlib.suppress(OSError, LookupError):  # the member is down
+                process, data = self.proc / self.pid(member), self.data_dir(member)
                 memory = {name: int(size) // 1024 for name, size in re.findall(r"(\w+):\s+(\d+) kB", (process / "status").read_text())}
                 self.samples.append(Sample(round(time.monotonic() - self.began), member, memory["RssAnon"], memory["VmRSS"],
-                                           megabytes(self.data_dir(member).parent), database["holdfast_db_file_size_bytes"],
-                                           database["etcd_mvcc_db_total_size_in_use_in_bytes"], backup, len(os.listdir(process / "fd")),
+                                           megabytes(data / "member/snap/db"), self.in_use_mb(member),
+                                           megabytes("--exclude=member/snap/db", data.parent), backup, len(os.listdir(process / "fd")),
                                            self.ledger.written))
                 self.csv.writerow(self.samples[-1])
 
@@ -310,30 +309,32 @@ class Soak(unittest.TestCase):
               f"{ledger.watched_revision} revisions", flush=True)
         self.wait_for("doctor", lambda: not self.unexpected_findings(), self.unexpected_findings)
         self.wait_for("the WAL purge", lambda: all(len(list(self.data_dir(m).glob("member/wal/*.wal"))) <= WAL_SEGMENTS_MAX for m in MEMBERS))
+        if MINUTES >= 8:  # by then, Kubernetes has compacted
+            self.assertEqual({each.member for each in self.samples if each.in_use_mb}, set(MEMBERS), "samples are missing")
         harness.require(MINUTES >= 2 * WARM_UP_MINUTES, "the run is too short to show flat memory and disk use; the other checks passed")
         self.assertEqual(list(find_growth(self.samples)), [], "see build/soak/samples.csv")
         self.assertIn("success", checks)
 
 
 class Growth(unittest.TestCase):
-    def growth(self, memory=lambda t: 50, file=lambda t: 200, in_use=lambda t: 80 + t % 120 / 2, other_files=lambda t: 70):
+    def growth(self, memory=lambda t: 50, file=lambda t: 200, in_use=lambda t: 80, other_files=lambda t: 70):
         """Returns the figures that grow on the survivor, if its sizes are these functions of the time in seconds."""
-        samples = [Sample(t, member, memory(t), 0, file(t) + other_files(t), file(t), in_use(t), t, 40, t)
+        samples = [Sample(t, member, memory(t), 0, file(t), in_use(t), other_files(t), t, 40, t)
                    for t in range(0, 7200, 10) for member in MEMBERS]
         with contextlib.redirect_stdout(None):
             return [figure for figure, member in find_growth(samples) if member == SURVIVOR]
 
     def test_accepts_a_missed_compaction(self):
-        self.assertEqual(self.growth(file=lambda t: 290 if t > 6600 else 200, in_use=lambda t: 240 if 6600 < t < 6900 else 110), [])
+        self.assertEqual(self.growth(file=lambda t: 290 if t > 6600 else 200, in_use=lambda t: 190 if 6600 < t < 6900 else 80), [])
 
     def test_finds_a_memory_leak(self):
         self.assertEqual(self.growth(memory=lambda t: 50 + t / 120), ["anonymous_mb"])
 
     def test_finds_leaked_pages(self):
-        self.assertEqual(self.growth(file=lambda t: 200 + t / 25, in_use=lambda t: 110 + t / 25), ["used_mb"])
+        self.assertEqual(self.growth(in_use=lambda t: 80 + t / 40), ["in_use_mb"])
 
-    def test_finds_leaked_files(self):
-        self.assertEqual(self.growth(other_files=lambda t: 70 + t / 25), ["used_mb"])
+    def test_finds_a_leftover_file(self):
+        self.assertEqual(self.growth(other_files=lambda t: 130 if t > 6600 else 70), ["other_mb"])
 
-    def test_finds_free_pages_that_are_never_released(self):
-        self.assertEqual(self.growth(file=lambda t: 200 + t / 25), ["file_mb"])
+    def test_finds_free_pages_that_are_never_reused(self):
+        self.assertEqual(self.growth(file=lambda t: 200 + t / 15), ["file_mb"])
