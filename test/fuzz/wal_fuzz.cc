@@ -3,6 +3,8 @@
 // same entries. The first byte selects the kind of file.
 #include <algorithm>
 #include <cstdint>
+#include <map>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -22,6 +24,29 @@ namespace {
 
 using namespace holdfast;
 
+// True if a snapshot replaces a log that doesn't match it, and a later snapshot ends at one of the replaced entries.
+// Raft's Log Matching property rules that out, so the readers needn't agree on the entries of such a WAL.
+bool violates_log_matching(env::File& file) {
+  std::map<Index, Term> log;
+  std::set<std::pair<Index, Term>> replaced;
+  wal::Decoder decoder({{"segment", &file}});
+  for (wal::Record record; decoder.next(record).value_or(false);) {
+    if (record.type == wal::RecordType::entry) {
+      const auto entry = wal::decode_entry(record.data);
+      if (!entry.ok()) continue;
+      log.erase(log.lower_bound(entry->index), log.end());
+      log[entry->index] = entry->term;
+    } else if (record.type == wal::RecordType::snapshot) {
+      const auto snapshot = wal::decode_snapshot(record.data);
+      if (!snapshot.ok()) continue;
+      if (replaced.contains({snapshot->index, snapshot->term})) return true;
+      const auto at = log.find(snapshot->index);
+      if (at != log.end() && at->second != snapshot->term) replaced.insert(std::next(at), log.end());
+    }
+  }
+  return false;
+}
+
 void try_log(std::string_view bytes) {
   sim::SimDisk disk(1);
   wal::TestWorld test(disk);
@@ -29,6 +54,7 @@ void try_log(std::string_view bytes) {
   CHECK(disk.create_directories("/wal").ok());
   auto file = disk.open("/wal/" + wal::SegmentName{}.text(), env::OpenMode::create);
   CHECK(file.ok() && (*file)->write_at(0, bytes).ok());
+  const bool is_impossible = violates_log_matching(**file);
   file->reset();
   wal::verify(test.world, "/wal", {}).IgnoreError();
   wal::read_fragments(disk, "/wal", Index(1), Index(9), 100).IgnoreError();
@@ -46,7 +72,7 @@ void try_log(std::string_view bytes) {
     if (newest.ok()) {
       const auto twice = wal::Wal::open_repairing(on_another.world, options, "/wal", *newest);
       CHECK(once.ok() == twice.ok());
-      CHECK(!once.ok() || once->contents.entries == twice->contents.entries);
+      CHECK(!once.ok() || is_impossible || once->contents.entries == twice->contents.entries);
     } else {
       // No member writes a snapshot record with index 0 and a nonzero term. newest_snapshot_entry() always refuses
       // one, but open_newest() ignores it if a later snapshot is committed.
