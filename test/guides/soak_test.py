@@ -317,24 +317,25 @@ class Soak(unittest.TestCase):
 
 
 class Growth(unittest.TestCase):
-    def growth(self, memory=lambda t: 50, file=lambda t: 200, in_use=lambda t: 80, other_files=lambda t: 70):
-        """Returns the figures that grow on the survivor, if its sizes are these functions of the time in seconds."""
-        samples = [Sample(t, member, memory(t), 0, file(t), in_use(t), other_files(t), t, 40, t)
-                   for t in range(0, 7200, 10) for member in MEMBERS]
+    def growth(self, **curves):
+        """Replaces figures of the survivor with these functions of the time in seconds. All other figures are flat or a sawtooth."""
+        steady = [Sample(t, member, 50, 0, 170 + t % 600 / 10, 80, 70, t, 40, t) for t in range(0, 7200, 10) for member in MEMBERS]
+        samples = [each._replace(**{figure: curve(each.seconds) for figure, curve in curves.items()}) if each.member == SURVIVOR else each
+                   for each in steady]
         with contextlib.redirect_stdout(None):
-            return [figure for figure, member in find_growth(samples) if member == SURVIVOR]
+            return list(find_growth(samples))
 
     def test_accepts_a_missed_compaction(self):
-        self.assertEqual(self.growth(file=lambda t: 290 if t > 6600 else 200, in_use=lambda t: 190 if 6600 < t < 6900 else 80), [])
+        self.assertEqual(self.growth(file_mb=lambda t: 290 if t > 6600 else 200, in_use_mb=lambda t: 190 if 6600 < t < 6900 else 80), [])
 
-    def test_finds_a_memory_leak(self):
-        self.assertEqual(self.growth(memory=lambda t: 50 + t / 120), ["anonymous_mb"])
+    def test_tells_a_leak_from_a_sawtooth(self):
+        self.assertEqual(self.growth(anonymous_mb=lambda t: 50 + t / 120), [("anonymous_mb", SURVIVOR)])
 
     def test_finds_leaked_pages(self):
-        self.assertEqual(self.growth(in_use=lambda t: 80 + t / 40), ["in_use_mb"])
+        self.assertEqual(self.growth(in_use_mb=lambda t: 80 + t / 40), [("in_use_mb", SURVIVOR)])
 
     def test_finds_a_leftover_file(self):
-        self.assertEqual(self.growth(other_files=lambda t: 130 if t > 6600 else 70), ["other_mb"])
+        self.assertEqual(self.growth(other_mb=lambda t: 130 if t > 6600 else 70), [("other_mb", SURVIVOR)])
 
     def test_finds_free_pages_that_are_never_reused(self):
-        self.assertEqual(self.growth(file=lambda t: 200 + t / 15), ["file_mb"])
+        self.assertEqual(self.growth(file_mb=lambda t: 200 + t / 15), [("file_mb", SURVIVOR)])
