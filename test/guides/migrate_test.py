@@ -343,13 +343,63 @@ class Migrate(unittest.TestCase):
         self.migrate("rollback --yes --trust-settings")
         self.assert_serves("etcd")
 
-    def test_rollback_stops_etcd_on_an_outdated_copy(self):
-        self.start_debian()
+    def copy_data_and_write(self):
         self.sh(f"systemctl stop etcd; cp -a {DATA} {DATA}.old; systemctl start etcd; for i in {{1..200}}; do holdfastctl put k v; done")
+
+    def test_rollback_refuses_an_outdated_copy_before_it_can_vote(self):
+        """On that copy, m1 would elect m3, which lacks a write that only m1 and m2 have acknowledged."""
+        self.start_debian(MEMBERS)
+        self.copy_data_and_write()
         self.switch("holdfast")
+        self.sh("systemctl stop etcd", "m3")
+        self.until("holdfastctl put precious yes")
         self.sh(f"systemctl stop etcd; mount --bind {DATA}.old {DATA}")
-        self.migrate("rollback --yes", 3, "Stopped etcd at revision")
-        self.sh("! systemctl is-active etcd")
+        self.sh("systemctl stop etcd", "m2")
+        self.sh("systemctl start --no-block etcd", "m3")
+        self.assert_unchanged("was migrated at revision", "rollback --yes")
+        self.sh(f"umount {DATA}")
+        self.migrate("rollback --yes")
+        self.assertEqual(self.sh("holdfastctl get precious --print-value-only"), "yes")
+
+    def test_rollback_checks_a_half_converted_copy_after_the_conversion(self):
+        self.start_debian()
+        self.copy_data_and_write()
+        self.switch("holdfast")
+        self.sh(f"systemctl stop etcd; mount --bind {DATA}.old {DATA}; systemctl start etcd; systemctl stop etcd")
+        self.sh(f"cd {DATA}/member/snap && mv db holdfast.lmdb")
+        self.migrate("rollback --yes", 3, "was migrated at revision")
+        self.sh(f"! systemctl is-active etcd && umount {DATA}")
+        self.migrate("rollback --yes")  # not assert_serves(): the copy has acknowledged some of the client's writes
+        self.assertIn('"Version" : 200', self.sh("holdfastctl get k -w fields"))
+
+    def test_a_failed_migration_does_not_start_etcd_on_an_outdated_copy(self):
+        self.start_debian()
+        self.copy_data_and_write()
+        self.migrate(status=3, says="Not starting etcd", at="*restart*", fault=f"/usr/bin/systemctl stop etcd; mount --bind {DATA}.old {DATA}; false")
+        self.sh(f"! systemctl is-active etcd && umount {DATA}")
+        self.switch("etcd")
+
+    def test_rollback_of_unreadable_data_needs_an_override(self):
+        self.start_debian()
+        self.switch("holdfast")
+        unreadable = {"at": "*snapshot status*", "fault": "echo unknown bucket; false"}
+        self.sh("systemctl stop etcd")
+        self.migrate("rollback --yes", 3, "unknown bucket", **unreadable)
+        self.sh(f"! systemctl is-active etcd && sed -i 's/^# revision=.*/# revision=0/' {UNIT}.d/zz-holdfast.conf")
+        self.migrate("rollback --yes", 0, "Can't check", **unreadable)
+        self.assert_serves("etcd")
+
+    def test_a_repeated_command_notices_that_the_member_has_started_empty(self):
+        self.start_debian()
+        self.sh("for i in {1..200}; do holdfastctl put k v; done")
+        for (server, arguments), start in zip(ARGUMENTS.items(), ("*restart*", "*start etcd*")):
+            self.migrate(arguments, None, at=start, fault=KILL)
+            self.sh("systemctl stop etcd; mount -t tmpfs -o uid=etcd tmpfs /var/lib/etcd; systemctl start etcd")
+            self.assert_unchanged("was migrated at revision", arguments, 3)
+            if server == "etcd":
+                self.assert_unchanged("was migrated at revision", "--yes")
+            self.sh("systemctl stop etcd; umount /var/lib/etcd; systemctl start etcd")
+            self.migrate(arguments, says="already runs")
 
     def test_rollback_refuses_a_member_that_has_started_empty(self):
         self.start_debian()
