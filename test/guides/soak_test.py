@@ -312,15 +312,18 @@ class Soak(unittest.TestCase):
         if MINUTES >= 8:  # by then, Kubernetes has compacted
             self.assertEqual({each.member for each in self.samples if each.in_use_mb}, set(MEMBERS), "samples are missing")
         harness.require(MINUTES >= 2 * WARM_UP_MINUTES, "the run is too short to show flat memory and disk use; the other checks passed")
-        self.assertEqual(list(find_growth(self.samples)), [], "see build/soak/samples.csv")
         self.assertIn("success", checks)
+        for member in MEMBERS:  # otherwise in_use_mb would repeat an old value, and couldn't show growth
+            recent = {each.in_use_mb for each in self.samples if each.member == member and each.seconds > (MINUTES - 20) * 60}
+            self.assertGreater(len(recent), 1, f"{member} has stopped compacting")
+        self.assertEqual(list(find_growth(self.samples)), [], "see build/soak/samples.csv")
 
 
 class Growth(unittest.TestCase):
-    def growth(self, **curves):
-        """Replaces figures of the survivor with these functions of the time in seconds. All other figures are flat or a sawtooth."""
+    def growth(self, of=SURVIVOR, **curves):
+        """Replaces figures of one member with these functions of the time in seconds. All other figures are flat or a sawtooth."""
         steady = [Sample(t, member, 50, 0, 170 + t % 600 / 10, 80, 70, t, 40, t) for t in range(0, 7200, 10) for member in MEMBERS]
-        samples = [each._replace(**{figure: curve(each.seconds) for figure, curve in curves.items()}) if each.member == SURVIVOR else each
+        samples = [each._replace(**{figure: curve(each.seconds) for figure, curve in curves.items()}) if each.member == of else each
                    for each in steady]
         with contextlib.redirect_stdout(None):
             return list(find_growth(samples))
@@ -333,6 +336,12 @@ class Growth(unittest.TestCase):
 
     def test_finds_leaked_pages(self):
         self.assertEqual(self.growth(in_use_mb=lambda t: 80 + t / 40), [("in_use_mb", SURVIVOR)])
+
+    def test_finds_leaked_descriptors(self):
+        self.assertEqual(self.growth(descriptors=lambda t: 40 + t / 100), [("descriptors", SURVIVOR)])
+
+    def test_finds_growth_on_a_restarted_member(self):
+        self.assertEqual(self.growth(of=RESTARTED[0], other_mb=lambda t: 130 if t > 6600 else 70), [("other_mb", RESTARTED[0])])
 
     def test_finds_a_leftover_file(self):
         self.assertEqual(self.growth(other_mb=lambda t: 130 if t > 6600 else 70), [("other_mb", SURVIVOR)])
