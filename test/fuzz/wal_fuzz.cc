@@ -41,7 +41,9 @@ bool violates_log_matching(env::File& file) {
       if (!snapshot.ok()) continue;
       if (replaced.contains({snapshot->index, snapshot->term})) return true;
       const auto at = log.find(snapshot->index);
-      if (at != log.end() && at->second != snapshot->term) replaced.insert(std::next(at), log.end());
+      if (at == log.end() || at->second == snapshot->term) continue;
+      replaced.insert(std::next(at), log.end());
+      log = {{snapshot->index, snapshot->term}};
     }
   }
   return false;
