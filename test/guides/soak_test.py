@@ -1,6 +1,6 @@
 """Runs the reference deployment under a Kubernetes control plane and recurring faults, for HOLDFAST_SOAK_MINUTES (default 120).
 
-No acknowledged write or watch event may be lost, each fault must heal without an operator, and memory and disk use must stay flat.
+No acknowledged write or watch event may be lost, each fault must heal without an operator, and memory and disk use must stay within LIMITS.
 The samples and logs go to build/soak. HOLDFAST_SEED repeats an order of faults."""
 import collections
 import concurrent.futures
