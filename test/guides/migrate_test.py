@@ -361,6 +361,15 @@ class Migrate(unittest.TestCase):
         self.migrate("rollback --yes")
         self.assertEqual(self.sh("holdfastctl get precious --print-value-only"), "yes")
 
+    def test_rollback_stops_etcd_on_an_outdated_copy(self):
+        """The copy appears after the last check of the file."""
+        self.start_debian()
+        self.copy_data_and_write()
+        self.switch("holdfast")
+        self.sh("systemctl stop etcd")
+        self.migrate("rollback --yes", 3, "Stopped etcd at revision", at="*start etcd*", fault=f"mount --bind {DATA}.old {DATA}; {PROCEED}")
+        self.sh("! systemctl is-active etcd")
+
     def test_rollback_checks_a_half_converted_copy_after_the_conversion(self):
         self.start_debian()
         self.copy_data_and_write()
