@@ -79,7 +79,7 @@ absl::Status Decoder::open_source() {
 }
 
 absl::StatusOr<bool> Decoder::is_torn_at(uint64_t offset, uint32_t crc) {
-  RETURN_IF_ERROR(open_source());
+  if (!opened_) RETURN_IF_ERROR(open_source());
   offset_ = offset;
   crc_ = crc;
   records_ = kHeaderRecords;

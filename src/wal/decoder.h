@@ -46,8 +46,8 @@ class Decoder {
 
   // Returns true if the rest of the current segment, after the last valid record, is all zeros.
   absl::StatusOr<bool> only_zeros_follow();
-  // For a new decoder of one segment: returns true if an interrupted write explains the invalid record at `offset`.
-  // `crc` is the checksum of the records before it.
+  // For a decoder of one segment that isn't used with next(): returns true if an interrupted write explains the invalid
+  // record at `offset`. `crc` is the checksum of the records before it.
   absl::StatusOr<bool> is_torn_at(uint64_t offset, uint32_t crc);
 
   uint32_t crc() const { return crc_; }

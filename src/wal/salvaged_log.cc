@@ -125,6 +125,15 @@ class BatchDetector {
   int matched_ = 0;
 };
 
+// The result of a search for proof that a bad record was durable.
+struct DurableRecord {
+  // The offset where the search ended. The result also applies to the other bad records before it.
+  uint64_t found_at = 0;
+  // The offset of the next verifiable record, and the CRC before it.
+  std::optional<std::pair<uint64_t, uint32_t>> resume;
+  bool trusted_batches = false;  // Salvager::trusts_batches() during the search
+};
+
 // Reads segments in order, and continues after each invalid record.
 class Salvager {
  public:
@@ -150,8 +159,9 @@ class Salvager {
     return segment_->has_crc(record.data_offset, record.data_bytes, crc, record.crc);
   }
   std::optional<SyncPoint> sync_point_in(const FramedRecord& record);
+  bool trusts_batches() const { return log.salt == 0 || since_sync_point_.has_two(); }  // the writer has no sync points
   bool is_followed_by_fsync(uint64_t& offset, uint32_t crc);
-  std::optional<std::pair<uint64_t, uint32_t>> find_durable_record(uint64_t from);
+  DurableRecord find_durable_record(uint64_t from);
   absl::Status take(const FramedRecord& record);
   void collect(raft::Entry entry);
   void take(const SyncPoint& point);
@@ -223,22 +233,22 @@ bool Salvager::is_followed_by_fsync(uint64_t& offset, uint32_t crc) {
     crc = next->crc;
     offset = next->end;
   }
-  return (log.salt == 0 || since_sync_point_.has_two()) && batches.has_two() && offset >= used_bytes_;
+  return trusts_batches() && batches.has_two() && offset >= used_bytes_;
 }
 
-// Returns the offset of the next verifiable record that proves `from` to be durable, and the CRC before it.
-std::optional<std::pair<uint64_t, uint32_t>> Salvager::find_durable_record(uint64_t from) {
+// Searches for the next verifiable record that proves `from` to be durable.
+DurableRecord Salvager::find_durable_record(uint64_t from) {
   uint64_t followed_to = 0;  // so that no chain is followed twice
   for (uint64_t offset = from; offset < used_bytes_; offset += kFrameBytes) {
     const std::optional<FramedRecord> found = record_at(offset);
     if (!found) continue;
-    if (offset > from && sync_point_in(*found)) return std::pair(offset, found->crc);
+    if (offset > from && sync_point_in(*found)) return {offset, {{offset, found->crc}}, trusts_batches()};
     if (offset < followed_to) continue;
     uint64_t end = found->end;
-    if (is_followed_by_fsync(end, found->crc)) return std::pair(found->end, found->crc);
+    if (is_followed_by_fsync(end, found->crc)) return {offset, {{found->end, found->crc}}, trusts_batches()};
     followed_to = end;
   }
-  return std::nullopt;
+  return {used_bytes_, std::nullopt, trusts_batches()};
 }
 
 void Salvager::note_hole(std::string_view what) {
@@ -363,6 +373,8 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
   log.last_sequence = name.sequence;
   uint32_t crc = header ? header->crc : 0;
   uint64_t durable_to = is_last ? 0 : UINT64_MAX;
+  DurableRecord durable;  // the last search; repeating it for each bad record would take quadratic time
+  Decoder decoder({{path_, segment_->file()}});
   for (int records = 0; at_.offset < used_bytes_ || records < 2; ++records) {
     const std::optional<FramedRecord> next = record_at(at_.offset);
     absl::Status taken = next && follows(*next, crc) ? take(*next) : absl::DataLossError("");
@@ -373,11 +385,12 @@ absl::Status Salvager::read(const SegmentName& name, bool is_last, std::string_v
       verified_ = at_;
       continue;
     }
-    std::optional<std::pair<uint64_t, uint32_t>> resume = find_durable_record(at_.offset);
+    if (at_.offset >= durable.found_at || durable.trusted_batches != trusts_batches())
+      durable = find_durable_record(at_.offset);
+    auto resume = durable.resume;
     if (resume) durable_to = std::max(durable_to, resume->first);
     const bool is_durable = at_.offset < durable_to || records < 2 || (log.salt == witness_salt && at_ < witnessed);
-    const absl::StatusOr<bool> is_torn =
-        is_durable ? false : Decoder({{path_, segment_->file()}}).is_torn_at(at_.offset, crc);
+    const absl::StatusOr<bool> is_torn = is_durable ? false : decoder.is_torn_at(at_.offset, crc);
     RETURN_IF_ERROR(is_torn.status());
     if (*is_torn) {
       log.end = LogEnd::torn;

@@ -1,6 +1,7 @@
 // Tests that sync points and the witness tell corruption from a torn write (docs/decisions/0115).
 #include "wal/salvaged_log.h"
 
+#include "absl/strings/str_replace.h"
 #include "gtest/gtest.h"
 #include "sim/sim_disk.h"
 #include "wal_fixture.h"
@@ -83,6 +84,33 @@ TEST_F(SyncPointTest, SalvagesRecordsThatSpanSeveralReads) {
   EXPECT_EQ(highest.entries.size(), 1);
   log.fragments.merge(highest);
   EXPECT_TRUE(log.fragments.trace({}, last).entries == entries_);
+}
+
+// Each bad record must not start another search to the end of the segment, or to a distant sync point.
+TEST_F(SyncPointTest, ManyBadRecordsAreSalvagedInLinearTime) {
+  ASSERT_TRUE(disk_.create_directories("/wal").ok());
+  for (const bool has_sync_point : {false, true}) {
+    SCOPED_TRACE(has_sync_point);
+    RecordWriter writer;
+    writer.put_crc();
+    writer.put(RecordType::metadata, "metadata");
+    for (uint64_t i = 1; i <= 100; ++i) writer.put_entry(entry(i, 1, std::string(30'000, 'v')));
+    std::string point;
+    encode(SyncPoint{.salt = 7, .position = {0, writer.buffered().size()}, .last = {Term(1), Index(100)}}, point);
+    if (has_sync_point) writer.put_crc(point);
+    const std::string segment = absl::StrReplaceAll(std::string(writer.buffered()), {{"vvvvvvvv", "xxxxxxxx"}});
+    ASSERT_TRUE((*disk_.open(path_, env::OpenMode::create_or_open))->write_at(0, segment).ok());
+    uint64_t read_bytes = 0;
+    disk_.set_hook([&](const sim::DiskOperation& operation) {
+      if (operation.action == sim::DiskAction::read) read_bytes += operation.size;
+      return absl::OkStatus();
+    });
+    const SalvagedLog log = *salvage(disk_, "/wal", "");
+    disk_.set_hook(nullptr);
+    EXPECT_EQ(fault_of(log.corruption), Fault::corrupt);
+    EXPECT_EQ(log.last.index, Index(has_sync_point ? 100 : 0));
+    EXPECT_LT(read_bytes, 15 * segment.size());
+  }
 }
 
 TEST_F(SyncPointTest, RewrittenSegmentIsNeverTorn) {
