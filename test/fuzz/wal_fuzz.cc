@@ -76,10 +76,7 @@ void try_log(std::string_view bytes) {
       CHECK(once.ok() == twice.ok());
       CHECK(!once.ok() || is_impossible || once->contents.entries == twice->contents.entries);
     } else {
-      // No member writes a snapshot record with index 0 and a nonzero term. newest_snapshot_entry() always refuses
-      // one, but open_newest() ignores it if a later snapshot is committed.
-      CHECK(!once.ok() ||
-            (wal::fault_of(newest.status()) == wal::Fault::snapshot_mismatch && once->from.index > Index(0)));
+      CHECK(!once.ok());
     }
   }
   std::vector<raft::Entry> entries;
