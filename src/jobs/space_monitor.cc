@@ -52,15 +52,12 @@ void SpaceMonitor::run() {
   warning_.set(disk_full || warned_percent_ > 0 ? 1 : 0);
   expedite_compactions(used, disk_full);
   if (busy_ || !parts_.member.leader()) return;
-  const bool alarm = has_alarm();
   if (!disk_full) {
     gave_up_leadership_ = has_missed_responses_ = false;
-    const MemberId owner = alarm ? parts_.member.member_id() : orphaned_alarms_.find(apply::AlarmType::nospace);
+    const MemberId owner = has_alarm() ? parts_.member.member_id() : orphaned_alarms_.find(apply::AlarmType::nospace);
     const bool searches = leads() && parts_.member.lacks_space() && parts_.executor.now() >= next_search_at_;
-    if ((owner || searches) && !options_.quota_like_etcd &&
-        has_space_again(parts_.member.quota_size(), quota_.limit_bytes()))
-      clear_alarm_without_etcd(owner);
-  } else if (!alarm && (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space())) {
+    if ((owner || searches) && may_clear_alarms()) clear_alarm_without_etcd(owner);
+  } else if (parts_.executor.now() >= next_decision_ || parts_.member.waits_for_space()) {
     busy_ = true;
     parts_.get_statuses([this](const cluster::MemberStatuses& statuses) {
       busy_ = false;
@@ -105,13 +102,17 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
   has_missed_responses_ = depends_on_silent;
   if (!had_missed_responses && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
+  // Only members that report their free space can end an alarm.
+  const bool alarm = has_alarm();
+  if (alarm && holdfast_with_space <= voters.size() / 2) return;
   // If this member leads again, the others may have no space either, but run etcd and not say so.
   const bool doubts_etcd = leads() && gave_up_leadership_ && holdfast_with_space <= voters.size() / 2 && etcd > 0;
   stops_puts_ = with_space <= voters.size() / 2 || doubts_etcd;
   if (stops_puts_) return raise();
   if (parts_.member.waits_for_space())
     parts_.process.die("no space left on device; the other members continue without this one");
-  if (leads()) step_down();
+  if (alarm && may_clear_alarms()) clear_alarm_without_etcd(parts_.member.member_id());
+  if (!busy_ && leads()) step_down();
 }
 
 void SpaceMonitor::raise() {
@@ -177,6 +178,10 @@ bool SpaceMonitor::has_alarm() const {
   const std::vector<apply::Alarm> alarms = parts_.member.alarms();
   return std::find(alarms.begin(), alarms.end(), apply::Alarm{parts_.member.member_id(), apply::AlarmType::nospace}) !=
          alarms.end();
+}
+
+bool SpaceMonitor::may_clear_alarms() const {
+  return !options_.quota_like_etcd && has_space_again(parts_.member.quota_size(), quota_.limit_bytes());
 }
 
 void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {

@@ -3,7 +3,8 @@
 //  - It raises the NOSPACE alarm shortly before a disk is full, so that reads, deletes and compactions continue. But if
 //    other members with space form a quorum, the cluster continues to write without this one. It gives up leadership,
 //    and exits when it can't store anything more, so that its clients fail over to the others.
-//  - When there is free space again, it clears this member's own alarm, and those of former members.
+//  - It clears this member's own alarm when this member, or a quorum of the others, has space again. With space, it also
+//    clears the alarms of former members.
 //    The leader also clears that of a member that is down, which raises it again if necessary.
 //    etcd leaves that to the operator. So an alarm stays while etcd members are in the cluster, and with --quota-like-etcd.
 #pragma once
@@ -72,6 +73,7 @@ class SpaceMonitor : public PeriodicJob {
   void step_down();
   bool leads() const { return parts_.member.leader() == parts_.member.member_id(); }
   bool has_alarm() const;
+  bool may_clear_alarms() const;
   void clear_alarm_without_etcd(MemberId owner);  // 0: that of any member that is down
   void clear_alarm(MemberId owner);
 

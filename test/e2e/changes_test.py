@@ -106,21 +106,36 @@ class Changes(unittest.TestCase):
         self.clients_use(self.cluster.members)
         self.load.finish(self, self.cluster)
 
-    def test_a_full_disk_stops_only_its_member(self):
-        full = self.cluster.members[1]
+    def start_and_fill_disk(self, full, spare_mib):
+        """Starts the cluster, and leaves about this much free space on the member's disk. Returns the path of the ballast."""
         os.mkdir(full.data_dir, 0o700)
         if network.sh(f"mount -t tmpfs -o size=400m none {full.data_dir}", check=False).returncode != 0:
             self.skipTest("no tmpfs can be mounted")
         self.addCleanup(network.sh, f"umount -l {full.data_dir}", check=False)
         self.start()
-        rest = [m for m in self.cluster.members if m is not full]
         ballast = os.path.join(full.data_dir, "ballast")
         with open(ballast, "wb") as f:
             # In steps, because the member takes space at the same time.
             with contextlib.suppress(OSError):
                 for offset in range(0, 400 * 2**20, 2**20):
                     os.posix_fallocate(f.fileno(), offset, 2**20)
-            f.truncate(offset - 2**20)
+            f.truncate(offset - spare_mib * 2**20)
+        return ballast
+
+    def test_the_alarm_of_a_full_disk_ends_when_another_member_returns(self):
+        other, full, down = self.cluster.members
+        self.start_and_fill_disk(full, spare_mib=10)
+        self.load.end()
+        down.kill()
+        harness_wait(lambda: "NOSPACE" in other.etcdctl("alarm", "list", check=False).stdout, 60, full.log)
+        down.start().wait_ready()
+        harness_wait(lambda: full.has_said("cleared the NOSPACE alarm"), 60, full.log)
+        harness_wait(lambda: "OK" in full.etcdctl("put", "key", "value", check=False).stdout, 60, full.log)
+
+    def test_a_full_disk_stops_only_its_member(self):
+        full = self.cluster.members[1]
+        ballast = self.start_and_fill_disk(full, spare_mib=1)
+        rest = [m for m in self.cluster.members if m is not full]
         value = "x" * 500_000
         for number in range(300):
             if not full.running():

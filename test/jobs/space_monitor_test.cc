@@ -193,6 +193,44 @@ TEST_F(SpaceMonitorTest, TransfersLeadershipAgainWhileOthersWithSpaceAreAMajorit
   EXPECT_TRUE(has_alarm());
 }
 
+class FullDiskWhileAPeerIsDown : public SpaceMonitorTest {
+ protected:
+  // Raises the alarm because one of three voters is down, and then lets that voter return.
+  void raise_and_recover(bool like_etcd = false) {
+    for (uint64_t id = 1; id <= 2; ++id) add_voter(id, true, false);
+    others_[MemberId(1)] = absl::UnavailableError("");
+    w_.member.full = true;
+    start(like_etcd);
+    w_.world.pass(seconds(10));
+    ASSERT_TRUE(has_alarm() && stops_puts_);
+    others_[MemberId(1)] = status_of(1, true, false);
+    w_.world.pass(seconds(5));
+  }
+};
+
+TEST_F(FullDiskWhileAPeerIsDown, TheAlarmEndsWhenAMajorityHasSpaceAgain) {
+  raise_and_recover();
+  EXPECT_FALSE(has_alarm() || stops_puts_);
+  EXPECT_FALSE(step_downs_.empty());
+}
+
+TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysIfTheQuotaIsExhausted) {
+  w_.member.size = kQuota;
+  raise_and_recover();
+  EXPECT_TRUE(has_alarm());
+}
+
+TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysInAMixedCluster) {
+  etcd_ = true;
+  raise_and_recover();
+  EXPECT_TRUE(has_alarm());
+}
+
+TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysLikeEtcd) {
+  raise_and_recover(true);
+  EXPECT_TRUE(has_alarm());
+}
+
 TEST_F(SpaceMonitorTest, RaisesTheAlarmIfLeadershipComesBackFromEtcd) {
   for (uint64_t id = 1; id <= 2; ++id) add_voter(id, false, false);
   w_.member.full = true;
