@@ -233,10 +233,11 @@ class Migrate(unittest.TestCase):
         self.switch("holdfast")
 
     def test_rollback_without_a_quorum(self):
-        self.start_debian(["m1", "m2"])
+        self.start_debian(MEMBERS)
         for member in "m1", "m2":
             self.switch("holdfast", member)
-        self.sh("systemctl stop etcd; ssh root@10.0.0.2 systemctl stop etcd </dev/null")
+        for member in MEMBERS:  # m3 stays down
+            self.sh("systemctl stop etcd", member)
         self.migrate("rollback --yes --timeout=2", 3, "quorum")
         self.switch("etcd", "m2")
         self.switch("etcd")
@@ -386,6 +387,17 @@ class Migrate(unittest.TestCase):
         self.copy_data_and_write()
         self.migrate(status=3, says="Not starting etcd", at="*restart*", fault=f"/usr/bin/systemctl stop etcd; mount --bind {DATA}.old {DATA}; false")
         self.sh(f"! systemctl is-active etcd && umount {DATA}")
+        self.switch("etcd")
+
+    def test_etcd_is_not_started_on_an_outdated_copy_of_its_wal(self):
+        """The WAL's volume is lost during the migration. Holdfast refuses the copy below the mount point, but etcd wouldn't."""
+        self.start_debian()
+        wal = f"{DATA}/member/wal"
+        self.sh(f"systemctl stop etcd; cp -a {wal} {DATA}.wal; systemctl start etcd; for i in {{1..20}}; do holdfastctl put k v; done")
+        self.migrate(status=3, says="is older than the database", at="*restart*",
+                     fault=f"/usr/bin/systemctl stop etcd; mount --bind {DATA}.wal {wal}; {PROCEED}")
+        self.migrate("rollback --yes", 3, "is older than the database")
+        self.sh(f"! systemctl is-active etcd && umount {wal}")
         self.switch("etcd")
 
     def test_rollback_of_unreadable_data_needs_an_override(self):
