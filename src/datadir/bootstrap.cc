@@ -9,6 +9,7 @@
 #include "base/text.h"
 #include "datadir/cluster_identity.h"
 #include "datadir/data_check.h"
+#include "datadir/data_format.h"
 #include "datadir/member_identity.h"
 #include "datadir/member_records.h"
 #include "datadir/snapshot_import.h"
@@ -73,12 +74,17 @@ absl::Status refuse_database_without_log(env::FileSystem& files, const cluster::
 
 }  // namespace
 
-wal::WalOptions wal_options(const cluster::MemberConfig& config) {
+wal::WalOptions wal_options(env::FileSystem& files, const cluster::MemberConfig& config) {
+  const auto store_format = [&files, data_dir = config.data_dir] {
+    const absl::Status status = store_data_format(files, {.data_dir = data_dir});
+    return absl::IsResourceExhausted(status) ? absl::OkStatus() : status;  // a member must start on a full disk
+  };
   return {.segment_bytes = config.wal_segment_bytes,
           .zero_ahead_bytes = config.wal_zero_ahead_bytes,
           .fsync = config.unsafe_no_fsync ? wal::Fsync::unsafe_no : wal::Fsync::yes,
           .buffered_bytes_max = config.thresholds.wal_buffered_bytes,
           .witness_path = config.witness_path(),
+          .before_first_write = store_format,
           .keeps_torn_tail = config.keeps_torn_tail};
 }
 
@@ -141,7 +147,7 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
   for (const Marker marker : {Marker::duplicate, Marker::retired, Marker::contradicted})
     RETURN_IF_ERROR(set_marker(environment.files, config, marker, false));
   RETURN_IF_ERROR(store_cluster_of_database(environment.files, config, {}));  // the file may outlast a deleted database
-  auto wal = wal::Wal::create(environment, wal_options(config), config.wal_path(),
+  auto wal = wal::Wal::create(environment, wal_options(environment.files, config), config.wal_path(),
                               wal::encode(wal::Metadata{log.member, log.cluster}), log.contents.hard_state,
                               log.contents.entries);
   if (!wal.ok()) return with_prefix("failed to create WAL", wal.status());
@@ -160,7 +166,7 @@ absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, con
     has_omitted = true;
     return true;
   };
-  auto opened = wal::Wal::open_newest(environment, wal_options(config), config.wal_path(),
+  auto opened = wal::Wal::open_newest(environment, wal_options(environment.files, config), config.wal_path(),
                                       wal::newest_snapshot_file(environment.files, config.snap_dir()), omits_payload);
   if (!opened.ok()) {
     const absl::Status status = with_prefix("failed to open WAL", opened.status());

@@ -65,7 +65,9 @@ absl::StatusOr<StoredLog> begin_log(const wal::WalEnvironment& environment, cons
 absl::StatusOr<StoredLog> reopen_log(const wal::WalEnvironment& environment, const cluster::MemberConfig& config,
                                      raft::EntryId applied = {});
 
-wal::WalOptions wal_options(const cluster::MemberConfig& config);
+// Returns the options for a member's WAL. That WAL raises the directory's format (data_format.h) before its first write,
+// so a start that fails earlier still allows a downgrade. `files` must outlive the WAL.
+wal::WalOptions wal_options(env::FileSystem& files, const cluster::MemberConfig& config);
 // Returns the members in the configuration after the conf changes in `entries` are applied.
 std::set<MemberId> members_of(const raft::ConfState& conf_state, const std::vector<raft::Entry>& entries);
 

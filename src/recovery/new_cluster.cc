@@ -4,6 +4,7 @@
 #include "base/errors.h"
 #include "base/wire.h"
 #include "datadir/cluster_identity.h"
+#include "datadir/data_format.h"
 #include "membership/cluster.h"
 #include "membership/initial_cluster.h"
 #include "membership/v2_store.h"
@@ -104,6 +105,7 @@ absl::Status create_cluster(const wal::WalEnvironment& environment, const cluste
                             const std::vector<membership::MemberRecord>& members) {
   CHECK(!members.empty());
   const BootstrapState bootstrap_state = found(config, members);
+  RETURN_IF_ERROR(datadir::store_data_format(environment.files, config));
   RETURN_IF_ERROR(write_database(database, bootstrap_state, revision));
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   return write_log(environment, config, bootstrap_state);

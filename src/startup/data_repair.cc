@@ -9,7 +9,6 @@
 #include "base/errors.h"
 #include "base/mutant.h"
 #include "datadir/bootstrap.h"
-#include "datadir/data_format.h"
 #include "datadir/member_identity.h"
 #include "fmt/format.h"
 #include "mvcc/store.h"
@@ -156,9 +155,9 @@ void DataRepair::end_round(const std::string& obstacle) {
     parts_.environment.logger.warn(
         is_contradicted_
             ? "can't repair this member, and it may have the only copy of some writes. Keep its data directory"
-            : "can't repair this member yet; trying again. Start the other members. If the cluster has a quorum, you "
-              "can "
-              "replace this member instead. If it has none and the others are lost, use `holdfastutl recover`",
+            : "can't repair this member yet; trying again. Start the other members, or list their replacements in "
+              "--members-file. If the cluster has a quorum, you can replace this member instead. If it has none and "
+              "the others are lost, use `holdfastutl recover`",
         {{"reason", obstacle},
          {"corruption", message(error_)},
          {"peer-error", survey_.etcd_urls != 0  ? "etcd members can't send data for a repair"
@@ -319,8 +318,8 @@ void DataRepair::on_log_incomplete() {
 
 // After a torn tail, the rest of the WAL is intact, and the new entries are simply appended.
 absl::Status DataRepair::extend_log(const raft::HardState& state, std::span<const raft::Entry> entries) {
-  const auto opened =
-      wal::Wal::open_newest(parts_.environment, datadir::wal_options(config_), config_.wal_path(), {}, wal::omit_all);
+  const auto opened = wal::Wal::open_newest(parts_.environment, datadir::wal_options(parts_.environment.files, config_),
+                                            config_.wal_path(), {}, wal::omit_all);
   RETURN_IF_ERROR(opened.status());
   for (const raft::Entry& own : opened->contents.entries)
     if (!entries.empty() && own.index == entries.front().index && own.term == entries.front().term)
@@ -346,13 +345,12 @@ absl::Status DataRepair::write_log(const raft::Snapshot& base, std::span<const r
   if (term != state.term) state = {.term = term, .commit = state.commit};
   if (plan_.term && !state.vote) state.vote = local_.self.node_id;  // it may have voted for any member
   state.commit = std::clamp(state.commit, at.index, last);
-  RETURN_IF_ERROR(datadir::store_data_format(environment.files, config_));
   if (local_.log.corruption.ok()) return extend_log(state, entries);
   if (!base.data.empty()) RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(base));
   const wal::SnapshotRecord record =
       base.data.empty() ? local_.log.snapshot : wal::SnapshotRecord{at.index, at.term, at.conf_state};
-  RETURN_IF_ERROR(wal::Wal::rewrite(environment, datadir::wal_options(config_), config_.wal_path(), local_.log, record,
-                                    state, entries));
+  RETURN_IF_ERROR(wal::Wal::rewrite(environment, datadir::wal_options(environment.files, config_), config_.wal_path(),
+                                    local_.log, record, state, entries));
   coverage_probe<"startup.wal_repaired">();
   if (plan_.is_uncertain)
     environment.logger.audited(Audited::repair, LogLevel::error,

@@ -105,7 +105,8 @@ absl::Status DatabaseFetcher::place_download() {
 absl::Status DatabaseFetcher::replace_database() {
   const wal::WalEnvironment& environment = environment_;
   const raft::SnapshotMetadata& at = snapshot_.metadata;
-  auto log = wal::Wal::open_newest(environment, datadir::wal_options(config_), config_.wal_path(), {}, wal::omit_all);
+  auto log = wal::Wal::open_newest(environment, datadir::wal_options(environment.files, config_), config_.wal_path(),
+                                   {}, wal::omit_all);
   if (!log.ok()) return log.status();
   RETURN_IF_ERROR(wal::Snapshotter(environment, config_.snap_dir()).save_snap(snapshot_));
   if (at.index > log->from.index) {

@@ -482,6 +482,9 @@ absl::Status Wal::poison(absl::Status status) {
 absl::Status Wal::flush() {
   const std::string_view bytes = writer_.buffered();
   if (bytes.empty()) return absl::OkStatus();
+  if (!has_written_ && options_.before_first_write)
+    if (absl::Status s = options_.before_first_write(); !s.ok()) return poison(s);
+  has_written_ = true;
   const env::Instant start = environment_.clock.now();
   const absl::Status status = segments_.back().file->write_at(written_, bytes);
   instruments_->write_seconds.observe(env::in_seconds(environment_.clock.now() - start));

@@ -64,6 +64,9 @@ struct WalOptions {
   size_t buffered_bytes_max = Thresholds().wal_buffered_bytes;
   // The file for the witness (sync_point.h). If it is empty, or without fsync, the WAL gets no sync points.
   std::string witness_path = {};
+  // Called once, before the first record is written, on the thread that writes it. An error counts as a failed write.
+  // May be empty.
+  std::function<absl::Status()> before_first_write = {};
   // Makes open_newest() fail with Fault::torn_tail instead of truncating, so that the caller can first ask its peers.
   bool keeps_torn_tail = false;
 };
@@ -107,10 +110,11 @@ class Wal {
   // Like open(), but repairs a torn tail once (WAL-10).
   static absl::StatusOr<Opened> open_repairing(const WalEnvironment& environment, const WalOptions& options,
                                                const std::string& directory, const SnapshotRecord& from);
-  // Opens the WAL from its newest committed snapshot, as a member does when it starts. The result is that of
-  // open_repairing() from newest_snapshot_entry(), but the WAL is read only once (replay.h). Older segments are
-  // locked too while it reads. `guess`: the probable index of the snapshot, which saves work. If it is too high, the
-  // WAL may have to be read again. Fails with Fault::corrupt if a sync point shows that durable records are missing.
+  // Opens the WAL from its newest committed snapshot, as a member does when it starts. If the records satisfy Raft's Log
+  // Matching property, the result is that of open_repairing() from newest_snapshot_entry(), but the WAL is read only
+  // once (replay.h). Older segments are locked too while it reads. `guess`: the probable index of the snapshot, which
+  // saves work. If it is too high, the WAL may have to be read again. Fails with Fault::corrupt if a sync point shows
+  // that durable records are missing.
   static absl::StatusOr<Opened> open_newest(const WalEnvironment& environment, const WalOptions& options,
                                             const std::string& directory, Index guess = Index(0),
                                             const OmitsPayload& omits_payload = {});
@@ -205,6 +209,7 @@ class Wal {
   std::string encoded_sync_point_;  // a member, to save an allocation
   std::unique_ptr<env::File> witness_;
   bool has_unconfirmed_end_ = false;  // see Contents
+  bool has_written_ = false;
   RecordWriter writer_;
   std::vector<LockedSegment> segments_;  // in order; the last is the tail
   uint64_t written_ = 0;                 // offset in the tail where the buffered records will be written

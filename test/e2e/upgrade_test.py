@@ -115,6 +115,25 @@ class Upgrade(AutoCase):
             self.assert_downgrade_is_refused(member)
             self.assert_has_all_keys(self.upgrade(member))
 
+    def test_a_downgrade_after_a_restore_by_this_release_is_refused(self):
+        cluster = self.start_previous(self.new_cluster(1))
+        member, snapshot = cluster.members[0], f"{cluster.folder}/snapshot.db"
+        ctl(member, "snapshot", "save", snapshot)
+        wipe(member)
+        subprocess.run([harness.UTL, "snapshot", "restore", snapshot, f"--data-dir={member.data_dir}"], check=True)
+        self.assert_downgrade_is_refused(member)
+
+    def test_a_failed_first_start_allows_a_downgrade(self):
+        member = self.start_previous(self.new_cluster(1)).members[0]
+        member.stop()
+        database = pathlib.Path(member.data_dir, "member/snap/db")
+        aside = database.rename(f"{member.data_dir}.db")
+        member.binary = harness.HOLDFAST
+        self.assertIn("is missing", member.start_in_vain())
+        aside.rename(database)
+        member.binary = PREVIOUS
+        self.assert_has_all_keys(member.start().wait_ready())
+
     def upgrade_and_use_new_features(self, cluster):
         directory = pathlib.Path(self.start_previous(cluster).folder)
         (directory / "backup").mkdir()

@@ -82,6 +82,45 @@ Machine::Backup with_corrupt_database(Machine& machine) {
   return data;
 }
 
+// Starts the machine on `data` without format-2, and checks that it creates that file before it writes to the WAL.
+void expect_format_before_wal(SimCluster& cluster, Machine::Backup data) {
+  data.files.erase("/data/member/format-2");
+  cluster[0].restore(data);
+  bool has_format = false;
+  int early_writes = 0, writes = 0;
+  cluster[0].disk().set_hook([&](const DiskOperation& operation) {
+    has_format |= operation.action == DiskAction::open && operation.path.ends_with("/format-2");
+    if (operation.action == DiskAction::write && operation.path.starts_with("/data/member/wal/"))
+      ++(has_format ? writes : early_writes);
+    return absl::OkStatus();
+  });
+  cluster[0].start();
+  cluster.run(std::chrono::seconds(30));
+  cluster[0].disk().set_hook(nullptr);
+  EXPECT_EQ(early_writes, 0);
+  EXPECT_GT(writes, 0);
+}
+
+TEST(BootFormat, IsRaisedBeforeAFetchedDatabaseIsRecordedInTheWal) {
+  SimCluster cluster(quiet_knobs(3, 3));
+  cluster.start();
+  expect_format_before_wal(cluster, with_corrupt_database(cluster[0]));
+}
+
+TEST(BootFormat, IsRaisedBeforeTheWalIsRepaired) {
+  SimCluster cluster(quiet_knobs(3, 3));
+  cluster.start();
+  Machine::Backup data = with_corrupt_database(cluster[0]);
+  data.files.erase("/data/member/snap/db.diverged");
+  data.files.at("/data/member/wal/0000000000000000-0000000000000000.wal").at(200) ^= 1;
+  expect_format_before_wal(cluster, data);
+}
+
+TEST(BootFormat, IsRaisedBeforeTheWalIsCreated) {
+  SimCluster cluster(quiet_knobs(1, 1));
+  expect_format_before_wal(cluster, {});
+}
+
 class BootWithCorruptPadding : public testing::TestWithParam<bool> {};  // true: the WAL also has a torn tail
 
 // Salvaging ignores the padding of records. Both repairs then open the WAL, to append entries or a fetched snapshot.
