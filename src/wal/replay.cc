@@ -108,7 +108,7 @@ absl::Status corrupt(std::string_view reason, const Decoder& decoder) {
 
 }  // namespace
 
-Replay::Replay(const std::vector<SegmentName>& run, Index guess) : keep_(Entries::kept) {
+Replay::Replay(const std::vector<SegmentName>& run, Index guess) : keep_(Entries::kept), tail_(SnapshotRecord{}) {
   for (size_t i = 0; i < run.size(); ++i)
     if (run[i].first_index <= guess) skipped_segments_ = i;
   newest_tail_.emplace(run[skipped_segments_].first_index);
@@ -131,7 +131,7 @@ absl::Status Replay::read_all(Decoder& decoder) {
 absl::Status Replay::found() const {
   if (snapshot_seen_) return absl::OkStatus();
   return fault_status(Fault::snapshot_not_found, fmt::format("wal: snapshot not found: index {}, term {}",
-                                                             tail_->from().index.value, tail_->from().term.value));
+                                                             tail_.from().index.value, tail_.from().term.value));
 }
 
 absl::Status Replay::run(Decoder& decoder) {
@@ -195,7 +195,7 @@ absl::Status Replay::apply_entry(std::string_view data, const Decoder& decoder) 
   }
   last_index_ = entry->index;
   if (omits_payload_ && omits_payload_(*entry)) entry->data = {};
-  if (!newest_tail_) return tail_->append(*std::move(entry), decoder);
+  if (!newest_tail_) return tail_.append(*std::move(entry), decoder);
   newest_tail_->append(*std::move(entry), decoder);
   return absl::OkStatus();
 }
@@ -204,15 +204,15 @@ absl::Status Replay::apply_snapshot(const SnapshotRecord& snapshot) {
   last_index_ = std::max(last_index_, snapshot.index);
   snapshots_.push_back(snapshot);
   if (newest_tail_) newest_tail_->on_snapshot(snapshot, state_.commit);
-  if (!tail_) return absl::OkStatus();
-  const SnapshotRecord& from = tail_->from();
+  if (!has_from_) return absl::OkStatus();
+  const SnapshotRecord& from = tail_.from();
   if (snapshot.index != from.index) return absl::OkStatus();
   if (snapshot.term != from.term) {
     return fault_status(Fault::snapshot_mismatch,
                         fmt::format("wal: snapshot mismatch: index {} has term {}, expected {}", snapshot.index.value,
                                     snapshot.term.value, from.term.value));
   }
-  tail_->on_snapshot();
+  tail_.on_snapshot();
   snapshot_seen_ = true;
   return absl::OkStatus();
 }

@@ -87,9 +87,9 @@ class Replay {
   enum class Entries : uint8_t { kept, skipped };
 
   // Collects no entries, and expects no particular snapshot. Call scan(), then valid_snapshots().
-  Replay() : keep_(Entries::skipped) {}
+  Replay() : keep_(Entries::skipped), tail_(SnapshotRecord{}) {}
   // Replays from the snapshot `from`. With Entries::skipped, the entries aren't collected.
-  Replay(const SnapshotRecord& from, Entries entries) : keep_(entries), tail_(from) {}
+  Replay(const SnapshotRecord& from, Entries entries) : keep_(entries), has_from_(true), tail_(from) {}
   // Replays from the newest committed snapshot, which is only known at the end. `run` lists consecutive segments
   // (newest_run()). Call scan() with a decoder for them, then valid_snapshots() and take_entries_after(). `guess`: the
   // probable index of that snapshot. Entries in segments before the last one that may contain this index are skipped.
@@ -116,7 +116,7 @@ class Replay {
   // `first`: the first segment that was read.
   absl::StatusOr<std::vector<SnapshotRecord>> valid_snapshots(const SegmentName& first) const;
 
-  std::vector<raft::Entry> take_entries() { return tail_->take_entries(); }
+  std::vector<raft::Entry> take_entries() { return tail_.take_entries(); }
   // Returns the entries after `newest`, one of valid_snapshots(). Returns nothing if the log must be read again from
   // there.
   std::optional<std::vector<raft::Entry>> take_entries_after(const SnapshotRecord& newest);
@@ -130,6 +130,7 @@ class Replay {
   absl::Status apply_snapshot(const SnapshotRecord& snapshot);
 
   const Entries keep_;
+  const bool has_from_ = false;  // otherwise tail_ is unused
   OmitsPayload omits_payload_;
   std::string metadata_;
   raft::HardState state_;
@@ -140,7 +141,7 @@ class Replay {
   bool snapshot_seen_ = false;
   Index last_index_;
   std::vector<SnapshotRecord> snapshots_;
-  std::optional<Tail> tail_;               // entries after `from`; run(), run_to_tear() and take_entries() need it
+  Tail tail_;                              // entries after `from`
   std::optional<NewestTail> newest_tail_;  // or those after the newest committed snapshot
   size_t skipped_segments_ = 0;
 };
