@@ -90,7 +90,7 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
     if (std::ranges::count(voters, id) == 0) continue;
     if (cluster::runs_etcd(status))
       ++etcd;
-    else if (!status.ok() || !status->is_running() || status->id != id)
+    else if (!status.ok() || !status->is_running() || status->id != id || status->is_stopping || !status->can_vote())
       ++silent;
     else if (!status->has_full_disk)
       ++holdfast_with_space;
@@ -102,7 +102,7 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
   has_missed_responses_ = depends_on_silent;
   if (!had_missed_responses && depends_on_silent) return;
   next_decision_ = parts_.executor.now() + kDecisionInterval;
-  // Only members that report their free space can end an alarm.
+  // etcd members don't report their free space, so they are no reason to end an alarm.
   const bool alarm = has_alarm();
   if (alarm && holdfast_with_space <= voters.size() / 2) return;
   // If this member leads again, the others may have no space either, but run etcd and not say so.

@@ -195,39 +195,59 @@ TEST_F(SpaceMonitorTest, TransfersLeadershipAgainWhileOthersWithSpaceAreAMajorit
 
 class FullDiskWhileAPeerIsDown : public SpaceMonitorTest {
  protected:
-  // Raises the alarm because one of three voters is down, and then lets that voter return.
-  void raise_and_recover(bool like_etcd = false) {
+  // Raises the alarm because one of three voters is down.
+  void raise_alarm(bool like_etcd = false) {
     for (uint64_t id = 1; id <= 2; ++id) add_voter(id, true, false);
     others_[MemberId(1)] = absl::UnavailableError("");
     w_.member.full = true;
     start(like_etcd);
     w_.world.pass(seconds(10));
     ASSERT_TRUE(has_alarm() && stops_puts_);
-    others_[MemberId(1)] = status_of(1, true, false);
+  }
+  void let_peer_return(absl::StatusOr<cluster::MemberStatus> status = status_of(1, true, false)) {
+    others_[MemberId(1)] = std::move(status);
     w_.world.pass(seconds(5));
   }
 };
 
 TEST_F(FullDiskWhileAPeerIsDown, TheAlarmEndsWhenAMajorityHasSpaceAgain) {
-  raise_and_recover();
+  raise_alarm();
+  let_peer_return();
   EXPECT_FALSE(has_alarm() || stops_puts_);
   EXPECT_FALSE(step_downs_.empty());
 }
 
 TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysIfTheQuotaIsExhausted) {
   w_.member.size = kQuota;
-  raise_and_recover();
+  raise_alarm();
+  let_peer_return();
   EXPECT_TRUE(has_alarm());
 }
 
 TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysInAMixedCluster) {
   etcd_ = true;
-  raise_and_recover();
+  raise_alarm();
+  let_peer_return();
   EXPECT_TRUE(has_alarm());
 }
 
+TEST_F(FullDiskWhileAPeerIsDown, ExitsOnlyForPeersThatCanVoteAndReportTheirSpace) {
+  raise_alarm();
+  w_.member.waits = true;
+  let_peer_return(absl::UnavailableError(""));
+  let_peer_return(status_of(1, false, false));
+  for (const auto flag : {&cluster::MemberStatus::lacks_entries, &cluster::MemberStatus::is_stopping}) {
+    cluster::MemberStatus status{.id = MemberId(1)};
+    status.*flag = true;
+    let_peer_return(status);
+  }
+  EXPECT_TRUE(has_alarm() && step_downs_.empty());
+  EXPECT_THROW(let_peer_return(), std::runtime_error);
+}
+
 TEST_F(FullDiskWhileAPeerIsDown, TheAlarmStaysLikeEtcd) {
-  raise_and_recover(true);
+  raise_alarm(true);
+  let_peer_return();
   EXPECT_TRUE(has_alarm());
 }
 
