@@ -288,7 +288,7 @@ absl::Status check_target(Console& console, const cluster::MemberConfig& config)
 // Removes what a failed restore has written. The directories had no files before.
 void undo_restore(env::FileSystem& files, const cluster::MemberConfig& config,
                   const std::vector<std::string>& created) {
-  for (const std::string& directory : {config.snap_dir(), config.wal_path()})
+  for (const std::string& directory : {config.snap_dir(), config.wal_path(), config.member_dir()})
     warn_if_not_removed(datadir::remove_member_files(files, directory));
   for (const std::string& directory : created) files.remove(directory).IgnoreError();
 }

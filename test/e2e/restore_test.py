@@ -261,6 +261,13 @@ class Restore(unittest.TestCase):
         self.assertEqual(result.returncode, 0, result.stderr)
         self.assertEqual(server.start().pairs(), {"key": "small"})
 
+    def test_a_restore_that_fails_late_can_be_repeated(self):
+        snapshot, _ = self.snapshot(harness.HOLDFAST)
+        restore = [UTL, "snapshot", "restore", snapshot, f"--data-dir={self.folder.name}/repeated"]
+        self.assertIn("/proc/wal", run(*restore, "--wal-dir=/proc/wal").stderr)  # it is created last
+        self.assertEqual(digests(f"{self.folder.name}/repeated"), {})
+        self.assertEqual(run(*restore).returncode, 0)
+
     def test_check_finds_damage_and_changes_nothing(self):
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)
