@@ -253,6 +253,8 @@ class Migrate(unittest.TestCase):
         self.sh("systemctl start etcd", "m3")
         self.sh("systemctl stop etcd")
         self.migrate("rollback --yes", 3, "different data")
+        self.sh("systemctl stop etcd", "m2")
+        self.migrate("rollback --yes", 3, "different data")
 
     def at_each_step(self, fault, check):
         """Injects the fault at the first step in both directions, then at the second, and so on. Repeating the command must succeed."""
@@ -389,16 +391,17 @@ class Migrate(unittest.TestCase):
         self.sh(f"! systemctl is-active etcd && umount {DATA}")
         self.switch("etcd")
 
-    def test_etcd_is_not_started_on_an_outdated_copy_of_its_wal(self):
-        """The WAL's volume is lost during the migration. Holdfast refuses the copy below the mount point, but etcd wouldn't."""
+    def test_etcd_is_not_started_without_its_wal(self):
+        """The WAL's volume is lost during the migration. Holdfast refuses what is below the mount point, but etcd wouldn't."""
         self.start_debian()
         wal = f"{DATA}/member/wal"
         self.sh(f"systemctl stop etcd; cp -a {wal} {DATA}.wal; systemctl start etcd; for i in {{1..20}}; do holdfastctl put k v; done")
-        self.migrate(status=3, says="is older than the database", at="*restart*",
-                     fault=f"/usr/bin/systemctl stop etcd; mount --bind {DATA}.wal {wal}; {PROCEED}")
-        self.migrate("rollback --yes", 3, "is older than the database")
-        self.sh(f"! systemctl is-active etcd && umount {wal}")
-        self.switch("etcd")
+        self.sh(f"install -d -o etcd {DATA}.empty")
+        for below, problem, status in ("wal", "the WAL ends at index", 3), ("empty", "no write-ahead log", 1):
+            self.migrate(status=3, says=problem, at="*restart*", fault=f"/usr/bin/systemctl stop etcd; mount --bind {DATA}.{below} {wal}; {PROCEED}")
+            self.migrate("rollback --yes", status, "WAL in")
+            self.sh(f"! systemctl is-active etcd && umount {wal}")
+            self.switch("etcd")
 
     def test_rollback_of_unreadable_data_needs_an_override(self):
         self.start_debian()
