@@ -23,6 +23,11 @@ constexpr env::Duration kQueryInterval = std::chrono::seconds(5);
 // How often a member with a full disk checks whether the others can still continue without it.
 constexpr env::Duration kDecisionInterval = std::chrono::seconds(1);
 
+// False for a member that is down, or whose process responds while it waits for its volume or for a repair.
+bool is_member_running(MemberId id, const absl::StatusOr<cluster::MemberStatus>& status) {
+  return status.ok() && status->is_running() && status->id == id;
+}
+
 }  // namespace
 
 int64_t size_to_end_alarm(int64_t quota) {
@@ -90,7 +95,7 @@ void SpaceMonitor::decide_about_full_disk(const cluster::MemberStatuses& statuse
     if (std::ranges::count(voters, id) == 0) continue;
     if (cluster::runs_etcd(status))
       ++etcd;
-    else if (!status.ok() || !status->is_running() || status->id != id || status->is_stopping || !status->can_vote())
+    else if (!is_member_running(id, status) || status->is_stopping || !status->can_vote())
       ++silent;
     else if (!status->has_full_disk)
       ++holdfast_with_space;
@@ -202,10 +207,11 @@ void SpaceMonitor::clear_alarm_without_etcd(MemberId owner) {
     next_search_at_ = parts_.executor.now() + kDecisionInterval;
     const MemberId before = std::exchange(silent_owner_, {});
     for (const apply::Alarm& alarm : parts_.member.alarms())
-      if (alarm.type == apply::AlarmType::nospace && statuses.contains(alarm.member) && !statuses.at(alarm.member).ok())
+      if (alarm.type == apply::AlarmType::nospace && statuses.contains(alarm.member) &&
+          !is_member_running(alarm.member, statuses.at(alarm.member)))
         silent_owner_ = alarm.member;
     if (!silent_owner_ || silent_owner_ != before) return;
-    parts_.log.audited(Audited::alarm, LogLevel::info, "the member that has raised the NOSPACE alarm doesn't respond",
+    parts_.log.audited(Audited::alarm, LogLevel::info, "the member that has raised the NOSPACE alarm isn't running",
                        {{"member-id", before}});
     clear_alarm(std::exchange(silent_owner_, {}));
   });

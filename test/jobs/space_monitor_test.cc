@@ -134,6 +134,15 @@ TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmOfAMemberThatIsDown) {
   EXPECT_FALSE(has_alarm());
 }
 
+TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmOfAMemberThatWaitsForItsVolume) {
+  add_voter(1, true, false);
+  others_[MemberId(1)] = cluster::MemberStatus{.state = cluster::MemberStatus::State::empty, .id = MemberId(2)};
+  w_.member.alarms_now.push_back({MemberId(1), apply::AlarmType::nospace});
+  start();
+  w_.world.pass(seconds(10));
+  EXPECT_FALSE(has_alarm());
+}
+
 TEST(EmergencyCompaction, NeedsAFullMajorityAndEnoughHistory) {
   const MemberId a(1), b(2), c(3);
   SpaceReport report{100'000'000, {.live_bytes = 92'000'000, .bytes = 100'000'000}, {a, b, c}, {}};
