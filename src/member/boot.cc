@@ -288,6 +288,7 @@ void Boot::repair(absl::Status corruption) {
         std::make_unique<startup::DataRepair>(startup::DataRepair::Parts{.executor = parts_.executor,
                                                                          .remote = *parts_.network.remote,
                                                                          .environment = parts_.environment.for_wal(),
+                                                                         .process = parts_.environment.process,
                                                                          .database = std::move(database),
                                                                          .on_progress = parts_.on_progress},
                                               config_);

@@ -90,6 +90,7 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
   error_ = std::move(error);
   done_ = std::move(done);
   backoff_.reset();
+  lacked_database_ = !parts_.environment.files.exists(config_.backend_path()).value_or(true);
   absl::StatusOr<LocalData> local = read_local_data(parts_.environment, config_);
   began_ = unrepairable_since_ = next_warning_ = parts_.executor.now();
   if (!local.ok()) {
@@ -118,6 +119,8 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
 }
 
 void DataRepair::begin_round() {
+  if (lacked_database_ && parts_.environment.files.exists(config_.backend_path()).value_or(false))
+    parts_.process.restart(fmt::format("{} has appeared, as after a late mount; restarting", config_.backend_path()));
   // All known peers may have been replaced, and --members-file may name their successors only now.
   desired_.reload();
   auto listed = local_.peer_urls.empty() ? std::set<std::string>() : urls_of_others(desired_.list(), config_);

@@ -12,6 +12,7 @@
 #include "backend/lmdb_engine.h"
 #include "cluster/desired_members.h"
 #include "env/backoff.h"
+#include "env/process.h"
 #include "startup/database_fetcher.h"
 
 namespace holdfast::startup {
@@ -32,6 +33,7 @@ class DataRepair {
     env::Executor& executor;  // may block on the disk
     cluster::RemoteCluster& remote;
     wal::WalEnvironment environment;
+    env::Process& process;
     backend::LmdbOptions database;
     std::function<void(const std::string&)> on_progress;  // gets a line for operators
   };
@@ -91,6 +93,7 @@ class DataRepair {
   absl::Status error_;
   UniqueFunction<void(absl::Status)> done_;
   bool is_for_log_ = false;
+  bool lacked_database_ = false;  // its volume may not be mounted yet
   env::Instant began_, next_warning_, next_download_, next_rebuild_;
   env::Instant unrepairable_since_;  // one survey that a busy peer misses must not cost the member its ID
   env::Backoff backoff_{std::chrono::milliseconds(250), std::chrono::seconds(1)};  // between rounds
