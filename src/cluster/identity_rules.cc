@@ -93,7 +93,7 @@ std::string reason_to_stay(const DetachedMember& member, const MemberStatuses& o
     if (!status.ok() || !(status->is_detached || status->has_corruption)) ++intact;
     if (status.ok() && status->is_detached && each.id < self.id) earlier = each.name;
   }
-  // If all volumes were late, the members have bootstrapped an empty cluster that nobody meant to create.
+  // If all volumes were late, the members have bootstrapped or restored a cluster that nobody meant to create.
   if (member.found_cluster && member.found_cluster != self.cluster)
     return member.has_bootstrapped && intact == 0 ? "" : "the data there belongs to another cluster";
   if (intact == 0) return "no other voter has an intact data directory, so the open files may be the last copy";

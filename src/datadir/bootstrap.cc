@@ -348,6 +348,8 @@ absl::StatusOr<OpenedStorage> open_storage(const cluster::MemberConfig& config, 
   // A WAL without a backend is rejected at startup, so the backend's name must be durable before the WAL exists.
   RETURN_IF_ERROR(environment.files.sync_directory(config.snap_dir()));
   if (!log.ok()) RETURN_IF_ERROR(open_log(last_applied_of(**engine)));
+  log->has_bootstrapped =
+      origin && (origin->kind == cluster::ClusterOrigin::Kind::bootstrapped || !config.restore_from_backup.empty());
   RETURN_IF_ERROR(forget_next_id(environment.files, config));
   if (config.force_new_cluster)
     for (const Marker marker : {Marker::lacks_entries, Marker::duplicate, Marker::retired, Marker::contradicted})

@@ -43,6 +43,8 @@ absl::StatusOr<DataDirectory> prepare_data_directory(env::FileSystem& files, con
 // WAL is ready for appending.
 struct StoredLog {
   bool reopened = false;  // true if the WAL existed before this start
+  // True if this process has bootstrapped the cluster, or may have joined one that was just restored from its backup.
+  bool has_bootstrapped = false;
   MemberId member;
   ClusterId cluster;
   std::unique_ptr<wal::Wal> wal;

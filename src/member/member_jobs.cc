@@ -186,7 +186,7 @@ MemberJobs::MemberJobs(const Member::Network& network, const consensus::MemberDe
                                         .environment = dependencies.environment,
                                         .own_status = [this] { return status(); },
                                         .remote = network.remote,
-                                        .has_bootstrapped = !dependencies.log.initial_members.empty()}))) {
+                                        .has_bootstrapped = dependencies.log.has_bootstrapped}))) {
   if (remote_ != nullptr && dependencies.log.reopened && !dependencies.config.force_new_cluster)
     add(std::make_unique<jobs::DuplicateCheck>(jobs::DuplicateCheck::Parts{.executor = dependencies.executors.timers,
                                                                            .bulk = dependencies.executors.bulk,

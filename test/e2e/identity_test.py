@@ -213,6 +213,47 @@ class Identity(AutoCase):
         replace_directory(late, late.data_dir + ".volume")
         self.assertEqual(late.wait_ready(TIMEOUT).get("key"), "value")
 
+    def test_a_data_volume_arrives_while_its_member_waits_for_a_repair(self):
+        cluster = self.auto_cluster(2, "--snapshot-count=5")
+        first, late = cluster.members
+        late.flags = [f"--wal-dir={cluster.folder}/wal"]
+        cluster.start()
+        for _ in range(10):
+            put(late, "key", "value")
+        late.stop(), first.stop()
+        os.rename(late.data_dir, late.data_dir + ".volume")
+        late.start().wait_until_said("can't repair this member yet")
+        replace_directory(late, late.data_dir + ".volume")
+        late.wait_until_said("as after a late mount")
+        self.assertEqual(first.start().wait_ready(TIMEOUT).get("key"), "value")
+
+    def start_all_without_their_volumes(self, cluster):
+        put(cluster.members[0], "key", "value")
+        before = self.voters(cluster.members[0])
+        for member in cluster.members:
+            member.kill()
+            os.rename(member.data_dir, member.data_dir + ".volume")
+        cluster.start()
+        self.wait_for_voters(cluster.members)
+        self.assertNotEqual(self.voters(cluster.members[0]), before)
+        for member in cluster.members:
+            replace_directory(member, member.data_dir + ".volume")
+        for member in cluster.members:
+            self.eventually(lambda member=member: (voters_of(member), member.log()), lambda seen: seen[0] == before)
+            self.assertEqual(member.get("key"), "value")
+
+    def test_all_volumes_arrive_after_an_empty_cluster_was_bootstrapped(self):
+        self.start_all_without_their_volumes(self.auto_cluster(3).start())
+
+    def test_all_volumes_arrive_after_the_backup_was_restored(self):
+        cluster = self.auto_cluster(3)
+        os.mkdir(cluster.folder + "/backup")
+        for member in cluster.members:
+            member.flags = [f"--backup-url={cluster.folder}/backup", "--backup-unencrypted", "--restore-from-backup=if-any"]
+        self.wait_for_voters(cluster.start().members)
+        self.eventually(lambda: ctl(member, "backup", "verify", *member.flags[:1]), lambda result: result.returncode == 0)
+        self.start_all_without_their_volumes(cluster)
+
     def test_a_member_in_a_container_waits_for_its_volume(self):
         cluster = self.auto_cluster(3)
         first, second, third = cluster.members
