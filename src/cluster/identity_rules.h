@@ -41,7 +41,7 @@ std::string find_missing_volume(const env::MountPoints& now, const env::MountPoi
 struct DetachedMember {
   MemberStatus self;
   ClusterId found_cluster = {};   // of the WAL that the path leads to now; 0: none
-  bool has_bootstrapped = false;  // this process took part in creating the cluster, only minutes ago
+  bool has_bootstrapped = false;  // datadir::StoredLog::has_bootstrapped, and only minutes ago
   env::MountPoints found_mount_points = {};
 };
 // Returns why the member must keep running with its open files, or an empty string if it should restart.

@@ -22,7 +22,7 @@ class DirectoryMonitor final : public PeriodicJob {
     const cluster::Environment& environment;
     std::function<cluster::MemberStatus()> own_status;
     cluster::RemoteCluster* remote;
-    bool has_bootstrapped;  // this process has taken part in creating the cluster
+    bool has_bootstrapped;  // see datadir::StoredLog
   };
   // The member must have opened its files. Blocks on the disk. Does nothing without MemberConfig::maintains_database.
   explicit DirectoryMonitor(Parts parts);

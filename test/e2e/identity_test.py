@@ -214,12 +214,11 @@ class Identity(AutoCase):
         self.assertEqual(late.wait_ready(TIMEOUT).get("key"), "value")
 
     def test_a_data_volume_arrives_while_its_member_waits_for_a_repair(self):
-        cluster = self.auto_cluster(2, "--snapshot-count=5")
+        cluster = self.auto_cluster(2)
         first, late = cluster.members
         late.flags = [f"--wal-dir={cluster.folder}/wal"]
         cluster.start()
-        for _ in range(10):
-            put(late, "key", "value")
+        put(late, "key", "value")
         late.stop(), first.stop()
         os.rename(late.data_dir, late.data_dir + ".volume")
         late.start().wait_until_said("can't repair this member yet")

@@ -134,13 +134,17 @@ TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmOfAMemberThatIsDown) {
   EXPECT_FALSE(has_alarm());
 }
 
-TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmOfAMemberThatWaitsForItsVolume) {
+TEST_F(SpaceMonitorTest, TheLeaderClearsTheAlarmIfAnotherProcessRespondsOrItsOwnerIsStarting) {
   add_voter(1, true, false);
-  others_[MemberId(1)] = cluster::MemberStatus{.state = cluster::MemberStatus::State::empty, .id = MemberId(2)};
-  w_.member.alarms_now.push_back({MemberId(1), apply::AlarmType::nospace});
   start();
-  w_.world.pass(seconds(10));
-  EXPECT_FALSE(has_alarm());
+  for (const cluster::MemberStatus& status :
+       {cluster::MemberStatus{.state = cluster::MemberStatus::State::starting, .id = MemberId(1)},
+        cluster::MemberStatus{.id = MemberId(2)}}) {
+    others_[MemberId(1)] = status;
+    w_.member.alarms_now.push_back({MemberId(1), apply::AlarmType::nospace});
+    w_.world.pass(seconds(10));
+    EXPECT_FALSE(has_alarm());
+  }
 }
 
 TEST(EmergencyCompaction, NeedsAFullMajorityAndEnoughHistory) {
