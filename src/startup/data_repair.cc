@@ -119,7 +119,8 @@ void DataRepair::run(absl::Status error, UniqueFunction<void(absl::Status)> done
 }
 
 void DataRepair::begin_round() {
-  if (lacked_database_ && parts_.environment.files.exists(config_.backend_path()).value_or(false))
+  const auto has_appeared = lacked_database_ ? parts_.environment.files.exists(config_.backend_path()) : false;
+  if (has_appeared.ok() && *has_appeared)  // after an error, the next round looks again
     parts_.process.restart(fmt::format("{} has appeared, as after a late mount; restarting", config_.backend_path()));
   // All known peers may have been replaced, and --members-file may name their successors only now.
   desired_.reload();
