@@ -342,7 +342,8 @@ void Simulation::watch_backup() {
 }
 
 // Only the file member/backup shows whose repository it is, so the cluster may need `backup adopt` if no remaining
-// member has that record. Once there is a log object, that takes a corrupt file, or a member that has moved or left.
+// member has that record. Once there is a log object, that takes a corrupt file, or a member that has moved, left or
+// lost fsynced data.
 bool Simulation::may_need_adoption() const {
   if (nemesis_->injected().has(static_cast<size_t>(FaultKind::corrupt_other_file))) return true;
   if (std::ranges::any_of(part_of_cluster(), [this](size_t i) { return backup_->knows_owner(*machines_[i]); }))
@@ -350,7 +351,8 @@ bool Simulation::may_need_adoption() const {
   const bool has_removed_members = std::ranges::any_of(machines_, [](const auto& each) {
     return each->serving() && !each->member().info().cluster()->removed().empty();
   });
-  return !backup_->has_log_objects() || backup_->has_moved_members() || has_removed_members;
+  return !backup_->has_log_objects() || backup_->has_moved_members() || has_removed_members ||
+         std::ranges::any_of(machines_, &Machine::has_lost_fsyncs);
 }
 
 void Simulation::judge_backup() {
