@@ -233,10 +233,17 @@ class Migrate(unittest.TestCase):
         self.switch("holdfast")
 
     def test_rollback_without_a_quorum(self):
-        self.start_debian(MEMBERS)
+        self.roll_back_a_stopped_cluster(["m1", "m2"])
+
+    def test_rollback_without_a_quorum_while_a_member_stays_down(self):
+        self.roll_back_a_stopped_cluster(MEMBERS)
+
+    def roll_back_a_stopped_cluster(self, members):
+        """Migrates m1 and m2, stops all members, and rolls back those two."""
+        self.start_debian(members)
         for member in "m1", "m2":
             self.switch("holdfast", member)
-        for member in MEMBERS:  # m3 stays down
+        for member in members:
             self.sh("systemctl stop etcd", member)
         self.migrate("rollback --yes --timeout=2", 3, "quorum")
         self.switch("etcd", "m2")
