@@ -1,7 +1,7 @@
-// These functions prepare a member's start from its data directory: they create the WAL of a new member or reopen an
-// existing one, and build the storage that raft starts from (etcd server/etcdserver/bootstrap.go; MEM-01..13,
-// DIR-01..06, WAL-14). They run once, before any executor of the member runs. No data is lost if a step returns an
-// error.
+// These functions open or create a member's write-ahead log (WAL) and database at startup, and load Raft's initial
+// state from them (etcd server/etcdserver/bootstrap.go; MEM-01..13, DIR-01..06, WAL-14).
+//
+// They run once, before any executor of the member runs. No data is lost if a step returns an error.
 //
 // open_storage() opens the directory, the WAL and the backend. force_new_cluster() removes all other members for
 // --force-new-cluster. defragment_at_start() rewrites a backend that has much free space.

@@ -1,5 +1,5 @@
-// Reads and checks the records of consecutive WAL segments, and tells the end of the WAL, a torn tail and corruption
-// apart.
+// Decoder reads the records of a write-ahead log (WAL) and verifies their checksums. It distinguishes the end of the
+// WAL from a torn write and from corruption.
 //
 // A torn tail is what an interrupted write leaves at the end of the last segment (WAL-10): a record that is longer than
 // the rest of the file, or an invalid record that covers a 512-byte sector of zeros. Disks write whole sectors, so the

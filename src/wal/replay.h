@@ -1,7 +1,7 @@
-// Replays a WAL: reads its records in order and collects the hard state, the snapshots and the entries. The functions
-// that open, verify and search a WAL share it. Tail collects the entries after a given snapshot. NewestTail finds the
-// newest committed snapshot and collects the entries after it in the same pass. read_metadata() reads the member and
-// cluster ids, even from a corrupt WAL.
+// Replay reconstructs Raft's hard state, snapshots and entries from the records of a write-ahead log (WAL). The
+// functions that open, verify and search a WAL share it. Tail collects the entries after a given snapshot. NewestTail
+// finds the newest committed snapshot and collects the entries after it in the same pass. read_metadata() reads the
+// member and cluster ids, even from a corrupt WAL.
 #pragma once
 
 #include <optional>
