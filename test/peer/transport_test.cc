@@ -626,7 +626,9 @@ TEST(Transport, SlowHostSlowsTheSender) {
   b.add(a);
   ASSERT_TRUE(a.wait_streams());
   b.host.hold(true);
-  constexpr uint64_t kMessages = 150;
+  // More than the receiver's inbox holds (64 MiB). The sender's queue (128 MiB) must hold all of them, because the
+  // receiver may not be scheduled in time.
+  constexpr uint64_t kMessages = 120;
   for (uint64_t i = 1; i <= kMessages; ++i) a.send(b.id, MessageType::app, i, 1 << 20);
   // Under TSan, all of them together may take longer than one wait.
   const auto wait_for_each = [&](size_t count) {
