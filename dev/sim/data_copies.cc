@@ -29,7 +29,9 @@ struct Copy {
     const raft::Log& log = machine.member().node().raft().log();
     return log.first_index() <= other.committed.index + 1 && log.term_or_zero(other.last.index) == other.last.term;
   }
+  // A machine without an ID, such as one with a copy of another member's volume, supplies no data for repairs.
   bool has_record(const std::string& key) const {
+    if (!machine.id()) return false;
     const auto file = backend::open_corrupt_lmdb_file(*disk, machine.database_path());
     const auto cursor = file.ok() ? (*file)->cursor_near(backend::Bucket::key, key) : nullptr;
     return cursor != nullptr && cursor->next().value_or(false) && cursor->key() == key;
