@@ -17,6 +17,9 @@ namespace {
 // CLI-03: about 25 ms after jitter. It doesn't grow, because the number of attempts is limited.
 constexpr env::Duration kPauseBetweenRounds = std::chrono::milliseconds(28);
 constexpr env::Duration kSyncTimeout = std::chrono::seconds(5);
+// All calls wait for one login, so a member that never responds must not keep it. The timeout doubles after each
+// attempt that expires, because checking a password can be slow.
+constexpr env::Duration kLoginTimeoutMin = std::chrono::seconds(5), kLoginTimeoutMax = std::chrono::minutes(1);
 
 constexpr const char* kApiVersion = "3.7";
 constexpr const char* kConnectionError = "holdfast.client/connection";  // the payload that connection_error() returns
@@ -76,6 +79,8 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     proceed();
     if (!options_.timeout && request_.connect_timeout.count() > 0) check_connection_later();
   }
+
+  bool waits_for_login() const { return waits_for_login_; }
 
   // Called after each login.
   void on_login(const absl::Status& status) {
@@ -261,6 +266,7 @@ AsyncClient::AsyncClient(Transport& transport, Options options)
     : transport_(transport),
       options_(std::move(options)),
       balancer_(std::make_shared<Balancer>(transport, options_.endpoints, options_.health_check_interval)),
+      login_timeout_(kLoginTimeoutMin),
       token_(options_.token),
       has_token_(!has_password()) {
   if (!options_.token.empty() && !(options_.user.empty() && options_.password.empty()))
@@ -403,19 +409,29 @@ void AsyncClient::log_in() {
   pb::AuthenticateRequest request;
   request.set_name(options_.user);
   request.set_password(options_.password);
-  auto done = [this](const absl::Status& status, std::string_view bytes) {
+  const env::Instant deadline = executor().now() + login_timeout_;
+  auto done = [this, deadline](const absl::Status& status, std::string_view bytes) {
+    if (absl::IsDeadlineExceeded(status) && executor().now() >= deadline) return on_login_timeout();
     pb::AuthenticateResponse response;
     if (status.ok()) response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
     on_login(status, response.token());
   };
   auto call = std::make_shared<RepeatedCall>(
-      *this, Request{method_of(&request).path, Retry::always, serialize_small(request)}, CallOptions(),
-      RepeatedCall::Login::none, std::make_shared<UnaryEvents>(std::move(done)));
+      *this, Request{method_of(&request).path, Retry::always, serialize_small(request)},
+      CallOptions{.timeout = login_timeout_}, RepeatedCall::Login::none,
+      std::make_shared<UnaryEvents>(std::move(done)));
   call->begin(absl::OkStatus());
+}
+
+void AsyncClient::on_login_timeout() {
+  logging_in_ = false;
+  login_timeout_ = std::min(2 * login_timeout_, kLoginTimeoutMax);
+  if (std::ranges::any_of(calls_, &RepeatedCall::waits_for_login)) log_in();
 }
 
 void AsyncClient::on_login(absl::Status status, const std::string& token) {
   logging_in_ = false;
+  login_timeout_ = kLoginTimeoutMin;
   if (closing_) return;
   if (is(status, EtcdError::auth_not_enabled)) status = absl::OkStatus();
   if (status.ok()) {

@@ -99,6 +99,7 @@ class AsyncClient {
   bool has_password() const { return !options_.user.empty() && !options_.password.empty(); }
   void log_in();
   void on_login(absl::Status status, const std::string& token);
+  void on_login_timeout();
   env::Duration pause_after(size_t attempt, size_t endpoints);
 
   Transport& transport_;
@@ -111,6 +112,7 @@ class AsyncClient {
   env::TimerId retire_timer_ = 0;
   env::TimerId sync_timer_ = 0;
   int64_t newest_revision_ = 0;  // in any KV response
+  env::Duration login_timeout_;  // for the next attempt
   std::string token_;
   bool has_token_;
   bool logging_in_ = false;

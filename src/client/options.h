@@ -30,7 +30,8 @@ struct Options {
   std::optional<TlsOptions> tls;
 
   // The client logs in with user and password, and again when its token has expired. `token` is a fixed one, for
-  // servers with JSON web tokens; a client can't have both.
+  // servers with JSON web tokens; a client can't have both. A login without a response is retried after 5 seconds,
+  // on the next connected endpoint. That timeout doubles with each attempt, up to a minute.
   std::string user, password;
   std::string token;
 

@@ -191,6 +191,44 @@ TEST_F(Calls, CanNameTheirEndpoint) {
   EXPECT_EQ(server("other").connections, 1);
 }
 
+TEST_F(Calls, LogInElsewhereIfAMemberDoesNotRespond) {
+  connect(Options{.endpoints = {"a", "b"}, .user = "root", .password = "secret"});
+  const auto put = call(pb::PutRequest());
+  ASSERT_EQ(server("a").calls.size(), 1);
+  transport.pass(seconds(14));
+  ASSERT_EQ(server("a").calls.size(), 2) << "the second attempt only began to connect to the other endpoint";
+  EXPECT_FALSE(server("a").calls[0]->open());
+  EXPECT_TRUE(server("a").calls[1]->open()) << "the timeout grows, because checking a password can be slow";
+  transport.pass(seconds(1));
+  ASSERT_EQ(server("b").calls.size(), 1);
+  pb::AuthenticateResponse response;
+  response.set_token("t");
+  server("b").last().respond(response);
+  server("b").last().end(absl::OkStatus());
+  transport.run();
+  EXPECT_EQ(server("b").last().head.path, "/etcdserverpb.KV/Put");
+  EXPECT_EQ(server("b").last().metadata("token"), "t");
+  EXPECT_FALSE(put->has_value());
+}
+
+TEST_F(Calls, StopLoggingInWhenNoCallWaits) {
+  connect(Options{.endpoints = {"a"}, .user = "root", .password = "secret"});
+  const auto put = call(pb::PutRequest(), {.timeout = seconds(2)});
+  transport.pass(seconds(60));
+  EXPECT_TRUE(absl::IsDeadlineExceeded(put->value().status()));
+  ASSERT_EQ(server("a").calls.size(), 1);
+  EXPECT_FALSE(server("a").last().open());
+}
+
+TEST_F(Calls, DoNotRepeatALoginThatTheServerEndsEarly) {
+  connect(Options{.endpoints = {"a"}, .user = "root", .password = "secret"});
+  const auto put = call(pb::PutRequest());
+  server("a").last().end(absl::DeadlineExceededError("upstream timeout"));
+  transport.run();
+  EXPECT_TRUE(absl::IsDeadlineExceeded(put->value().status()));
+  EXPECT_EQ(server("a").calls.size(), 1);
+}
+
 // CLI-06
 TEST_F(Calls, LogInAgainWhenTheTokenIsInvalid) {
   connect(Options{.endpoints = {"a"}, .user = "root", .password = "pw"});
