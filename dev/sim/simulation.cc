@@ -54,7 +54,8 @@ class Simulation final : public ClusterRun {
   // Largest number of leases on any member.
   size_t leases_left() const;
   // True if corruption blocks a member's commits, and it still counts a voter that has left. It may then conclude that
-  // the quorum needs it, and delay its repair for five minutes (docs/decisions/0116).
+  // the quorum needs it, and delay its repair for five minutes (docs/decisions/0116). kSettleMax and
+  // kConvergeMax together must exceed that.
   bool blocked_member_has_stale_voters() const;
   void probe(size_t machine);
   void learn_changes(mvcc::Store& store);
