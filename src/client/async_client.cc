@@ -151,7 +151,9 @@ class AsyncClient::RepeatedCall final : public TransportCall,
     if (!token_.empty()) head.metadata.emplace_back("token", token_);
     if (options_.require_leader) head.metadata.emplace_back("hasleader", "true");
     head.metadata.insert(head.metadata.end(), options_.metadata.begin(), options_.metadata.end());
-    if (options_.timeout) head.timeout = std::max(deadline_ - executor().now(), env::Duration(1));
+    // The login's timeout stays local. A server with a faster clock would end it first, and so fail all waiting calls.
+    if (options_.timeout && login_ == Login::needed)
+      head.timeout = std::max(deadline_ - executor().now(), env::Duration(1));
     call_ = channel.start(std::move(head), shared_from_this());
     was_sent_ = true;
     call_->write(request_.message);
@@ -416,10 +418,10 @@ void AsyncClient::log_in() {
     if (status.ok()) response.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
     on_login(status, response.token());
   };
-  auto call = std::make_shared<RepeatedCall>(
-      *this, Request{method_of(&request).path, Retry::always, serialize_small(request)},
-      CallOptions{.timeout = login_timeout_}, RepeatedCall::Login::none,
-      std::make_shared<UnaryEvents>(std::move(done)));
+  auto call =
+      std::make_shared<RepeatedCall>(*this, Request{method_of(&request).path, Retry::always, serialize_small(request)},
+                                     CallOptions{.timeout = login_timeout_}, RepeatedCall::Login::none,
+                                     std::make_shared<UnaryEvents>(std::move(done)));
   call->begin(absl::OkStatus());
 }
 

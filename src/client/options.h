@@ -31,7 +31,8 @@ struct Options {
 
   // The client logs in with user and password, and again when its token has expired. `token` is a fixed one, for
   // servers with JSON web tokens; a client can't have both. A login without a response is retried after 5 seconds,
-  // on the next connected endpoint. That timeout doubles with each attempt, up to a minute.
+  // on the next connected endpoint. That timeout doubles with each attempt, up to a minute. max_attempts doesn't
+  // limit these retries, so give your calls a timeout.
   std::string user, password;
   std::string token;
 

@@ -220,6 +220,14 @@ TEST_F(Calls, StopLoggingInWhenNoCallWaits) {
   EXPECT_FALSE(server("a").last().open());
 }
 
+// A server with a faster clock would end the login first, and its DeadlineExceeded would fail all waiting calls.
+TEST_F(Calls, DoNotSendTheLoginTimeoutToTheServer) {
+  connect(Options{.endpoints = {"a"}, .user = "root", .password = "secret"});
+  const auto put = call(pb::PutRequest());
+  EXPECT_EQ(server("a").last().head.path, "/etcdserverpb.Auth/Authenticate");
+  EXPECT_FALSE(server("a").last().head.timeout);
+}
+
 TEST_F(Calls, DoNotRepeatALoginThatTheServerEndsEarly) {
   connect(Options{.endpoints = {"a"}, .user = "root", .password = "secret"});
   const auto put = call(pb::PutRequest());
