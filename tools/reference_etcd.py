@@ -5,8 +5,8 @@
                                        random-raft-transcripts, which runs etcd's raft, random-chains and clientv3-bench
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
-The sources are etcd's published Go modules. If the machine's Go is too old for them, as Debian's is, it downloads a
-newer one, which is published as a module too.
+The sources are etcd's published Go modules. They are built with the same Go as the reference release, because Go's libraries
+decide much of etcd's behaviour. That Go is downloaded, also as a module, unless the machine has it.
 """
 import functools
 import json
@@ -22,7 +22,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[1]
 MODULE = ROOT / "test" / "etcd-programs"
 SERVER = "go.etcd.io/etcd/server/v3"
 REFERENCE = re.search(rf"{SERVER} v(\S+)", (MODULE / "go.mod").read_text())[1]
-GO_RELEASE = (1, 26, 8)  # downloaded if the machine's Go is from an older series
+GO_RELEASE = "1.26.12"  # the `toolchain` line in the go.mod of the reference release
 
 
 def other_releases():
@@ -46,13 +46,14 @@ def go(program, folder, *arguments):
 
 
 @functools.cache
-def find_go():
-    """Returns the path of a `go` that can build etcd."""
+def find_go(release=GO_RELEASE, accepts_later=False):
+    """Returns the path of the machine's `go` if it is that release, or else of a downloaded one."""
     installed = shutil.which("go") or sys.exit("reference_etcd.py: Go is not installed (tools/install-deps test)")
     version, system, architecture = go(installed, "/", "env", "GOVERSION", "GOHOSTOS", "GOHOSTARCH").splitlines()
-    if tuple(map(int, re.findall(r"\d+", version)[:2])) >= GO_RELEASE[:2]:
+    actual, wanted = (tuple(map(int, re.findall(r"\d+", each)[:3])) for each in (version, release))
+    if actual == wanted or (accepts_later and actual > wanted):
         return installed
-    toolchain = f"golang.org/toolchain@v0.0.1-go{'.'.join(map(str, GO_RELEASE))}.{system}-{architecture}"
+    toolchain = f"golang.org/toolchain@v0.0.1-go{release}.{system}-{architecture}"
     directory = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])
     for program in [*directory.glob("bin/*"), *directory.glob("pkg/tool/*/*")]:
         program.chmod(0o555)  # modules have no executable files
