@@ -118,8 +118,9 @@ class Uploading : public testing::Test {
     for (const std::string& directory : {w.config.member_dir(), w.config.wal_path(), w.config.snap_dir()}) {
       ASSERT_TRUE(other.disk.create_directories(directory).ok());
       for (const std::string& name : w.disk.list(directory).value_or(std::vector<std::string>()))
-        if (const auto bytes = env::read_file(w.disk, fmt::format("{}/{}", directory, name), UINT32_MAX); bytes.ok())
+        if (const auto bytes = env::read_file(w.disk, fmt::format("{}/{}", directory, name), UINT32_MAX); bytes.ok()) {
           EXPECT_TRUE(env::replace_file(other.disk, fmt::format("{}/{}", directory, name), *bytes).ok());
+        }
     }
     other.run_for(w.scheduler.now() - other.scheduler.now());
   }
