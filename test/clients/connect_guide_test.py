@@ -47,6 +47,7 @@ class ConnectGuide(unittest.TestCase):
         self.check("Python", "python3 /mnt/hello.py")
 
     def test_java(self):
+        harness.require_current("java", "mvn")
         harness.require(harness.have("javac") and java_jetcd_test.fetch(), "jetcd can't be fetched from Maven Central")
         shutil.copytree(f"{java_jetcd_test.FOLDER}/jars", self.directory / "jars")
         subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-cp", self.directory / "jars/*", self.save("java", "Hello.java")], check=True)

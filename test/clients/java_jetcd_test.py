@@ -34,10 +34,11 @@ def fetch():
     return True
 
 
-@unittest.skipUnless(harness.have("java", "javac", "mvn", "etcdctl"), "java, javac, mvn or etcdctl is not installed")
+@unittest.skipUnless(harness.have("javac", "etcdctl"), "javac or etcdctl is not installed")
 class JavaJetcd(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
+        harness.require_current("java", "mvn")
         if not fetch():
             raise unittest.SkipTest("jetcd can't be fetched from Maven Central")
         cls.classes = os.path.join(FOLDER, "classes")

@@ -26,8 +26,12 @@ def fetch():
     return True
 
 
-@unittest.skipUnless(harness.have("node", "npm", "etcdctl"), "node, npm or etcdctl is not installed")
+@unittest.skipUnless(harness.have("npm", "etcdctl"), "npm or etcdctl is not installed")
 class NodeEtcd3(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        harness.require_current("node")
+
     def test_script(self):
         if not fetch():
             self.skipTest(f"{PACKAGE} can't be fetched from npm's registry")

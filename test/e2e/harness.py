@@ -16,6 +16,7 @@ import unittest
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "tools"))
 import reference_etcd  # noqa: E402
+import toolchains  # noqa: E402
 from free_ports import free_ports  # noqa: E402
 
 # The directory of the binaries. $HOLDFAST_BIN names another server, such as one with a sanitizer.
@@ -201,6 +202,12 @@ def require(condition, reason):
     """Skips the test unless the condition holds. In CI that is a failure: see test/allowed-skips.txt."""
     if not condition:
         raise unittest.SkipTest(reason)
+
+
+def require_current(*programs):
+    """Skips the test unless each command starts the release that tools/toolchains.py requires, or a later one."""
+    for program in programs:
+        require(toolchains.is_default(program), f"{program} is missing, or older than {toolchains.REQUIRED[program]}")
 
 
 def have(*programs):
