@@ -5,8 +5,8 @@
                                        random-raft-transcripts, which runs etcd's raft, random-chains and clientv3-bench
     tools/reference_etcd.py 3.6.14     any other release since 3.5: the server alone
 
-The sources are etcd's published Go modules. They are built with the same Go as the reference release, because Go's libraries
-decide much of etcd's behaviour. That Go is downloaded, also as a module, unless the machine has it.
+The sources are etcd's published Go modules. The reference is built with the same Go release as its official binaries, because
+Go's libraries decide much of etcd's behaviour. That Go is downloaded, also as a module, unless the machine has it.
 """
 import functools
 import json
@@ -47,11 +47,12 @@ def go(program, folder, *arguments):
 
 @functools.cache
 def find_go(release=GO_RELEASE, accepts_later=False):
-    """Returns the path of the machine's `go` if it is that release, or else of a downloaded one."""
+    """Returns the path of the machine's `go` if it is that release, or else of a downloaded one. With `accepts_later`,
+    any release of the same or a later series will do."""
     installed = shutil.which("go") or sys.exit("reference_etcd.py: Go is not installed (tools/install-deps test)")
     version, system, architecture = go(installed, "/", "env", "GOVERSION", "GOHOSTOS", "GOHOSTARCH").splitlines()
     actual, wanted = (tuple(map(int, re.findall(r"\d+", each)[:3])) for each in (version, release))
-    if actual == wanted or (accepts_later and actual > wanted):
+    if actual == wanted or (accepts_later and actual[:2] >= wanted[:2]):
         return installed
     toolchain = f"golang.org/toolchain@v0.0.1-go{release}.{system}-{architecture}"
     directory = pathlib.Path(json.loads(go(installed, "/", "mod", "download", "-json", toolchain))["Dir"])

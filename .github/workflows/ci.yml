@@ -19,4 +19,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get install -y --no-install-recommends bzip2 curl
+      - uses: mamba-org/setup-micromamba@v2  # for Java and Node.js
+        with:
+          init-shell: none
       - run: .ci/run

@@ -10,7 +10,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # All parts of tools/run-tests that Debian 12 can run. test/packages/release_test.py compares the lists.
+        # All parts of tools/run-tests but latest-toolchain, which needs GCC 16.
+        # test/packages/release_test.py compares the lists.
         part: [optimized, optimized-unit, tsan, lint,
                e2e, etcd-releases, chaos, hostile, honest, clients, console, packages, release, kubeadm, backup, helm, benchmarks,
                endurance, mutants, seeds, asan, tsan-unit, coverage, demo-debian-12, test-debian-12, demo-debian-13, test-debian-13,

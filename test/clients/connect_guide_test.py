@@ -47,8 +47,12 @@ class ConnectGuide(unittest.TestCase):
         self.check("Python", "python3 /mnt/hello.py")
 
     def test_java(self):
-        harness.require_current("java", "mvn")
-        harness.require(harness.have("javac") and java_jetcd_test.fetch(), "jetcd can't be fetched from Maven Central")
+        java = harness.require_current("java").resolve()
+        harness.require(java_jetcd_test.fetch(java), "jetcd can't be fetched from Maven Central")
         shutil.copytree(f"{java_jetcd_test.FOLDER}/jars", self.directory / "jars")
-        subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-cp", self.directory / "jars/*", self.save("java", "Hello.java")], check=True)
-        self.check("Java", f"{shutil.which('java')} -XX:TieredStopAtLevel=1 -cp '/mnt:/mnt/jars/*' Hello")
+        subprocess.run([java.with_name("javac"), "-J-XX:TieredStopAtLevel=1", "-cp", self.directory / "jars/*",
+                        self.save("java", "Hello.java")], check=True)
+        if not java.is_relative_to("/usr"):  # the test machines have their own /root and /tmp
+            shutil.copytree(java.parents[1], self.directory / "jdk", ignore_dangling_symlinks=True)
+            java = "/mnt/jdk/bin/java"
+        self.check("Java", f"{java} -XX:TieredStopAtLevel=1 -cp '/mnt:/mnt/jars/*' Hello")

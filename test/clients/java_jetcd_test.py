@@ -3,50 +3,56 @@ test is skipped. KV-02 KV-20 KV-10 TXN-03 TXN-09 WAT-07 WAT-11 WAT-12 WAT-13 LEA
 LCK-01 LCK-02 ELC-01 ELC-02 ELC-03 ELC-04 ELC-05"""
 import glob
 import os
+import pathlib
 import shutil
 import subprocess
 import sys
 import unittest
+import zlib
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "e2e"))
 import harness  # noqa: E402
 import over_a_restart  # noqa: E402
+import toolchains  # noqa: E402
 
 SOURCES = os.path.join(HERE, "java")
+POM = pathlib.Path(SOURCES, "pom.xml")
 FOLDER = os.environ.get("HOLDFAST_JETCD_FOLDER") or \
-    os.path.join(harness.PROGRAMS, "jetcd")
+    os.path.join(harness.PROGRAMS, f"jetcd-{zlib.crc32(POM.read_bytes()):08x}")
 
 
-def fetch():
+def fetch(java):
     """Whether the jars are there. Half of them are not enough, so they get their place when all have come."""
     jars = os.path.join(FOLDER, "jars")
     if os.path.isdir(jars):
         return True
     coming = os.path.join(FOLDER, "coming")
     shutil.rmtree(coming, ignore_errors=True)
+    maven = harness.require_current("mvn", java)
     try:
-        subprocess.run(["mvn", "-q", "-B", "-f", os.path.join(SOURCES, "pom.xml"), "dependency:copy-dependencies",
-                        f"-DoutputDirectory={coming}", "-DincludeScope=runtime"], check=True, capture_output=True, timeout=240)
+        subprocess.run([maven, "-q", "-B", "-f", POM, "dependency:copy-dependencies", f"-DoutputDirectory={coming}",
+                        "-DincludeScope=runtime"], env=toolchains.java_environment(java), check=True, capture_output=True, timeout=240)
         os.rename(coming, jars)
     except (OSError, subprocess.SubprocessError):
         return False
     return True
 
 
-@unittest.skipUnless(harness.have("javac", "etcdctl"), "javac or etcdctl is not installed")
+@unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class JavaJetcd(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        harness.require_current("java", "mvn")
-        if not fetch():
+        cls.launcher = harness.require_current("java").resolve()
+        if not fetch(cls.launcher):
             raise unittest.SkipTest("jetcd can't be fetched from Maven Central")
         cls.classes = os.path.join(FOLDER, "classes")
         cls.class_path = os.pathsep.join([cls.classes, *sorted(glob.glob(os.path.join(FOLDER, "jars", "*.jar")))])
-        subprocess.run(["javac", "-cp", cls.class_path, "-d", cls.classes, os.path.join(SOURCES, "Jetcd.java")], check=True)
+        subprocess.run([cls.launcher.with_name("javac"), "--release", toolchains.REQUIRED["java"], "-cp", cls.class_path,
+                        "-d", cls.classes, os.path.join(SOURCES, "Jetcd.java")], check=True)
 
     def java(self, server, what):
-        return ["java", "-XX:TieredStopAtLevel=1", "-cp", self.class_path, "Jetcd", server.url, what]
+        return [self.launcher, "-XX:TieredStopAtLevel=1", "-cp", self.class_path, "Jetcd", server.url, what]
 
     def test_calls(self):
         server = harness.Server(harness.HOLDFAST).start()

@@ -14,30 +14,30 @@ PACKAGE = "etcd3@1.1.2"
 FOLDER = os.environ.get("HOLDFAST_NPM_FOLDER") or os.path.join(harness.PROGRAMS, "npm")
 
 
-def fetch():
+def fetch(node):
     if os.path.isdir(os.path.join(FOLDER, "node_modules", "etcd3")):
         return True
     os.makedirs(FOLDER, exist_ok=True)
     try:
-        subprocess.run(["npm", "install", "--no-audit", "--no-fund", "--silent", "--prefix", FOLDER, PACKAGE],
+        subprocess.run([node, node.with_name("npm"), "install", "--no-audit", "--no-fund", "--silent", "--prefix", FOLDER, PACKAGE],
                        check=True, capture_output=True, timeout=120)
     except (OSError, subprocess.SubprocessError):
         return False
     return True
 
 
-@unittest.skipUnless(harness.have("npm", "etcdctl"), "npm or etcdctl is not installed")
+@unittest.skipUnless(harness.have("etcdctl"), "etcdctl is not installed")
 class NodeEtcd3(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        harness.require_current("node")
+        cls.node = harness.require_current("node")
 
     def test_script(self):
-        if not fetch():
+        if not fetch(self.node):
             self.skipTest(f"{PACKAGE} can't be fetched from npm's registry")
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)
-        ran = subprocess.run(["node", os.path.join(HERE, "node_etcd3.js"), FOLDER, server.url],
+        ran = subprocess.run([self.node, os.path.join(HERE, "node_etcd3.js"), FOLDER, server.url],
                              capture_output=True, text=True, timeout=60)
         self.assertEqual(ran.stdout, "done\n", ran.stderr)
 
@@ -50,21 +50,21 @@ class NodeEtcd3(unittest.TestCase):
         self.check_user("jwt")
 
     def check_user(self, tokens):
-        if not fetch():
+        if not fetch(self.node):
             self.skipTest(f"{PACKAGE} can't be fetched from npm's registry")
         server = harness.Server(harness.HOLDFAST).with_tokens(tokens).start().enable_auth()
         self.addCleanup(server.close)
         script = """const { Etcd3 } = require(process.argv[1] + '/node_modules/etcd3');
             const client = new Etcd3({ hosts: process.argv[2], auth: { username: 'root', password: 'pw' } });
             client.put('a').value('1').then(() => client.get('a')).then(console.log).then(() => process.exit(0));"""
-        ran = subprocess.run(["node", "-e", script, FOLDER, server.url], capture_output=True, text=True, timeout=60)
+        ran = subprocess.run([self.node, "-e", script, FOLDER, server.url], capture_output=True, text=True, timeout=60)
         self.assertEqual(ran.stdout, "1\n", ran.stderr)
 
     def test_watch_over_a_restart(self):
-        if not fetch():
+        if not fetch(self.node):
             self.skipTest(f"{PACKAGE} can't be fetched from npm's registry")
         server = harness.Server(harness.HOLDFAST).start()
         self.addCleanup(server.close)
-        node = subprocess.Popen(["node", os.path.join(HERE, "node_etcd3_restart.js"), FOLDER, server.url],
+        node = subprocess.Popen([self.node, os.path.join(HERE, "node_etcd3_restart.js"), FOLDER, server.url],
                                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.assertEqual(over_a_restart.drive(self, server, node), '["w/0=v","w/1=v","w/2=v","w/3=v","w/4=v","w/5=v"]\n')

@@ -204,10 +204,11 @@ def require(condition, reason):
         raise unittest.SkipTest(reason)
 
 
-def require_current(*programs):
-    """Skips the test unless each command starts the release that tools/toolchains.py requires, or a later one."""
-    for program in programs:
-        require(toolchains.is_default(program), f"{program} is missing, or older than {toolchains.REQUIRED[program]}")
+def require_current(program, java=None):
+    """Returns the path of the release that tools/toolchains.py requires, or of a later one. Skips the test if there is none."""
+    path = toolchains.find(program, java)
+    require(path, f"no {program} {toolchains.REQUIRED[program]}: install it or micromamba, and run `make test-long clients`")
+    return path
 
 
 def have(*programs):

@@ -92,7 +92,7 @@ def moto(folder):
 
 
 def azurite(folder):
-    return serve(Container, folder, "azurite/bin/azurite-blob --blobPort {port} --disableTelemetry", AZURITE_ACCOUNTS=f"{USER}:{KEY}")
+    return serve(Container, folder, "azurite-3.38/bin/azurite-blob --blobPort {port} --disableTelemetry", AZURITE_ACCOUNTS=f"{USER}:{KEY}")
 
 
 @contextlib.contextmanager

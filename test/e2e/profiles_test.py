@@ -39,7 +39,7 @@ class Profiles(unittest.TestCase):
     def pprof(self, path, *flags):
         if not harness.have("go"):
             self.skipTest("Go is not installed")
-        result = subprocess.run(["go", "tool", "pprof", "-top", "-cum", *flags, self.server.url + path],
+        result = subprocess.run([harness.reference_etcd.find_go(), "tool", "pprof", "-top", "-cum", *flags, self.server.url + path],
                                 capture_output=True, text=True, env={**os.environ, "PPROF_TMPDIR": self.server.folder})
         self.assertEqual(result.returncode, 0, result.stderr)
         return result.stdout
