@@ -30,8 +30,9 @@ struct Copy {
     return log.first_index() <= other.committed.index + 1 && log.term_or_zero(other.last.index) == other.last.term;
   }
   // A machine without an ID, such as one with a copy of another member's volume, supplies no data for repairs.
+  bool supplies_repairs() const { return static_cast<bool>(machine.id()); }
   bool has_record(const std::string& key) const {
-    if (!machine.id()) return false;
+    if (!supplies_repairs()) return false;
     const auto file = backend::open_corrupt_lmdb_file(*disk, machine.database_path());
     const auto cursor = file.ok() ? (*file)->cursor_near(backend::Bucket::key, key) : nullptr;
     return cursor != nullptr && cursor->next().value_or(false) && cursor->key() == key;
@@ -66,9 +67,11 @@ std::string find_lost_entry(const Copy& own, const std::vector<Copy>& copies, co
   Index missing;
   for (bool has_grown = true; std::exchange(has_grown, false);) {
     missing = all.trace(log.committed, log.last).missing;
-    for (const Copy& each : copies)
+    for (const Copy& each : copies) {
+      if (!each.supplies_repairs()) continue;
       has_grown |= all.merge(wal::read_fragments(*each.disk, each.machine.wal_dir(), Index(1), missing, SIZE_MAX)
                                  .value_or(wal::LogFragments()));
+    }
   }
   const bool has_leader = std::ranges::any_of(
       copies, [](const Copy& each) { return each.can_send_snapshot && each.machine.member().status().leads(); });
@@ -87,7 +90,8 @@ bool has_copies_of_pages(const Copy& own, const std::vector<Copy>& copies) {
   const auto compacted = (*file)->get(Bucket::meta, backend::kFinishedCompactKey);
   const auto can_read = [&](const Copy& other, const std::string& from, std::string_view to) {
     const auto donor = backend::open_corrupt_lmdb_file(*other.disk, other.machine.database_path());
-    if (!donor.ok() || !other.machine.id() || (*donor)->get(Bucket::meta, backend::kScheduledCompactKey) != compacted ||
+    if (!donor.ok() || !other.supplies_repairs() ||
+        (*donor)->get(Bucket::meta, backend::kScheduledCompactKey) != compacted ||
         (*donor)->get(Bucket::meta, backend::kFinishedCompactKey) != compacted)
       return false;
     const auto cursor = (*donor)->cursor_near(Bucket::key, from);
