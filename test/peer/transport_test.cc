@@ -638,7 +638,8 @@ TEST(Transport, SlowHostSlowsTheSender) {
   };
   ASSERT_TRUE(wait_for_each(64));
   // The receiver stops reading until Raft empties the inbox.
-  EXPECT_FALSE(b.host.wait_for(std::chrono::milliseconds(200), [](const Notes& n) { return n.messages_.size() >= 80; }));
+  EXPECT_FALSE(
+      b.host.wait_for(std::chrono::milliseconds(200), [](const Notes& n) { return n.messages_.size() >= 80; }));
   b.host.hold(false);
   ASSERT_TRUE(wait_for_each(kMessages));
   EXPECT_TRUE(b.host.wait([](const Notes& n) { return indexes(n, MessageType::app) == counted(1, kMessages); }));
