@@ -1,7 +1,6 @@
 #include "base/wire.h"
 
 #include <algorithm>
-#include <bit>
 #include <cstring>
 #include <vector>
 
@@ -105,14 +104,14 @@ bool Reader::read_value(Field& field) {
 }
 
 void append_be64(std::string& out, uint64_t v) {
-  v = std::byteswap(v);
+  v = __builtin_bswap64(v);
   out.append(reinterpret_cast<const char*>(&v), 8);
 }
 
 uint64_t read_be64(const char* p) {
   uint64_t v;
   std::memcpy(&v, p, 8);
-  return std::byteswap(v);
+  return __builtin_bswap64(v);
 }
 
 void append_le64(std::string& out, uint64_t v) { out.append(reinterpret_cast<const char*>(&v), 8); }
