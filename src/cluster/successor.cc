@@ -62,7 +62,7 @@ MemberId choose_successor(StepDownReason reason, Index applied, std::span<const 
   std::optional<Rank> best_rank;
   for (const SuccessorCandidate& candidate : candidates) {
     const std::optional<Rank> rank = rank_of(candidate, reason, applied);
-    if (rank <= best_rank) continue;
+    if (!rank || (best_rank && *rank <= *best_rank)) continue;
     best = candidate.id;
     best_rank = rank;
   }
